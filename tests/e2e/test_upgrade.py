@@ -1,0 +1,31 @@
+"""Data directories written by earlier releases open and serve every record."""
+
+import subprocess
+
+import cluster as lab
+import pytest
+from clients import produce_all, read_all
+from upgrade_fixture import FIXTURES, PARTITIONS, in_sync, values
+
+FORMAT_VERSIONS = [1]
+
+
+@pytest.mark.parametrize("ending", ["stopped", "killed"])
+@pytest.mark.parametrize("version", FORMAT_VERSIONS)
+def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / f"format-{version}-{ending}.tar.gz", "-C", tmp_path], check=True)
+    identities = {path: path.read_text() for path in tmp_path.rglob("meta.properties")}
+    assert len(identities) == 6
+    # The second start opens what this build made of the old files.
+    for added in ([b"first"], [b"first", b"second"]):
+        with lab.Cluster(data=tmp_path) as c:
+            lab.eventually("full ISRs", lambda: in_sync(c), 60)
+            for topic, partition in PARTITIONS:
+                expected = list(enumerate(values(topic, partition) + added))
+                written = produce_all(c.bootstrap, topic, added[-1:], partition, enable_idempotence=True)
+                assert written == [(added[-1], None, len(expected) - 1)]
+                assert read_all(c.bootstrap, topic, partition, count=len(expected)) == expected
+            kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
+            assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
+    assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"
+    assert not list(tmp_path.rglob("*-stray"))

@@ -1,0 +1,72 @@
+"""Writes the data directories that test_upgrade.py opens.
+
+    MINIKAFKA_BIN=<binary of the release> python tests/e2e/upgrade_fixture.py <format version>
+"""
+
+import subprocess
+import sys
+import tempfile
+
+import cluster as lab
+from clients import produce_all
+
+FIXTURES = lab.ROOT / "tests" / "upgrade"
+CODECS = ["none", "gzip", "snappy", "zstd"]
+PER_CODEC = 100
+ASSIGNMENTS = {"orders": [[1, 2, 3], [2, 3, 1], [3, 1, 2]], "keyed": [[2, 1]], "single": [[3]]}
+PARTITIONS = [(topic, index) for topic, replicas in ASSIGNMENTS.items() for index in range(len(replicas))]
+
+
+def values(topic, partition):
+    """Every record of a partition, in order."""
+    return [f"{topic}-{partition}-{n}-{'x' * (n % 50)}".encode() for n in range(PER_CODEC * len(CODECS))]
+
+
+def fill(c):
+    """Leaves several segments, leader epochs, producers and codecs in each log."""
+    for topic, replicas in ASSIGNMENTS.items():
+        c.create(topic, replicas, retention_ms=-1, internal_segment_bytes=4096, segment_index_bytes=1024)
+    for turn, codec in enumerate(CODECS):
+        for topic, partition in PARTITIONS:
+            outcomes = produce_all(
+                c.bootstrap,
+                topic,
+                values(topic, partition)[turn * PER_CODEC : (turn + 1) * PER_CODEC],
+                partition,
+                key=b"key" if topic == "keyed" else None,
+                enable_idempotence=True,
+                compression_type=codec,
+                batch_num_messages=10,
+            )
+            assert not any(error for _, error, _ in outcomes), outcomes
+        if turn == 1:
+            c.brokers[1].stop()
+            c.brokers[1].start()
+            c.brokers[1].ready()
+            lab.eventually("full ISRs", lambda: in_sync(c), 30)
+
+
+def in_sync(c):
+    states = (c.partition(topic, partition) for topic, partition in PARTITIONS)
+    return all(state["isr"] == sorted(state["replicas"]) for state in states)
+
+
+def write(version, ending):
+    config = {"metadata.log.max.record.bytes.between.snapshots": 1024}
+    with tempfile.TemporaryDirectory() as data:
+        with lab.Cluster(config=config, data=data) as c:
+            fill(c)
+            for node in [*c.brokers.values(), *c.controllers.values()]:
+                if ending == "killed":
+                    node.kill()
+                else:
+                    node.stop()
+        # `up` writes these at each start, and they hold paths of this machine.
+        skipped = [f"--exclude={name}" for name in ("config", "server.log", "restarts.log", "*ready*")]
+        archive = FIXTURES / f"format-{version}-{ending}.tar.gz"
+        subprocess.run(["tar", "czSf", archive, *skipped, "-C", data, "."], check=True)
+
+
+if __name__ == "__main__":
+    for how in ("stopped", "killed"):
+        write(sys.argv[1], how)
