@@ -1,0 +1,1 @@
+//! Checks a history of writes and reads for lost, duplicated and reordered records.
