@@ -69,7 +69,7 @@ pub enum Reach {
 /// An operation on a log failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk refused. The log directory is not to be trusted any more.
+    /// A disk operation failed. Unless [`LogError::is_resource_exhaustion`], the log directory has failed.
     #[error("cannot {op} {}: {source}", path.display())]
     Io {
         /// What was tried.
@@ -161,10 +161,34 @@ pub enum LogError {
     },
 }
 
+/// `ENFILE` and `EMFILE`, for which [`io::ErrorKind`] has no variant. The numbers are the same on every Unix.
+pub(crate) const ENFILE: i32 = 23;
+pub(crate) const EMFILE: i32 = 24;
+
+/// Whether an error is a lack of space, quota or file descriptors, which passes without a repair.
+pub fn is_resource_exhaustion(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+        || matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
+
 impl LogError {
-    /// Whom the error hits. A failed sync is never retried: it takes the directory offline, as any other error of the disk does.
+    /// Whether the operation failed for lack of space, quota or file descriptors. The log is consistent, and
+    /// the operation can be retried.
+    ///
+    /// A failed sync of log data never counts, whatever its cause: the kernel may have dropped the dirty
+    /// pages, and a second sync would report success.
+    pub fn is_resource_exhaustion(&self) -> bool {
+        match self {
+            LogError::OutOfSpace { .. } => true,
+            LogError::Io { op, source, .. } => *op != DiskOp::Sync && is_resource_exhaustion(source),
+            _ => false,
+        }
+    }
+
+    /// What the error affects.
     pub fn reach(&self) -> Reach {
         match self {
+            LogError::Io { .. } if self.is_resource_exhaustion() => Reach::Call,
             LogError::Io { .. } | LogError::Offline { .. } => Reach::Directory,
             LogError::Damaged { .. }
             | LogError::Unreadable(_)

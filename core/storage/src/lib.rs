@@ -29,10 +29,11 @@ pub use directory::{
 };
 pub use disk::{DirEntry, Disk, EntryKind, File, OpenMode, read_full};
 pub use epoch_history::{EpochEntry, EpochHistory};
-pub use error::{Damage, DiskOp, LogError, Reach};
+pub use error::{Damage, DiskOp, LogError, Reach, is_resource_exhaustion};
 pub use log::{
     Appended, DeletedSegment, DeletionReason, EpochCheckpoint, Log, LogReader, Opening, ReadLimit,
     ReadRecords, RecoveryReport, Removal, Retained, SyncPlan, SyncUpto, Synced, TimeHit, TornTail, Truncated,
+    Verified,
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,

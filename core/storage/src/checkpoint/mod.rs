@@ -50,7 +50,8 @@ impl FileWrite {
         let path = self.temporary();
         let file = disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
         file.write_at(&self.bytes, 0).at(DiskOp::Write, &path)?;
-        file.sync().at(DiskOp::Sync, &path)
+        // A retry writes the whole file again, so a failure here is no worse than a failed write.
+        file.sync().at(DiskOp::Write, &path)
     }
 
     /// Puts the staged file in its place. [`Disk::sync_dir`] of the directory makes it durable.

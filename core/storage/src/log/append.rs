@@ -1,6 +1,6 @@
 //! Appending: one positional write per call and segment, then memory only.
 
-use std::io::{self, IoSlice};
+use std::io::IoSlice;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -8,7 +8,7 @@ use minikafka_model::batch::{Batch, BatchHeader, Stored};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use super::{EpochCheckpoint, Log};
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, is_resource_exhaustion};
 use crate::producer::snapshot_to_bytes;
 use crate::segment::names::SegmentFile;
 use crate::segment::tail::Tail;
@@ -130,7 +130,7 @@ impl Log {
         let path = newest.path.clone();
         // What was written of it must not be found by a recovery. If even that fails the log is lost to this process.
         let cut = newest.log.set_len(at);
-        if source.kind() == io::ErrorKind::StorageFull && cut.is_ok() {
+        if is_resource_exhaustion(&source) && cut.is_ok() {
             return Err(LogError::OutOfSpace { path, wanted: bytes });
         }
         self.fail();

@@ -16,7 +16,7 @@ mod truncate;
 pub use append::Appended;
 pub use epoch_file::EpochCheckpoint;
 pub use open::Opening;
-pub use read::{LogReader, ReadLimit, ReadRecords};
+pub use read::{LogReader, ReadLimit, ReadRecords, Verified};
 pub use recovery::{RecoveryReport, TornTail};
 pub use removal::Removal;
 pub use retention::{DeletedSegment, DeletionReason, Retained};

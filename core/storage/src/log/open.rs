@@ -76,6 +76,35 @@ impl Log {
         Ok((log, report))
     }
 
+    /// Opens a log for which [`Log::open`] reported damage, to read what is intact. No log data is changed.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub fn open_damaged(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        config: LogConfig,
+        opening: Opening,
+    ) -> Result<Log, LogError> {
+        let dir = Arc::new(LogFolder::new(dir));
+        let segments = open_segments(disk, &dir, &config)?;
+        let (mut end, mut epochs) = (Offset::ZERO, EpochHistory::default());
+        for segment in &segments {
+            let scanned = scan(segment, config.index_interval_bytes, end, None, Offset::ZERO)?;
+            end = scanned.end.offset;
+            segment.set_size(scanned.end.position);
+            segment.set_indexes(scanned.indexes);
+            for (epoch, start) in scanned.epochs {
+                epochs.assign(epoch, start);
+            }
+        }
+        let checked = Checked { segments, end, epochs, epochs_changed: false };
+        let mut log = Log::assemble(disk, &dir, config, checked, &opening)?;
+        log.start = opening.start_offset.unwrap_or(Offset::ZERO).clamp(log.start, log.end);
+        log.recovery_point = opening.recovery_point.unwrap_or(Offset::ZERO);
+        Ok(log)
+    }
+
     fn assemble(
         disk: &Arc<dyn Disk>,
         dir: &Arc<LogFolder>,

@@ -33,6 +33,15 @@ pub struct ReadRecords {
     pub last_epoch: Option<LeaderEpoch>,
 }
 
+/// The result of one step of [`LogReader::verify`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Verified {
+    /// Where the next step starts. At or above [`LogReader::end_offset`] when the whole log was verified.
+    pub next: Offset,
+    /// Bytes verified in this step.
+    pub bytes: u64,
+}
+
 /// A log as it was at one moment, to be read without its lock. Cheap to clone; holds the files open.
 #[derive(Debug, Clone)]
 pub struct LogReader {
@@ -75,6 +84,17 @@ impl LogReader {
         self.fresh(self.read_segments(from, limit))
     }
 
+    /// Verifies about `max_bytes` of batches, and at least one, from `from` or from the log start if that is
+    /// higher.
+    ///
+    /// # Errors
+    /// [`LogError::Unreadable`] for damage; otherwise as [`LogReader::read`], but never out of range.
+    pub fn verify(&self, from: Offset, max_bytes: usize) -> Result<Verified, LogError> {
+        let from = from.clamp(self.start, self.end);
+        let read = self.read(from, ReadLimit { max_bytes, upto: self.end, at_least_one: true })?;
+        Ok(Verified { next: read.end.unwrap_or(self.end), bytes: read.records.len() as u64 })
+    }
+
     /// An answer that was found in a log that was truncated meanwhile is none.
     pub(super) fn fresh<T>(&self, outcome: Result<T, LogError>) -> Result<T, LogError> {
         if self.is_stale() { Err(LogError::Truncated) } else { outcome }
@@ -110,10 +130,10 @@ fn read_segment(
     let mut at = 0;
     let mut expected = first.base_offset;
     while at < records.len() {
-        let header = match BatchHeader::parse(&records[at..]) {
+        let rest = &records[at..];
+        let header = match BatchHeader::parse(rest).and_then(|header| header.verify(rest).map(|()| header)) {
             Ok(header) => header,
-            // The limit cut it.
-            Err(_) if at > 0 && records.len() < left && cut_by_limit(&records[at..]) => break,
+            Err(_) if at > 0 => break,
             Err(error) => return Err(damaged(segment, position + at as u64, expected, &error.to_string())),
         };
         if header.base_offset < expected || header.last_offset_delta < 0 {
@@ -128,14 +148,6 @@ fn read_segment(
     }
     records.truncate(at);
     Ok(ReadRecords { records, end, last_epoch })
-}
-
-/// Whether what is left looks like the beginning of a batch.
-fn cut_by_limit(rest: &[u8]) -> bool {
-    match BatchHeader::parse_prefix(rest) {
-        Ok(header) => header.size > rest.len(),
-        Err(_) => rest.len() < minikafka_model::batch::HEADER_BYTES,
-    }
 }
 
 fn damaged(segment: &Segment, position: u64, offset: Offset, why: &str) -> LogError {

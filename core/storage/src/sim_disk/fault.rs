@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use crate::error::EMFILE;
+
 /// Kinds of operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "the names say it")]
@@ -29,13 +31,19 @@ pub enum SimFault {
     NoSpace,
     /// The process dies here: this and every later operation fails, until a crash is declared.
     Crash,
+    /// The quota is exceeded (EDQUOT).
+    Quota,
+    /// The process has no file descriptor left (EMFILE).
+    NoDescriptors,
 }
 
 impl SimFault {
-    fn error(self) -> io::Error {
+    pub(super) fn error(self) -> io::Error {
         match self {
             SimFault::Io => io::Error::other("input/output error (simulated)"),
             SimFault::NoSpace => io::Error::from(io::ErrorKind::StorageFull),
+            SimFault::Quota => io::Error::from(io::ErrorKind::QuotaExceeded),
+            SimFault::NoDescriptors => io::Error::from_raw_os_error(EMFILE),
             SimFault::Crash => io::Error::other("the process is dead (simulated)"),
         }
     }
@@ -47,6 +55,8 @@ pub(super) struct Faults {
     at: BTreeMap<u64, SimFault>,
     next: BTreeMap<SimOp, SimFault>,
     dead: bool,
+    /// Fails every operation that needs the resource that this fault lacks.
+    pub(super) exhausted: Option<SimFault>,
 }
 
 impl Faults {
@@ -77,6 +87,19 @@ impl Faults {
         self.count += 1;
         if self.dead {
             return Err(SimFault::Crash.error());
+        }
+        match (self.exhausted, op) {
+            (
+                Some(fault @ SimFault::NoDescriptors),
+                SimOp::Open | SimOp::Create | SimOp::List | SimOp::SyncDir,
+            )
+            | (
+                Some(fault @ (SimFault::NoSpace | SimFault::Quota)),
+                SimOp::Create | SimOp::Write | SimOp::Allocate,
+            ) => {
+                return Err(fault.error());
+            }
+            _ => {}
         }
         let Some(fault) = self.at.remove(&self.count).or_else(|| self.next.remove(&op)) else {
             return Ok(());

@@ -202,6 +202,12 @@ impl SimDisk {
         self.state().capacity = bytes;
     }
 
+    /// Fails every operation that needs space ([`SimFault::NoSpace`], [`SimFault::Quota`]) or a descriptor
+    /// ([`SimFault::NoDescriptors`]) until it is called with `None`. Like the capacity, it outlasts a crash.
+    pub fn set_exhausted(&self, fault: Option<SimFault>) {
+        self.state().faults.exhausted = fault;
+    }
+
     /// Lets every read return fewer bytes than asked for.
     pub fn set_short_reads(&self, short: bool) {
         self.state().short_reads = short;
@@ -259,10 +265,41 @@ impl SimDisk {
         let state = &mut *self.state();
         let inode = state.file(path)?;
         let inode = &mut state.inodes[inode];
-        for content in [&mut inode.live, &mut inode.durable] {
-            let byte = content.bytes.get_mut(byte).ok_or(io::ErrorKind::UnexpectedEof)?;
-            *byte ^= 1 << (bit % 8);
+        *inode.live.bytes.get_mut(byte).ok_or(io::ErrorKind::UnexpectedEof)? ^= 1 << (bit % 8);
+        let flipped = Change::Write { at: byte as u64, bytes: vec![inode.live.bytes[byte]] };
+        if inode.pending.is_empty() {
+            inode.durable.apply(&flipped);
+        } else {
+            if let Some(durable) = inode.durable.bytes.get_mut(byte) {
+                *durable ^= 1 << (bit % 8);
+            }
+            inode.pending.push(flipped);
         }
+        Ok(())
+    }
+
+    /// Durably shortens a file to at most `len` bytes, also for those who have it open.
+    ///
+    /// # Errors
+    /// There is no such file.
+    pub fn cut_file(&self, path: &Path, len: u64) -> io::Result<()> {
+        let state = &mut *self.state();
+        let inode = state.file(path)?;
+        let inode = &mut state.inodes[inode];
+        inode.change(Change::SetLen(len.min(inode.live.len)));
+        inode.sync();
+        Ok(())
+    }
+
+    /// Durably unlinks a file, regardless of injected faults. Those who have it open can still use it.
+    ///
+    /// # Errors
+    /// There is no such file.
+    pub fn lose_file(&self, path: &Path) -> io::Result<()> {
+        let state = &mut *self.state();
+        state.file(path)?;
+        state.tree.remove(path);
+        state.tree.sync_all();
         Ok(())
     }
 }
