@@ -33,7 +33,14 @@ pub enum DirLockError {
 /// A locked directory; the lock ends with this value, and with the process whatever ends that.
 #[derive(Debug)]
 pub struct DirLock {
-    _file: File,
+    file: File,
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is spawning shares the file until its `exec`.
+        let _ = rustix::fs::flock(&self.file, FlockOperation::Unlock);
+    }
 }
 
 impl DirLock {
@@ -53,7 +60,7 @@ impl DirLock {
         }
         let written = file.set_len(0).and_then(|()| file.rewind());
         written.and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
-        Ok(DirLock { _file: file })
+        Ok(DirLock { file })
     }
 }
 

@@ -141,6 +141,13 @@ pub struct Faults {
 struct Table {
     faults: Vec<Fault>,
     next_id: u64,
+    panic_in: Option<FaultKind>,
+}
+
+impl Table {
+    fn is_active(&self) -> bool {
+        !self.faults.is_empty() || self.panic_in.is_some()
+    }
 }
 
 impl Faults {
@@ -196,13 +203,22 @@ impl Faults {
         Ok(id)
     }
 
+    /// Makes the next thread or task that performs an activity of this kind panic, as a broken invariant
+    /// would. Clearing all faults cancels it.
+    pub fn inject_panic(&self, kind: FaultKind) {
+        let mut table = self.table.lock();
+        table.panic_in = Some(kind);
+        self.any.store(true, Ordering::Release);
+    }
+
     /// Ends one fault, or all of them; returns how many.
     pub fn clear(&self, id: Option<u64>) -> usize {
         let mut table = self.table.lock();
+        table.panic_in.take_if(|_| id.is_none());
         let before = table.faults.len();
         table.faults.retain(|fault| id.is_some_and(|id| id != fault.id));
         let ended = before - table.faults.len();
-        self.any.store(!table.faults.is_empty(), Ordering::Release);
+        self.any.store(table.is_active(), Ordering::Release);
         drop(table);
         self.changed.notify_waiters();
         ended
@@ -277,7 +293,10 @@ impl Faults {
     ) -> Option<(Action, Duration, Instant)> {
         let mut table = self.table.lock();
         expire(&mut table);
-        self.any.store(!table.faults.is_empty(), Ordering::Release);
+        self.any.store(table.is_active(), Ordering::Release);
+        if table.panic_in.take_if(|wanted| *wanted == kind).is_some() {
+            panic!("injected panic in {}", kind.word());
+        }
         let strength = |fault: &&mut Fault| match fault.spec.action {
             Action::Drop => (2, 0),
             Action::Hold => (1, 0),

@@ -10,14 +10,14 @@ use axum::Json;
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::http::{HeaderName, StatusCode, header};
-use axum::routing::get;
+use axum::routing::{get, post};
 use minikafka_model::metric::node;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 
 use crate::metrics::METRICS_TEXT;
-use crate::{FaultSpec, Faults, Scrape, Shutdown};
+use crate::net::{self, BoundSocket, Listener};
+use crate::{FaultKind, FaultSpec, Faults, Scrape, Shutdown};
 
 /// A question that other nodes have to be asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +50,7 @@ pub trait Surface: Send + Sync + 'static {
 /// A bound HTTP server, not serving yet.
 #[derive(Debug)]
 pub struct HttpServer {
-    listener: TcpListener,
-    address: SocketAddr,
+    listener: Listener,
 }
 
 const MOST_EVENTS: usize = 1000;
@@ -77,8 +76,14 @@ struct WhichFault {
     id: Option<u64>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PanicRequest {
+    kind: Option<FaultKind>,
+}
+
 impl HttpServer {
-    /// Binds `host:port`; port 0 lets the system choose.
+    /// Listens on `address`, in any form that [`net::bind`] takes.
     ///
     /// # Errors
     /// The operating system's, with the address.
@@ -89,14 +94,12 @@ impl HttpServer {
                 format!("HTTP cannot listen on {address} (minikafka.http.listen): {e}"),
             )
         };
-        let listener = TcpListener::bind(address).await.map_err(named)?;
-        let address = listener.local_addr()?;
-        Ok(HttpServer { listener, address })
+        Ok(HttpServer { listener: net::bind(address).and_then(BoundSocket::listen).map_err(named)? })
     }
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.listener.address()
     }
 
     /// Serves until the shutdown is asked for, and a second more for what is under way then. `faults` is there only where the lab's fault hook is enabled.
@@ -119,7 +122,9 @@ impl HttpServer {
             .route("/v1/explain", get(async |state, words| inquire(Inquiry::Explain, state, words).await))
             .route("/v1/trace", get(async |state, words| inquire(Inquiry::Trace, state, words).await));
         if faults.is_some() {
-            routes = routes.route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults));
+            routes = routes
+                .route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults))
+                .route("/v1/faults/panic", post(inject_panic));
         }
         let app = routes.with_state(Shared { surface, faults, begun: Instant::now() });
         let asked = shutdown.clone();
@@ -184,6 +189,14 @@ async fn set_fault(State(shared): State<Shared>, body: String) -> (StatusCode, J
         Some(Err(error)) => (StatusCode::BAD_REQUEST, Json(json!({"error": error}))),
         None => (StatusCode::NOT_FOUND, Json(json!({"error": "faults are not enabled"}))),
     }
+}
+
+/// Panics in the next activity of the given kind, or in this handler if no kind is given.
+async fn inject_panic(State(shared): State<Shared>, Json(request): Json<PanicRequest>) -> StatusCode {
+    let Some(faults) = shared.faults else { return StatusCode::NOT_FOUND };
+    let Some(kind) = request.kind else { panic!("injected panic in http") };
+    faults.inject_panic(kind);
+    StatusCode::ACCEPTED
 }
 
 async fn clear_faults(State(shared): State<Shared>, Query(which): Query<WhichFault>) -> Json<Value> {
@@ -268,6 +281,7 @@ mod tests {
         assert_eq!(ask(address, "GET /v1/explain", "").await, (400, json!({"error": "topic is missing"})));
         assert_eq!(ask(address, "GET /v1/faults", "").await.0, 404, "faults are not enabled");
         assert_eq!(ask(address, "POST /v1/faults", "{}").await.0, 404);
+        assert_eq!(ask(address, "POST /v1/faults/panic", "{}").await.0, 404);
         shutdown.request();
         task.await.expect("the task lives").expect("ended in order");
     }

@@ -1,6 +1,6 @@
 //! What any process needs: OS disk, clock, configuration, telemetry, HTTP, shutdown, named threads.
 //!
-//! Nothing here knows which role it serves. The one room where `unsafe` is allowed, for two calls of the C library.
+//! Nothing here knows which role it serves. All `unsafe` code of the workspace is in [`platform`].
 
 mod clock;
 mod dir_lock;
@@ -9,11 +9,13 @@ mod fault_self_test;
 mod faults;
 mod http;
 mod http_thread;
+mod idle_timeout;
 mod load_config;
-mod memory;
 mod metrics;
+pub mod net;
 mod os_disk;
-mod parent;
+mod panics;
+pub mod platform;
 mod properties;
 mod ready_file;
 mod shutdown;
@@ -28,14 +30,15 @@ pub use fault_self_test::fault_self_test;
 pub use faults::{Action, Blocked, Direction, Fault, FaultKind, FaultSpec, Faults, ListedFault};
 pub use http::{HttpServer, Inquired, Inquiry, Surface};
 pub use http_thread::{HttpStartError, HttpThread};
+pub use idle_timeout::IdleTimeout;
 pub use load_config::{ConfigProblems, LoadedConfig, key_of_variable, load_config, load_config_text};
-pub use memory::raise_malloc_thresholds;
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use os_disk::OsDisk;
-pub use parent::end_with_parent;
+pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
+pub use platform::{end_with_parent, raise_malloc_thresholds};
 pub use properties::parse as parse_properties;
 pub use ready_file::{ReadyFile, ReadyFileError};
 pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
-pub use threads::{block_on_thread, spawn_named};
+pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use volume::VolumeSpace;

@@ -1,28 +1,34 @@
-//! Threads with names that show in `ps -T` and in `/proc/<pid>/task/*/comm`.
+//! Named threads and runtimes. Each joins the [`PanicScope`] of the thread that starts it.
 
 use std::future::Future;
 use std::io;
 use std::thread::JoinHandle;
 
-/// The kernel keeps fifteen bytes of a thread's name.
-const NAME_LIMIT: usize = 15;
+use tokio::runtime::Builder;
 
-/// Starts a thread. A name longer than fifteen bytes is cut by the kernel; ours are not.
+use crate::PanicScope;
+
+/// Starts a thread. Linux shows the first 15 bytes of its name.
 ///
 /// # Errors
-/// The operating system's, where it can start no more threads.
+/// The operating system cannot start another thread.
 pub fn spawn_named<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    debug_assert!(name.len() <= NAME_LIMIT, "thread name {name} is longer than the kernel shows");
-    std::thread::Builder::new().name(name.to_owned()).spawn(work)
+    let scope = PanicScope::current();
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let _entered = scope.as_ref().map(PanicScope::enter);
+        work()
+    })
 }
 
-/// Starts a thread that runs one future on a tokio runtime of its own (one thread, as the design wants it).
+/// Starts a thread that runs one future on its own single-threaded tokio runtime.
+///
+/// After a panic anywhere in the scope, the future and all tasks are dropped and `join` returns an error.
 ///
 /// # Errors
-/// The operating system's, where it can start no more threads or descriptors.
+/// Threads or file descriptors are exhausted.
 pub fn block_on_thread<F, T>(
     name: &str,
     future: impl FnOnce() -> F + Send + 'static,
@@ -31,6 +37,88 @@ where
     F: Future<Output = T>,
     T: Send + 'static,
 {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    spawn_named(name, move || runtime.block_on(future()))
+    block_on_threads(name, 1, future)
+}
+
+/// Like [`block_on_thread`], with spawned tasks spread over `workers` threads.
+///
+/// # Errors
+/// Threads or file descriptors are exhausted.
+pub fn block_on_threads<F, T>(
+    name: &str,
+    workers: usize,
+    future: impl FnOnce() -> F + Send + 'static,
+) -> io::Result<JoinHandle<T>>
+where
+    F: Future<Output = T>,
+    T: Send + 'static,
+{
+    let mut builder = if workers > 1 { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    if workers > 1 {
+        builder.worker_threads(workers).thread_name(name);
+    }
+    let scope = PanicScope::current();
+    builder.enable_all().on_thread_start(move || PanicScope::set_current(scope.clone()));
+    let mut unstarted = Unstarted(Some(builder.build()?));
+    spawn_named(name, move || {
+        let runtime = unstarted.take();
+        let result = runtime.block_on(async {
+            let Some(scope) = PanicScope::current() else { return Ok(future().await) };
+            tokio::select! {
+                biased;
+                message = scope.wait() => Err(message),
+                output = future() => Ok(output),
+            }
+        });
+        drop(runtime);
+        result.unwrap_or_else(|message| std::panic::resume_unwind(Box::new(message)))
+    })
+}
+
+/// A runtime on the way to its thread. If that thread fails to start, the caller drops the runtime, and a
+/// plain drop panics when the caller is itself a task.
+struct Unstarted(Option<tokio::runtime::Runtime>);
+
+impl Unstarted {
+    fn take(&mut self) -> tokio::runtime::Runtime {
+        self.0.take().expect("only the runtime's thread takes it")
+    }
+}
+
+impl Drop for Unstarted {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    #[test]
+    fn a_panic_anywhere_stops_its_own_scope_only() {
+        let sources: [fn(); 4] = [
+            || panic!("broken"),
+            || drop(tokio::spawn(async { panic!("broken") })),
+            || drop(tokio::task::spawn_blocking(|| panic!("broken"))),
+            || drop(spawn_named("a-name-longer-than-linux-shows", || panic!("broken"))),
+        ];
+        let other = PanicScope::current_or_new();
+        for (source, workers) in sources.into_iter().flat_map(|source| [(source, 1), (source, 2)]) {
+            let scope = PanicScope::current_or_new();
+            let _entered = scope.enter();
+            let sibling = block_on_thread("sibling", pending::<()>).expect("starts");
+            let failing = block_on_threads("failing", workers, move || {
+                source();
+                pending::<()>()
+            });
+            assert!(failing.expect("starts").join().is_err() && sibling.join().is_err());
+            assert!(scope.message().is_some_and(|it| it.contains("threads.rs") && it.ends_with("broken")));
+        }
+        assert_eq!(other.message(), None);
+    }
 }

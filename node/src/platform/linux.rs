@@ -1,0 +1,112 @@
+//! The implementation for Linux: `prctl`, `fallocate` and `/proc`.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+use super::posix::check_parent;
+use super::stats::{CpuTicks, Machine, ProcessUsage};
+
+/// The length of a clock tick in `/proc`.
+const TICK_MS: u64 = 10;
+/// The state of a listening socket in `/proc/net/tcp`.
+const LISTENING: &str = "0A";
+
+/// Has SIGTERM sent to this process when the thread of process `parent` that started it exits.
+///
+/// # Errors
+/// The parent has already exited.
+pub fn end_with_parent(parent: u32) -> io::Result<()> {
+    set_parent_process_death_signal(Some(Signal::TERM))?;
+    check_parent(parent)
+}
+
+/// Reserves disk space for the first `len` bytes, if the file system can. The file's size does not change.
+///
+/// # Errors
+/// The disk is full or failing.
+pub fn preallocate(file: &File, len: u64) -> io::Result<()> {
+    if len == 0 {
+        return Ok(());
+    }
+    match retry_on_intr(|| fallocate(file, FallocateFlags::KEEP_SIZE, 0, len)) {
+        Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// CPU time and memory of a process.
+pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
+    Some(ProcessUsage {
+        cpu: cpu_time(Path::new(&format!("/proc/{pid}")))?,
+        resident_bytes: bytes_field(&format!("/proc/{pid}/status"), "VmRSS")?,
+    })
+}
+
+/// Name and CPU time of each thread of a process.
+pub fn thread_cpu(pid: u32) -> Vec<(String, Duration)> {
+    let thread = |task: PathBuf| Some((read(task.join("comm"))?, cpu_time(&task)?));
+    entries(format!("/proc/{pid}/task")).filter_map(thread).collect()
+}
+
+/// The id of the process that listens on a TCP port. Processes of other users are not found.
+pub fn listening_process(port: u16) -> Option<u32> {
+    let suffix = format!(":{port:04X}");
+    let socket = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [_, local, _, LISTENING, _, _, _, _, _, inode, ..] = fields[..] else { return None };
+        local.ends_with(&suffix).then(|| PathBuf::from(format!("socket:[{inode}]")))
+    };
+    let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(read);
+    let socket = tables.find_map(|table| table.lines().find_map(socket))?;
+    let mut pids = entries("/proc").filter_map(|path| path.file_name()?.to_str()?.parse::<u32>().ok());
+    pids.find(|pid| {
+        entries(format!("/proc/{pid}/fd")).any(|fd| fs::read_link(fd).is_ok_and(|it| it == socket))
+    })
+}
+
+/// How the machine's processors have spent their time.
+pub fn cpu_ticks() -> Option<CpuTicks> {
+    let stat = read("/proc/stat")?;
+    let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|it| it.parse().ok()).collect();
+    let [_user, _nice, _system, idle, iowait, _irq, _softirq, stolen] = ticks[..] else { return None };
+    Some(CpuTicks { total: ticks.iter().sum(), idle: idle + iowait, stolen })
+}
+
+/// Describes the machine.
+pub fn machine() -> Machine {
+    Machine {
+        processor: field("/proc/cpuinfo", "model name"),
+        memory_bytes: bytes_field("/proc/meminfo", "MemTotal"),
+        kernel: read("/proc/sys/kernel/osrelease"),
+    }
+}
+
+fn cpu_time(task: &Path) -> Option<Duration> {
+    let stat = read(task.join("stat"))?;
+    // The name in parentheses may contain anything. User and system time are fields 14 and 15.
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks: u64 = times.map(|it| it.parse::<u64>().ok()).sum::<Option<_>>()?;
+    Some(Duration::from_millis(ticks * TICK_MS))
+}
+
+fn read(path: impl AsRef<Path>) -> Option<String> {
+    Some(fs::read_to_string(path).ok()?.trim().to_owned())
+}
+
+fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn field(path: &str, name: &str) -> Option<String> {
+    Some(read(path)?.lines().find(|line| line.starts_with(name))?.split_once(':')?.1.trim().to_owned())
+}
+
+fn bytes_field(path: &str, name: &str) -> Option<u64> {
+    Some(field(path, name)?.strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
+}

@@ -1,0 +1,29 @@
+//! Everything that differs between operating systems.
+//!
+//! `linux` and `portable` implement the same functions. `portable` serves macOS and other Unix systems, and
+//! the tests also run it on Linux. Statistics that a system does not provide are `None` or empty.
+
+mod allocator;
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
+mod posix;
+mod stats;
+#[cfg(test)]
+mod tests;
+
+#[cfg(target_os = "linux")]
+use linux as native;
+#[cfg(not(target_os = "linux"))]
+use portable as native;
+
+pub use allocator::raise_malloc_thresholds;
+pub use native::{
+    cpu_ticks, end_with_parent, listening_process, machine, preallocate, process_usage, thread_cpu,
+};
+pub use posix::{canonical_host_name, host_name, process_exists, raise_open_file_limit};
+pub use stats::{CpuTicks, Machine, ProcessUsage};
+
+/// Whether `SO_REUSEADDR` lets two sockets bind the same address while at most one of them listens.
+pub(crate) const SHARES_BOUND_PORTS: bool = cfg!(target_os = "linux");

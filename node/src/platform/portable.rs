@@ -1,0 +1,83 @@
+//! The implementation for Unix systems other than Linux: polling and standard tools.
+#![cfg_attr(target_os = "linux", allow(unreachable_pub))]
+
+use std::fs::File;
+use std::io;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::{Signal, getpid, kill_process};
+
+use super::posix::check_parent;
+use super::stats::{CpuTicks, Machine, ProcessUsage};
+
+const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Has SIGTERM sent to this process when process `parent` exits.
+///
+/// # Errors
+/// The parent has already exited, or no thread can be started.
+pub fn end_with_parent(parent: u32) -> io::Result<()> {
+    check_parent(parent)?;
+    let watch = move || {
+        while check_parent(parent).is_ok() {
+            std::thread::sleep(PARENT_POLL_INTERVAL);
+        }
+        kill_process(getpid(), Signal::TERM)
+    };
+    crate::spawn_named("parent-watch", watch).map(drop)
+}
+
+/// Does nothing: preallocation is only a hint, and POSIX cannot reserve space without growing the file.
+///
+/// # Errors
+/// None on this system.
+pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
+    Ok(())
+}
+
+/// CPU time and memory of a process, from `ps`.
+pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
+    parse_usage(&output("ps", &["-o", "rss=", "-o", "time=", "-p", &pid.to_string()])?)
+}
+
+/// Parses `KiB [[days-]hours:]minutes:seconds[.fraction]`.
+pub(super) fn parse_usage(line: &str) -> Option<ProcessUsage> {
+    let (kib, time) = line.split_once(' ')?;
+    let parts = time.trim().rsplit([':', '-']).zip([1.0, 60.0, 3600.0, 86_400.0]);
+    let seconds = parts.map(|(part, unit)| Some(part.parse::<f64>().ok()? * unit)).sum::<Option<f64>>()?;
+    Some(ProcessUsage {
+        cpu: Duration::try_from_secs_f64(seconds).ok()?,
+        resident_bytes: kib.parse::<u64>().ok()? * 1024,
+    })
+}
+
+/// Empty: no standard tool reports threads by name.
+pub fn thread_cpu(_pid: u32) -> Vec<(String, Duration)> {
+    Vec::new()
+}
+
+/// The id of the process that listens on a TCP port, from `lsof`.
+pub fn listening_process(port: u16) -> Option<u32> {
+    output("lsof", &["-t", "-n", &format!("-iTCP:{port}"), "-sTCP:LISTEN"])?.lines().next()?.parse().ok()
+}
+
+/// `None`: no standard tool reports these counters.
+pub fn cpu_ticks() -> Option<CpuTicks> {
+    None
+}
+
+/// Describes the machine.
+pub fn machine() -> Machine {
+    let sysctl = |name| output("sysctl", &["-n", name]);
+    Machine {
+        processor: sysctl("machdep.cpu.brand_string").or_else(|| sysctl("hw.model")),
+        memory_bytes: sysctl("hw.memsize").or_else(|| sysctl("hw.physmem")).and_then(|it| it.parse().ok()),
+        kernel: output("uname", &["-r"]),
+    }
+}
+
+fn output(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).env("LC_ALL", "C").output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
