@@ -1,1 +1,31 @@
 //! Checks a history of writes and reads for lost, duplicated and reordered records.
+//!
+//! A test keeps one [`History`] per partition. It records what producers sent, what was acknowledged, what
+//! was read and, at the end, what each replica holds. [`History::check`] adds the findings to a [`Report`].
+//! A write with an unknown outcome, such as a timeout, may be in the log or not. A history takes about eight
+//! bytes per record, and a report keeps only a few examples of each anomaly.
+//!
+//! ```
+//! use minikafka_history::{Anomaly, History, RecordId, Report};
+//! use minikafka_model::{BrokerId, Offset};
+//!
+//! let mut history = History::new("orders-0");
+//! let record = RecordId { producer: 1, sequence: 0 };
+//! history.sent(record);
+//! history.acknowledged(Offset(0), record);
+//! history.final_log(BrokerId(1), Offset(0), []);
+//!
+//! let mut report = Report::default();
+//! history.check(&mut report);
+//! assert_eq!(report.count(Anomaly::Lost), 1);
+//! ```
+
+mod history;
+mod observations;
+mod report;
+#[cfg(test)]
+mod tests;
+
+pub use history::History;
+pub use observations::RecordId;
+pub use report::{Anomaly, Findings, Report};
