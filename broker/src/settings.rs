@@ -198,15 +198,33 @@ impl BrokerSettings {
             high_watermark_checkpoint_interval: config
                 .millis("replica.high.watermark.checkpoint.interval.ms"),
             recovery_point_checkpoint_interval: config.millis("log.flush.offset.checkpoint.interval.ms"),
-            flush_interval: config.millis("log.flush.scheduler.interval.ms").min(FOR_EVER),
+            flush_interval: flush_interval(&config),
             retention_check_interval: config.millis("log.retention.check.interval.ms"),
-            retention_first: config.millis("log.initial.task.delay.ms"),
+            retention_first: first_retention_check(&config),
             producer_id_expiration: config.millis("producer.id.expiration.ms"),
             producer_id_expiration_interval: config.millis("producer.id.expiration.check.interval.ms"),
             recovery_threads: config.size("num.recovery.threads.per.data.dir"),
             config,
         })
     }
+}
+
+/// Kafka never checks `flush.ms` unless the scheduler's interval is set too. Here it works on its own.
+fn flush_interval(config: &Resolved) -> Duration {
+    const KEY: &str = "log.flush.scheduler.interval.ms";
+    if config.is_given(KEY) { config.millis(KEY).min(FOR_EVER) } else { Duration::from_secs(1) }
+}
+
+/// A short check interval shortens the default delay, but not one that was set explicitly.
+fn first_retention_check(config: &Resolved) -> Duration {
+    const KEY: &str = "log.initial.task.delay.ms";
+    let limit =
+        if config.is_given(KEY) { FOR_EVER } else { config.millis("log.retention.check.interval.ms") };
+    config.millis(KEY).min(limit)
+}
+
+fn address(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 fn idle(ms: i64) -> Duration {
@@ -216,17 +234,17 @@ fn idle(ms: i64) -> Duration {
 
 /// The listeners of the broker's role: those of the controller's are not its.
 fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> {
-    let controllers = config.list("controller.listener.names");
+    let controllers = config.controller_listeners();
     let advertised = config.advertised_listeners().map_err(SettingsError)?;
     let told = |name: &str| {
         let found = advertised.iter().find(|it| it.name == name)?;
-        config.is_given("advertised.listeners").then(|| (found.host.clone(), found.port))
+        config.text("advertised.listeners").map(|_| (found.host.clone(), found.port))
     };
     let bound: Vec<ListenerSettings> = config
         .listeners()
         .map_err(SettingsError)?
         .into_iter()
-        .filter(|it| !controllers.contains(&it.name.as_str()))
+        .filter(|it| !controllers.contains(&it.name))
         .map(|it| ListenerSettings { advertised: told(&it.name), bind: (it.host, it.port), name: it.name })
         .collect();
     let inter_broker = config.inter_broker_listener();
@@ -239,15 +257,16 @@ fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> 
 }
 
 fn controllers(config: &Resolved) -> Result<Vec<ControllerAddress>, SettingsError> {
-    let voters = config.voters().map_err(SettingsError)?.into_iter().map(|voter| ControllerAddress {
-        id: Some(voter.id),
-        address: format!("{}:{}", voter.host, voter.port),
-    });
+    let voters = config
+        .voters()
+        .map_err(SettingsError)?
+        .into_iter()
+        .map(|voter| ControllerAddress { id: Some(voter.id), address: address(&voter.host, voter.port) });
     let bootstrap = config
         .bootstrap_controllers()
         .map_err(SettingsError)?
         .into_iter()
-        .map(|(host, port)| ControllerAddress { id: None, address: format!("{host}:{port}") });
+        .map(|(host, port)| ControllerAddress { id: None, address: address(&host, port) });
     let all: Vec<ControllerAddress> = voters.chain(bootstrap).collect();
     if all.is_empty() {
         let keys = "controller.quorum.voters or controller.quorum.bootstrap.servers";

@@ -1,13 +1,16 @@
 //! `minikafka configs`: values, where each comes from, and how to change them.
 
 use comfy_table::{Table, presets};
-use minikafka_client::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+use minikafka_client::{Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use minikafka_model::BrokerId;
+use minikafka_model::config::{Scope, min_isr_warning, setting_warning};
 use serde_json::{Value, json};
 
 use super::connect::{connect, run};
 use crate::args::{Configs, ConfigsDescribe, Connection, Output, Whose};
 use crate::failure::{Outcome, answer};
+
+const MIN_ISR: &str = "min.insync.replicas";
 
 /// `minikafka configs ...`.
 pub(crate) fn configs(asked: &Configs) -> Outcome {
@@ -105,6 +108,48 @@ fn object(entry: &ConfigEntry) -> Value {
     })
 }
 
+fn warn(warning: Option<String>) {
+    if let Some(warning) = warning {
+        eprintln!("warning: {warning}");
+    }
+}
+
+/// Prints a warning for each setting of a new topic that has no effect.
+pub(super) async fn warn_for_new_topic(
+    admin: &Admin,
+    configs: &[(String, String)],
+    replication_factor: Option<i16>,
+) {
+    for (key, value) in configs {
+        warn(setting_warning(Scope::Topic, key, value));
+    }
+    let minimum = match configs.iter().rfind(|(key, _)| key == MIN_ISR) {
+        Some((_, value)) => Some(value.clone()),
+        None => default_min_isr(admin).await,
+    };
+    let replicas = replication_factor.and_then(|factor| usize::try_from(factor).ok());
+    warn(minimum.zip(replicas).and_then(|(minimum, replicas)| min_isr_warning(&minimum, replicas)));
+}
+
+/// Errors are ignored, because the topic has already been created.
+async fn default_min_isr(admin: &Admin) -> Option<String> {
+    let defaults = admin.describe_configs(&ConfigResource::ClusterDefault, None).await.ok()?;
+    defaults.into_iter().find(|entry| entry.name == MIN_ISR)?.value
+}
+
+/// Errors are ignored, because the change has already been accepted.
+async fn change_warning(admin: &Admin, resource: &ConfigResource, key: &str, value: &str) -> Option<String> {
+    match resource {
+        ConfigResource::Topic(name) if key == MIN_ISR => {
+            let topics = admin.describe_topics(std::slice::from_ref(name)).await.ok()?;
+            min_isr_warning(value, topics.first()?.partitions.values().next()?.replicas.len())
+        }
+        ConfigResource::Topic(_) => setting_warning(Scope::Topic, key, value),
+        ConfigResource::Broker(_) => setting_warning(Scope::Broker, key, value),
+        _ => setting_warning(Scope::ClusterDefault, key, value),
+    }
+}
+
 async fn change(
     whose: &Whose,
     changes: &[(String, ConfigChange)],
@@ -114,6 +159,11 @@ async fn change(
     let client = connect(connection, &[]).await?;
     let resource = resource(whose);
     client.admin().alter_configs(&resource, changes, validate_only).await?;
+    for (key, change) in changes {
+        if let ConfigChange::Set(value) = change {
+            warn(change_warning(&client.admin(), &resource, key, value).await);
+        }
+    }
     match connection.output {
         Output::Table => {
             let could = if validate_only { "could be " } else { "" };

@@ -5,7 +5,7 @@ use minikafka_model::{BrokerId, ErrorCode};
 use serde_json::json;
 
 use super::connect::{connect, run};
-use super::{describe, watch};
+use super::{configs, describe, watch};
 use crate::args::{Output, Topic, TopicAlter, TopicCreate, TopicDelete, TopicList};
 use crate::failure::{Failure, Outcome, answer};
 
@@ -42,6 +42,9 @@ async fn create(asked: &TopicCreate) -> Outcome {
     let client = connect(&asked.connection, &[]).await?;
     let results = client.admin().create_topics(&[topic], asked.validate_only).await?;
     let result = results.into_iter().next().map(|(_, result)| result);
+    if let Some(Ok(created)) = &result {
+        configs::warn_for_new_topic(&client.admin(), &asked.config, created.replication_factor).await;
+    }
     match result {
         Some(Ok(created)) => match asked.connection.output {
             Output::Table if asked.validate_only => answer(&format!("Topic {name} could be created.")),

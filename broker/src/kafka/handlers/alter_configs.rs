@@ -15,6 +15,7 @@ use minikafka_proto::cluster::{
 };
 use minikafka_wire::{alter_configs as whole, incremental_alter_configs as single};
 
+use super::config_warnings::warn_for_resource;
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use super::log_level;
 use super::outcome::{Told, of_items};
@@ -77,6 +78,15 @@ pub(crate) async fn incremental(
     let validate_only = request.validate_only;
     let command = |resources| IncrementalAlterConfigs { resources, validate_only };
     let told = settled(judged, command, &forwarder).await;
+    let setting = [ConfigOperation::Set as i8, ConfigOperation::Append as i8];
+    for (resource, (code, _)) in request.resources.iter().zip(&told) {
+        if *code == ErrorCode::None && !validate_only {
+            for config in resource.configs.iter().filter(|it| setting.contains(&it.config_operation)) {
+                let (kind, value) = (resource.resource_type, config.value.as_deref().unwrap_or_default());
+                warn_for_resource(&image, kind, &resource.resource_name, &config.name, value);
+            }
+        }
+    }
     let response = |(it, (code, error_message)): (single::ConfigResource, Told)| single::ResourceResponse {
         error_code: code.code(),
         error_message,
@@ -127,6 +137,14 @@ pub(crate) async fn replace(
     let judged = request.resources.iter().map(judge).collect();
     let validate_only = request.validate_only;
     let told = settled(judged, |resources| AlterConfigs { resources, validate_only }, &forwarder).await;
+    for (resource, (code, _)) in request.resources.iter().zip(&told) {
+        if *code == ErrorCode::None && !validate_only {
+            for config in &resource.configs {
+                let (kind, value) = (resource.resource_type, config.value.as_deref().unwrap_or_default());
+                warn_for_resource(&image, kind, &resource.resource_name, &config.name, value);
+            }
+        }
+    }
     let response = |(it, (code, error_message)): (whole::ConfigResource, Told)| whole::ResourceResponse {
         error_code: code.code(),
         error_message,

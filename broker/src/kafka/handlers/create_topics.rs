@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_model::config::ConfigSource;
 use minikafka_model::{ErrorCode, Uuid};
 use minikafka_proto::cluster::{self, CreateTopic, CreateTopics, CreatedTopic, ReplicaAssignment};
 use minikafka_wire::create_topics::{
     CreatableTopic, CreateTopicsRequest, CreateTopicsResponse, TopicConfig, TopicResult,
 };
 
+use super::config_warnings::{MIN_ISR, warn_for_topic};
 use super::outcome::{code_of, told};
 use crate::controller_link::Forwarder;
 
@@ -27,7 +29,20 @@ pub(crate) async fn handle(request: CreateTopicsRequest, forwarder: Forwarder) -
     if !wanted.is_empty() {
         results.extend(forwarded(&wanted, &request, &forwarder).await);
     }
+    if !request.validate_only {
+        results.iter().for_each(log_warnings);
+    }
     CreateTopicsResponse { topics: results, ..CreateTopicsResponse::default() }
+}
+
+/// Checks the topic's own settings, and `min.insync.replicas` even if it is inherited.
+fn log_warnings(topic: &TopicResult) {
+    let replicas = usize::try_from(topic.replication_factor).ok();
+    for config in topic.configs.iter().flatten() {
+        if config.config_source == ConfigSource::Topic.code() || config.name == MIN_ISR {
+            warn_for_topic(&topic.name, replicas, &config.name, config.value.as_deref().unwrap_or_default());
+        }
+    }
 }
 
 async fn forwarded(

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_metadata::{PartitionState, TopicImage};
+use minikafka_model::config::Resolved;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
 use minikafka_wire::metadata::{
@@ -47,7 +48,8 @@ pub(crate) fn handle(
         named.for_each(|topic| topic.topic_authorized_operations = TOPIC_OPERATIONS);
     }
     if !missing.is_empty() {
-        forwarder.order(CreateTopics { topics: missing, validate_only: false }, settings.request_timeout);
+        let topics = missing.into_iter().map(|name| auto_created(name, &settings.config)).collect();
+        forwarder.order(CreateTopics { topics, validate_only: false }, settings.request_timeout);
     }
     let cluster_operations = request.include_cluster_authorized_operations;
     MetadataResponse {
@@ -65,6 +67,17 @@ pub(crate) fn handle(
         topics,
         cluster_authorized_operations: if cluster_operations { CLUSTER_OPERATIONS } else { i32::MIN },
         ..MetadataResponse::default()
+    }
+}
+
+/// Uses the partition count and replication factor set on this broker, else the controller's (-1).
+fn auto_created(name: String, config: &Resolved) -> CreateTopic {
+    let explicit = |key| i32::try_from(config.int(key)).ok().filter(|_| config.is_given(key)).unwrap_or(-1);
+    CreateTopic {
+        name,
+        partitions: explicit("num.partitions"),
+        replication_factor: explicit("default.replication.factor"),
+        ..CreateTopic::default()
     }
 }
 
@@ -107,7 +120,7 @@ fn by_name(
     version: i16,
     view: &ClusterView<'_>,
     create: bool,
-    missing: &mut Vec<CreateTopic>,
+    missing: &mut Vec<String>,
 ) -> Vec<MetadataTopic> {
     let mut seen = BTreeSet::new();
     let (mut topics, mut errors) = (Vec::new(), Vec::new());
@@ -119,12 +132,7 @@ fn by_name(
         } else {
             errors.push(failed(ErrorCode::UnknownTopicOrPartition, Some(name), Uuid::ZERO));
             if create {
-                missing.push(CreateTopic {
-                    name: name.to_owned(),
-                    partitions: -1,
-                    replication_factor: -1,
-                    ..CreateTopic::default()
-                });
+                missing.push(name.to_owned());
             }
         }
     }

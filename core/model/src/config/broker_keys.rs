@@ -1,5 +1,5 @@
-//! Every key of a broker's or controller's configuration that Kafka 4.4 knows, with its type, default, range and how it can be changed
-//! while the node runs; and ours, which begin with `minikafka.`.
+//! The broker and controller keys of Kafka 4.4 and the `minikafka.*` keys, each with its type, default, valid
+//! values and update mode.
 
 use super::key::Check::{
     Any, AtLeast, Between, EachOf, Fraction, GzipLevel, NonEmpty, OneOf, OneOfIgnoringCase,
@@ -18,7 +18,7 @@ const fn key(
     KeyDef { name, kind, default, check, update }
 }
 
-/// In the order of the names.
+/// Sorted by name.
 #[rustfmt::skip]
 pub(super) const BROKER_KEYS: &[KeyDef] = &[
     key("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), AtLeast(0), ReadOnly),
@@ -402,7 +402,7 @@ pub(super) const BROKER_KEYS: &[KeyDef] = &[
     key("unstable.feature.versions.enable", Boolean, Some("false"), Any, ReadOnly),
 ];
 
-/// Keys of minikafka alone.
+/// Keys specific to minikafka, sorted by name.
 #[rustfmt::skip]
 pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.cluster.id", String, None, NonEmpty, ReadOnly),
@@ -410,12 +410,14 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.http.listen", String, None, NonEmpty, ReadOnly),
     key("minikafka.lab.faults.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.log.format", String, Some("text"), OneOf(&["text", "json"]), ReadOnly),
+    key("minikafka.log.scrub.bytes.per.second", Long, Some("8388608"), AtLeast(0), ReadOnly),
+    key("minikafka.log.scrub.interval.ms", Long, Some("3600000"), AtLeast(1), ReadOnly),
     key("minikafka.ready.file", String, None, NonEmpty, ReadOnly),
     key("minikafka.replica.fetch.max.outstanding", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.replica.fetcher.spread", String, Some("even"), OneOf(&["even", "kafka"]), ReadOnly),
 ];
 
-/// Keys that Kafka takes and does not name in DescribeConfigs.
+/// Keys that Kafka accepts but omits from DescribeConfigs.
 pub(super) const INTERNAL_KEYS: &[&str] = &[
     "controller.performance.always.log.threshold.ms",
     "controller.performance.sample.period.ms",

@@ -1,14 +1,14 @@
-//! What every change of a configuration has to keep to, whatever it changes.
+//! Validation shared by AlterConfigs and IncrementalAlterConfigs.
 
 use std::collections::BTreeSet;
 
-/// What a resource hears that is changed twice in one request.
+/// The error message for a resource that appears twice in one request.
 pub const EACH_ONCE: &str = "Each resource must appear at most once.";
 
-/// No key twice, and none (`true`) without the value that it needs.
+/// Rejects duplicate keys and missing values. Each item is a key and whether its value is missing.
 ///
 /// # Errors
-/// Kafka's words, to go with INVALID_REQUEST.
+/// Kafka's message for INVALID_REQUEST.
 pub fn check_changed_keys<'a>(keys: impl IntoIterator<Item = (&'a str, bool)>) -> Result<(), String> {
     let (mut seen, mut lacking) = (BTreeSet::new(), Vec::new());
     for (key, lacks) in keys {

@@ -1,14 +1,22 @@
-//! Which of Kafka's keys do something here. The others are accepted, and whoever sets one is told that it has no effect, and why.
+//! Which of Kafka's keys are implemented. The others are accepted, with a warning that gives the reason.
+//!
+//! `tests/e2e/test_config_coverage.py` requires a behavioural test for every implemented key.
 
-/// Keys of the broker or the controller that work.
-const WORKS: &[&str] = &[
+use super::key::items;
+use super::{broker_key, topic_key};
+
+/// The implemented broker and controller keys, apart from `minikafka.*`.
+const IMPLEMENTED: &[&str] = &[
     "advertised.listeners",
     "auto.create.topics.enable",
     "auto.leader.rebalance.enable",
     "broker.heartbeat.interval.ms",
+    "broker.id",
     "broker.rack",
     "broker.session.timeout.ms",
+    "compression.gzip.level",
     "compression.type",
+    "compression.zstd.level",
     "connections.max.idle.ms",
     "controlled.shutdown.enable",
     "controller.listener.names",
@@ -53,6 +61,7 @@ const WORKS: &[&str] = &[
     "log.segment.delete.delay.ms",
     "max.connections",
     "max.incremental.fetch.session.cache.slots",
+    "max.request.partition.size.limit",
     "message.max.bytes",
     "metadata.log.dir",
     "metadata.log.max.record.bytes.between.snapshots",
@@ -60,6 +69,7 @@ const WORKS: &[&str] = &[
     "min.insync.replicas",
     "node.id",
     "num.partitions",
+    "num.recovery.threads.per.data.dir",
     "num.replica.fetchers",
     "process.roles",
     "producer.id.expiration.check.interval.ms",
@@ -76,103 +86,186 @@ const WORKS: &[&str] = &[
     "unclean.leader.election.interval.ms",
 ];
 
-/// Why a key does nothing, by how its name begins or by a word in it; the first that fits.
+/// Implemented keys that Kafka can update at run time but minikafka cannot.
+const READ_AT_START: &[&str] =
+    &["listener.security.protocol.map", "listeners", "num.recovery.threads.per.data.dir"];
+
+const AUTHENTICATION: &str = "authentication is not implemented";
+const COMPACTION: &str = "log compaction is not implemented";
+const CONSUMER_GROUPS: &str = "consumer groups are not implemented";
+const QUOTAS: &str = "quotas and throttles are not implemented";
+const SHARE_GROUPS: &str = "share groups are not implemented";
+const TIERED_STORAGE: &str = "tiered storage is not implemented";
+const TRANSACTIONS: &str = "transactions are not implemented";
+const ONE_DIRECTORY: &str = "a broker has one log directory";
+const METADATA_LOG: &str = "the metadata log is trimmed by snapshots and has no other settings";
+const OTHERWISE: &str = "this Kafka feature is not implemented";
+
+/// Why a key has no effect, by a part of its name. The first match applies. A topic key that matches no
+/// entry is implemented.
 const REASONS: &[(&str, &str)] = &[
-    ("sasl.", "there is no authentication yet"),
-    (".sasl.", "there is no authentication yet"),
-    ("ssl.", "there is no TLS yet"),
-    (".ssl.", "there is no TLS yet"),
-    ("security", "there is no authentication yet"),
-    ("authorizer", "there are no access rules yet"),
-    ("delegation.token", "there are no delegation tokens"),
-    ("principal.builder", "there is no authentication yet"),
-    ("group.share", "there are no share groups"),
-    ("share.", "there are no share groups"),
-    ("group.", "there are no consumer groups yet"),
-    ("offsets.", "there are no consumer groups yet"),
-    ("offset.metadata", "there are no consumer groups yet"),
-    ("errors.deadletterqueue", "there are no share groups"),
-    ("transaction", "there are no transactions yet"),
-    ("add.partitions.to.txn", "there are no transactions yet"),
-    ("remote.", "there is no tiered storage"),
-    ("log.remote", "there is no tiered storage"),
-    ("log.local", "there is no tiered storage"),
-    ("quota", "there are no quotas yet"),
-    ("throttle", "there are no quotas yet"),
-    ("client.quota", "there are no quotas yet"),
-    ("connection.creation.rate", "there are no quotas yet"),
-    ("log.cleaner", "there is no compaction yet"),
-    ("compression.", "the codec's default level is used"),
-    ("metric", "there are no metrics reporters"),
-    ("telemetry", "there is no telemetry API"),
-    ("cordoned", "a broker has one log directory"),
-    ("num.network.threads", "minikafka.front.threads sets the threads of the front door"),
-    ("num.io.threads", "requests are handled by the threads of the front door"),
-    ("log.flush", "the log start is written down together with the recovery point"),
-    ("socket.", "the kernel sizes its buffers"),
+    ("sasl.", AUTHENTICATION),
+    ("ssl.", "TLS is not implemented"),
+    ("security", AUTHENTICATION),
+    ("authorizer", "ACLs are not implemented"),
+    ("auth", AUTHENTICATION),
+    ("delegation.token", "delegation tokens are not implemented"),
+    ("principal.builder", AUTHENTICATION),
+    ("remote.", TIERED_STORAGE),
+    ("local.retention", TIERED_STORAGE),
+    ("tiered", TIERED_STORAGE),
+    ("share.", SHARE_GROUPS),
+    ("deadletterqueue", SHARE_GROUPS),
+    ("group.", CONSUMER_GROUPS),
+    ("offsets.", CONSUMER_GROUPS),
+    ("offset.metadata", CONSUMER_GROUPS),
+    ("transaction", TRANSACTIONS),
+    ("add.partitions.to.txn", TRANSACTIONS),
+    ("quota", QUOTAS),
+    ("throttle", QUOTAS),
+    ("connection.creation.rate", QUOTAS),
+    ("max.connections.per.ip", "connections are limited only in total, by max.connections"),
+    ("log.cleaner", COMPACTION),
+    ("compaction", COMPACTION),
+    ("cleanable", COMPACTION),
+    ("delete.retention.ms", COMPACTION),
+    ("compression.lz4.level", "the lz4 encoder has only one level"),
+    ("max.decompressed.message.bytes", "the limit is fixed at 128 MiB"),
+    ("metric", "metrics are served at /metrics, without reporters or sampling"),
+    ("telemetry", "client telemetry is not implemented"),
+    ("log.dir", ONE_DIRECTORY),
+    ("num.network.threads", "use minikafka.front.threads to set the number of network threads"),
+    ("num.io.threads", "requests are handled on the network threads (minikafka.front.threads)"),
+    ("log.flush.start.offset", "log start offsets are checkpointed together with the recovery points"),
+    ("metadata.log.segment", METADATA_LOG),
+    ("metadata.max.retention", METADATA_LOG),
+    ("purgatory", "completed requests are removed immediately"),
+    ("replica.fetch.min.bytes", "a leader responds to a follower as soon as it has any records"),
     ("replica.socket", "followers fetch over gRPC"),
-    ("class.name", "there are no Java classes"),
+    ("buffer.bytes", "the kernel sizes the socket buffers"),
+    (".class", "Java plugins cannot be loaded"),
+    ("listener.name.", "per-listener settings are not implemented"),
 ];
 
-const OTHERWISE: &str = "this part of Kafka is not there";
-
-/// `None` for a key that works, else why it does nothing.
-pub(super) fn no_effect(key: &str) -> Option<&'static str> {
-    if key.starts_with("minikafka.") || WORKS.contains(&key) {
-        return None;
-    }
-    let reason = REASONS.iter().find(|(part, _)| {
-        if part.ends_with('.') && !part.starts_with('.') { key.starts_with(part) } else { key.contains(part) }
-    });
-    Some(reason.map_or(OTHERWISE, |(_, reason)| reason))
+/// Where a setting is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// In a node's properties file, environment or command line.
+    Static,
+    /// At run time, for all brokers.
+    ClusterDefault,
+    /// At run time, for one broker.
+    Broker,
+    /// On a topic.
+    Topic,
 }
 
-/// Why a key of topics does nothing.
-const TOPIC_REASONS: &[(&str, &str)] = &[
-    ("compression.lz4.level", "lz4 has one level here"),
-    ("delete.retention.ms", "there is no compaction yet"),
-    ("errors.deadletterqueue.group.enable", "there are no share groups"),
-    ("follower.replication.throttled.replicas", "there are no quotas yet"),
-    ("leader.replication.throttled.replicas", "there are no quotas yet"),
-    ("local.retention.bytes", "there is no tiered storage"),
-    ("local.retention.ms", "there is no tiered storage"),
-    ("max.compaction.lag.ms", "there is no compaction yet"),
-    ("max.decompressed.message.bytes", "the limit is the same for all topics (128 MiB)"),
-    ("min.cleanable.dirty.ratio", "there is no compaction yet"),
-    ("min.compaction.lag.ms", "there is no compaction yet"),
-    ("remote.copy.lag.bytes", "there is no tiered storage"),
-    ("remote.copy.lag.ms", "there is no tiered storage"),
-    ("remote.log.copy.disable", "there is no tiered storage"),
-    ("remote.log.delete.on.disable", "there is no tiered storage"),
-    ("remote.storage.enable", "there is no tiered storage"),
-];
+fn reason(key: &str) -> Option<&'static str> {
+    REASONS.iter().find(|(part, _)| key.contains(part)).map(|(_, reason)| *reason)
+}
 
-/// `None` for a key of topics that works, else why it does nothing.
+/// Returns why a broker key has no effect, or `None` if it is implemented.
+pub(super) fn no_effect(key: &str) -> Option<&'static str> {
+    match broker_key(key) {
+        Some(_) if key.starts_with("minikafka.") || IMPLEMENTED.contains(&key) => None,
+        Some(_) => reason(key).or(Some(OTHERWISE)),
+        None => reason(key).or(Some("there is no broker key with this name")),
+    }
+}
+
+/// Returns why a topic key has no effect, or `None` if it is implemented.
 pub fn topic_no_effect(key: &str) -> Option<&'static str> {
-    TOPIC_REASONS.iter().find(|(name, _)| *name == key).map(|(_, reason)| *reason)
+    reason(topic_key(key)?.name)
+}
+
+/// Returns why this value of an implemented key is ignored, if it is.
+pub(super) fn ignored_value(key: &str, value: &str) -> Option<&'static str> {
+    let must_be_positive = matches!(
+        key,
+        "controller.quorum.election.backoff.max.ms"
+            | "controller.quorum.election.timeout.ms"
+            | "controller.quorum.fetch.timeout.ms"
+            | "controller.quorum.request.timeout.ms"
+            | "log.roll.ms"
+    );
+    (must_be_positive && value.trim().parse::<i64>().is_ok_and(|number| number < 1))
+        .then_some("values below 1 are ignored")
+}
+
+/// Returns the warning for a setting that is accepted but does not do what it does in Kafka.
+///
+/// The warning never quotes the value, which may be a secret.
+pub fn setting_warning(scope: Scope, key: &str, value: &str) -> Option<String> {
+    let reason = match scope {
+        Scope::Topic => topic_no_effect(key),
+        Scope::Broker | Scope::ClusterDefault if READ_AT_START.contains(&key) => {
+            Some("it cannot be changed at run time; set it in the broker's configuration file and restart")
+        }
+        Scope::Broker if key == "unclean.leader.election.enable" => {
+            Some("the controller ignores per-broker values; set it on the topic or for all brokers")
+        }
+        Scope::Static | Scope::Broker | Scope::ClusterDefault => {
+            no_effect(key).or_else(|| ignored_value(key, value))
+        }
+    };
+    if let Some(reason) = reason {
+        return Some(format!("{} has no effect in minikafka: {reason}", key.escape_debug()));
+    }
+    let compacts = key.ends_with("cleanup.policy") && items(value).any(|policy| policy == "compact");
+    compacts.then(|| {
+        format!(
+            "{key}=compact has no effect in minikafka except that records must have keys: {COMPACTION}. \
+             Unless the policy also includes delete, the log grows without limit"
+        )
+    })
+}
+
+/// Returns a warning if a topic's `min.insync.replicas` is above its replication factor, which caps it.
+pub fn min_isr_warning(min_insync_replicas: &str, replication_factor: usize) -> Option<String> {
+    let minimum: usize = min_insync_replicas.trim().parse().ok()?;
+    (minimum > replication_factor).then(|| {
+        format!(
+            "min.insync.replicas={minimum} is greater than the replication factor, so the effective minimum \
+             is {replication_factor}; use a replication factor of at least {minimum} to require {minimum} \
+             copies of each write"
+        )
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{broker_key, topic_key};
+    use crate::config::topic_keys::SYNONYMS;
 
     #[test]
-    fn what_works_is_a_key() {
-        for key in WORKS {
-            assert!(broker_key(key).is_some(), "{key}");
-        }
-        for (key, _) in TOPIC_REASONS {
-            assert!(topic_key(key).is_some(), "{key}");
+    fn implemented_keys_exist() {
+        for key in IMPLEMENTED.iter().chain(READ_AT_START) {
+            assert_eq!(no_effect(key), None, "{key}");
         }
     }
 
     #[test]
-    fn what_does_nothing_says_why() {
-        assert_eq!(no_effect("min.insync.replicas"), None);
-        assert_eq!(no_effect("minikafka.cluster.id"), None);
-        assert_eq!(no_effect("sasl.enabled.mechanisms"), Some("there is no authentication yet"));
-        assert_eq!(no_effect("group.share.enable"), Some("there are no share groups"));
-        assert_eq!(no_effect("background.threads"), Some(OTHERWISE));
+    fn a_topic_key_and_its_broker_defaults_are_classified_alike() {
+        for (topic, synonyms) in SYNONYMS {
+            for (broker, _) in *synonyms {
+                assert_eq!(no_effect(broker), topic_no_effect(topic), "{broker}");
+            }
+        }
+    }
+
+    #[test]
+    fn warnings_depend_on_scope_and_value() {
+        for (scope, key, value, reason) in [
+            (Scope::Static, "background.threads", "3", OTHERWISE),
+            (Scope::Static, "controller.quorum.fetch.timeout.ms", "0", "below 1"),
+            (Scope::Topic, "cleanup.policy", "delete, compact", COMPACTION),
+            (Scope::Broker, "listeners", "A://:1", "restart"),
+            (Scope::Broker, "minikafka.a\nb", "1", "minikafka.a\\nb has no effect"),
+            (Scope::ClusterDefault, "cleanup.policy", "compact", "no broker key"),
+        ] {
+            assert!(setting_warning(scope, key, value).expect(key).contains(reason), "{key}");
+        }
+        assert_eq!(setting_warning(Scope::Static, "listeners", "A://:1"), None);
+        assert_eq!(setting_warning(Scope::Topic, "cleanup.policy", "delete"), None);
     }
 }

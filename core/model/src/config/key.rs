@@ -1,5 +1,5 @@
-//! What is known of one configuration key, and whether a text is a value of it. The words of a refusal are Kafka's: they reach
-//! users through CreateTopics and the tools.
+//! The definition of a configuration key and the validation of its values. Error messages match Kafka's,
+//! because clients and tools show them to users.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,9 +17,9 @@ pub enum Kind {
     Short,
     /// 64 bits.
     Long,
-    /// A number with a fraction.
+    /// A floating-point number.
     Double,
-    /// Words with commas between.
+    /// A comma-separated list.
     List,
     /// Any text.
     String,
@@ -29,16 +29,16 @@ pub enum Kind {
     Password,
 }
 
-/// What a value of the right type must fulfil.
+/// The constraint on a value, in addition to its type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Check {
-    /// Nothing.
+    /// No constraint.
     Any,
-    /// At least this.
+    /// An inclusive lower bound.
     AtLeast(i64),
-    /// In this range, both ends included.
+    /// An inclusive range.
     Between(i64, i64),
-    /// In this range, both ends included.
+    /// An inclusive range.
     Fraction(f64, f64),
     /// One of these words.
     OneOf(&'static [&'static str]),
@@ -46,50 +46,50 @@ pub enum Check {
     OneOfIgnoringCase(&'static [&'static str]),
     /// A list of these words.
     EachOf(&'static [&'static str]),
-    /// Not the empty text.
+    /// A non-empty string.
     NonEmpty,
     /// 1 to 9, or -1.
     GzipLevel,
-    /// `*`, or `partition:broker` pairs with commas between.
+    /// `*`, or comma-separated `partition:broker` pairs.
     Throttled,
 }
 
 /// How a value can be changed while the node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
-    /// Not at all.
+    /// Changing it requires a restart.
     ReadOnly,
-    /// For each broker by itself.
+    /// For one broker at a time.
     PerBroker,
     /// For each broker or for all of them.
     ClusterWide,
 }
 
-/// One key.
+/// The definition of a key.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct KeyDef {
     /// Its name.
     pub name: &'static str,
     /// The type of its value.
     pub kind: Kind,
-    /// Its value where nothing is said; none where that is "no value".
+    /// The default value, or `None` for null.
     pub default: Option<&'static str>,
-    /// What a value must fulfil.
+    /// The constraint on a value, in addition to its type.
     pub check: Check,
     /// How it can be changed while the node runs.
     pub update: Update,
 }
 
-/// A text that is not a value of the key. Its words are Kafka's.
+/// An invalid value. The message matches Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BadValue {
-    /// The text is no such value, or the value is out of bounds.
+    /// The value has the wrong type or is out of range.
     Unfit {
         /// The key.
         key: String,
-        /// The text, or the value that it stands for; none for a secret.
+        /// The rejected value, or `None` for a secret.
         value: Option<String>,
-        /// Why not.
+        /// Why the value was rejected.
         reason: String,
     },
     /// A list with nothing between two commas.
@@ -160,15 +160,15 @@ impl KeyDef {
         self.kind == Kind::Password
     }
 
-    /// Whether DescribeConfigs names it: not Kafka's internal keys, and not ours, which no Kafka tool knows (`/v1/config` shows all).
+    /// Whether DescribeConfigs lists the key. Internal and `minikafka.*` keys appear only in `/v1/config`.
     pub fn is_described(&self) -> bool {
         !self.name.starts_with("minikafka.") && !INTERNAL_KEYS.contains(&self.name)
     }
 
-    /// Whether the text is a value of this key.
+    /// Validates a value for this key.
     ///
     /// # Errors
-    /// Why it is not.
+    /// The value has the wrong type or violates the key's constraint.
     pub fn check(&self, text: &str) -> Result<(), BadValue> {
         let unfit = |value: String, reason| BadValue::Unfit {
             key: self.name.to_owned(),
@@ -177,7 +177,7 @@ impl KeyDef {
         };
         let value = self.read(text.trim()).map_err(|reason| unfit(text.to_owned(), reason))?;
         match self.check {
-            // No item at all is a list, too.
+            // An empty list is valid.
             Check::EachOf(_)
                 if !text.trim().is_empty() && text.split(',').any(|item| item.trim().is_empty()) =>
             {
@@ -195,11 +195,12 @@ impl KeyDef {
                 );
                 Err(unfit(format!("[{}]", items(&value).collect::<Vec<_>>().join(", ")), reason))
             }
-            _ => self.judge(&value).map_err(|reason| unfit(value, reason)),
+            _ => self.check_bounds(&value).map_err(|reason| unfit(value, reason)),
         }
     }
 
-    /// The value that a text stands for, as Kafka writes it: `007` is `7`, `FALSE` is `false`. A text that is no value stays as it is.
+    /// Returns the value as Kafka prints it: `007` becomes `7` and `FALSE` becomes `false`. Text that does
+    /// not parse is returned unchanged.
     pub fn canonical(&self, text: &str) -> String {
         self.read(text.trim()).unwrap_or_else(|_| text.to_owned())
     }
@@ -236,7 +237,7 @@ impl KeyDef {
     }
 
     /// Whether a value is within its bounds.
-    fn judge(&self, value: &str) -> Result<(), String> {
+    fn check_bounds(&self, value: &str) -> Result<(), String> {
         let number = || value.parse::<i64>().unwrap_or_default();
         let real = || value.parse::<f64>().unwrap_or_default();
         match self.check {
@@ -261,7 +262,7 @@ impl KeyDef {
     }
 }
 
-/// The words of a list.
+/// Splits a list into its trimmed, non-empty items.
 pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
@@ -274,7 +275,7 @@ fn is_throttled(list: &str) -> bool {
     list == "*" || items(list).all(is_replica)
 }
 
-/// A number as `Double.toString` gives it.
+/// Formats a number like Java's `Double.toString`.
 fn java_double(number: f64) -> String {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return format!("{number:?}");

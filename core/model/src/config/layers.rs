@@ -1,17 +1,17 @@
-//! From what was given in several places to one value per key: defaults < file < environment < command line. Every problem is found,
-//! not the first alone.
+//! Merges settings into one value per key (defaults < file < environment < command line) and collects all
+//! problems.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::effect::no_effect;
+use super::effect::{Scope, setting_warning};
 use super::key::BadValue;
 use super::resolved::{Resolved, Value};
 use super::topic_keys::SYNONYMS;
 use super::{broker_key, broker_keys, topic_key, topic_keys};
 
-/// Where a value comes from, the weakest first.
+/// The source of a value, lowest precedence first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// Built in.
@@ -43,14 +43,14 @@ impl fmt::Display for Source {
     }
 }
 
-/// One setting as somebody gave it.
+/// A setting before validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Given {
     /// The key.
     pub key: String,
-    /// The text.
+    /// The value as written.
     pub value: String,
-    /// The place.
+    /// Where it was set.
     pub source: Source,
 }
 
@@ -59,21 +59,21 @@ pub struct Given {
 pub enum Problem {
     /// No such key.
     UnknownKey {
-        /// As given.
+        /// The key as written.
         key: String,
-        /// The place.
+        /// Where it was set.
         source: Source,
-        /// What may have been meant.
+        /// A suggested correction.
         hint: Option<String>,
     },
-    /// A text that is not a value of the key.
+    /// An invalid value.
     BadValue {
-        /// Why.
+        /// Why the value was rejected.
         error: BadValue,
-        /// The place.
+        /// Where it was set.
         source: Source,
     },
-    /// Something that is missing, or values that do not go together.
+    /// A required setting is missing, or settings contradict each other.
     Conflict(String),
 }
 
@@ -90,7 +90,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Something that whoever gave the configuration should know.
+/// A warning about a usable configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note(pub String);
 
@@ -100,23 +100,24 @@ impl fmt::Display for Note {
     }
 }
 
-/// What a configuration comes to.
+/// The result of [`resolve`].
 #[derive(Debug, Clone)]
 pub struct Resolution {
     /// One value per key.
     pub resolved: Resolved,
     /// Why it cannot be used; empty if it can.
     pub problems: Vec<Problem>,
-    /// What should be known about it.
+    /// Warnings to show to the user.
     pub notes: Vec<Note>,
 }
 
 /// Keys that Kafka has renamed.
 const RENAMED: &[(&str, &str)] = &[("broker.id", "node.id")];
-/// Keys of this shape set something for one listener; none of them does anything yet.
+/// The prefix of per-listener settings, which are not implemented.
 const PER_LISTENER: &str = "listener.name.";
 
-/// Takes settings in any order; the stronger place wins, and within one place the later setting.
+/// Merges and validates settings. The source with the higher precedence wins; within a source, the later
+/// setting does.
 pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
     let mut values: BTreeMap<&'static str, Value> =
         broker_keys().map(|key| (key.name, Value::default_of(key))).collect();
@@ -134,9 +135,7 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
         }
         let Some(definition) = broker_key(name) else {
             if name.starts_with(PER_LISTENER) {
-                notes.push(Note(format!(
-                    "{source}: {name} has no effect here: listeners have no settings of their own"
-                )));
+                notes.extend(warning(name, &value, &source));
             } else {
                 unknown(key, source, &mut problems, &mut notes);
             }
@@ -146,23 +145,21 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
             problems.push(Problem::BadValue { error, source });
             continue;
         }
-        if let Some(reason) = no_effect(definition.name)
-            && definition.default != Some(value.trim())
-        {
-            notes.push(Note(format!("{source}: {} has no effect here: {reason}", definition.name)));
-        }
         if let Some(known) = values.get_mut(definition.name)
-            && is_stronger(&source, known.source())
+            && takes_precedence(&source, known.source())
         {
             *known = Value::given(value.trim().to_owned(), source);
         }
     }
     let resolved = Resolved::new(values);
+    for (key, value) in resolved.entries().filter(|(key, _)| resolved.is_given(key.name)) {
+        notes.extend(warning(key.name, value.text().unwrap_or_default(), value.source()));
+    }
     if let (Some(old), Some(new)) = (ids.get("broker.id"), ids.get("node.id"))
         && old != new
     {
         problems.push(Problem::Conflict(format!(
-            "broker.id ({old}) and node.id ({new}) are one setting and must not differ; leave broker.id out"
+            "broker.id ({old}) and node.id ({new}) must be equal; remove broker.id"
         )));
     }
     if problems.is_empty() {
@@ -171,7 +168,11 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
     Resolution { resolved, problems, notes }
 }
 
-fn is_stronger(source: &Source, than: &Source) -> bool {
+fn warning(key: &str, value: &str, source: &Source) -> Option<Note> {
+    setting_warning(Scope::Static, key, value).map(|warning| Note(format!("{source}: {warning}")))
+}
+
+fn takes_precedence(source: &Source, than: &Source) -> bool {
     let rank = |source: &Source| match source {
         Source::Default => 0,
         Source::File { .. } => 1,
@@ -181,14 +182,15 @@ fn is_stronger(source: &Source, than: &Source) -> bool {
     rank(source) >= rank(than)
 }
 
-/// An error where a person wrote it, a remark where the environment may hold it for somebody else.
+/// Reports an unknown key. In the environment it is only a warning, because the variable may be meant for
+/// another program.
 fn unknown(key: String, source: Source, problems: &mut Vec<Problem>, notes: &mut Vec<Note>) {
     let hint = match topic_key(&key) {
         Some(_) => {
             let synonym = SYNONYMS.iter().find(|(topic, _)| *topic == key);
             synonym
                 .and_then(|(_, brokers)| brokers.first())
-                .map(|(broker, _)| format!("it is a key of topics, whose default is set by {broker}"))
+                .map(|(broker, _)| format!("it is a topic key; set its default with {broker}"))
         }
         None => nearest_key(&key).map(|nearest| format!("did you mean {nearest}?")),
     };
@@ -201,7 +203,7 @@ fn unknown(key: String, source: Source, problems: &mut Vec<Problem>, notes: &mut
     }
 }
 
-/// The key of brokers or topics whose name is most like this one, if one is like it at all.
+/// Returns the broker or topic key with the most similar name, if any is close.
 pub fn nearest_key(name: &str) -> Option<&'static str> {
     broker_keys()
         .chain(topic_keys())
@@ -211,7 +213,7 @@ pub fn nearest_key(name: &str) -> Option<&'static str> {
         .map(|(_, known)| known)
 }
 
-/// How many letters must be added, removed or exchanged (Levenshtein).
+/// The Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -255,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stronger_place_wins() {
+    fn the_command_line_overrides_environment_and_file() {
         let found = given(&[
             ("num.partitions", "9", Source::CommandLine),
             ("num.partitions", "7", environment()),
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn every_problem_is_told_with_its_place() {
+    fn every_problem_is_reported_with_its_source() {
         let found = given(&[
             ("min.insync.replica", "2", file(4)),
             ("num.partitions", "many", file(5)),
@@ -280,7 +282,7 @@ mod tests {
             [
                 "b.properties:4: unknown key min.insync.replica; did you mean min.insync.replicas?",
                 "b.properties:5: Invalid value many for configuration num.partitions: Not a number of type INT",
-                "command line: unknown key retention.ms; it is a key of topics, whose default is set by log.retention.ms",
+                "command line: unknown key retention.ms; it is a topic key; set its default with log.retention.ms",
             ]
         );
     }
@@ -300,7 +302,7 @@ mod tests {
             ("num.io.threads", "8", file(4)),
         ]);
         assert_eq!(found.problems, []);
-        assert_eq!(found.notes.len(), 2, "the default value is nothing to talk about: {:?}", found.notes);
+        assert_eq!(found.notes.len(), 2, "one warning per key: {:?}", found.notes);
         assert_eq!(found.resolved.int("node.id"), 1);
         let found = given(&[("broker.id", "7", file(3))]);
         assert!(

@@ -1,4 +1,4 @@
-//! Roles, listeners, voters and directories: what several keys say together.
+//! Parses roles, listeners, voters and directories, and checks that they are consistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use super::resolved::Resolved;
 use crate::ControllerId;
 
-/// What a process is (`process.roles`).
+/// The roles of a process (`process.roles`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
     /// A broker.
@@ -58,7 +58,7 @@ impl fmt::Display for Voter {
 const PLAINTEXT: &str = "PLAINTEXT";
 const PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// The first address that two listeners share; port 0 is a port of its own each time.
+/// Returns the first listener that repeats an address. Port 0 never conflicts.
 fn same_address(listeners: &[Listener]) -> Option<String> {
     let mut seen = BTreeSet::new();
     listeners
@@ -99,7 +99,7 @@ impl Resolved {
         Roles { broker: roles.contains(&"broker"), controller: roles.contains(&"controller") }
     }
 
-    /// `node.id`; none if it is missing, which [`super::resolve`] tells.
+    /// `node.id`, or `None` if it is missing, which [`super::resolve`] reports.
     pub fn node_id(&self) -> Option<i32> {
         self.maybe_int("node.id").and_then(|id| i32::try_from(id).ok())
     }
@@ -107,7 +107,7 @@ impl Resolved {
     /// `listeners`.
     ///
     /// # Errors
-    /// What is wrong with it. A configuration that was resolved without problems has none.
+    /// An entry is malformed. This cannot happen if the configuration resolved without problems.
     pub fn listeners(&self) -> Result<Vec<Listener>, String> {
         let named = |text: String| format!("listeners: {text}");
         self.list("listeners").into_iter().map(listener).collect::<Result<_, _>>().map_err(named)
@@ -146,8 +146,8 @@ impl Resolved {
         servers.into_iter().map(address).collect::<Result<_, _>>().map_err(named)
     }
 
-    /// The name of the listener that brokers use among themselves: `inter.broker.listener.name`, else PLAINTEXT. Names of listeners
-    /// are compared in capitals, as Kafka does.
+    /// The name of the listener that brokers use among themselves: `inter.broker.listener.name`, else
+    /// PLAINTEXT. Names of listeners are compared in capitals, as Kafka does.
     pub fn inter_broker_listener(&self) -> String {
         self.text("inter.broker.listener.name").unwrap_or("PLAINTEXT").to_ascii_uppercase()
     }
@@ -157,7 +157,8 @@ impl Resolved {
         self.list("controller.listener.names").into_iter().map(str::to_ascii_uppercase).collect()
     }
 
-    /// `listener.security.protocol.map`, names in capitals. Where it is not given, controller listeners speak PLAINTEXT.
+    /// `listener.security.protocol.map`, names in capitals. Where it is not given, controller listeners speak
+    /// PLAINTEXT.
     fn protocols(&self) -> Result<BTreeMap<String, String>, String> {
         const MAP: &str = "listener.security.protocol.map";
         let mut protocols = BTreeMap::new();
@@ -166,10 +167,10 @@ impl Resolved {
                 entry.split_once(':').ok_or_else(|| format!("{MAP}: {entry} is not NAME:PROTOCOL"))?;
             let (name, protocol) = (name.trim().to_ascii_uppercase(), protocol.trim().to_ascii_uppercase());
             if !PROTOCOLS.contains(&protocol.as_str()) {
-                return Err(format!("{MAP}: {protocol} is none of {}", PROTOCOLS.join(", ")));
+                return Err(format!("{MAP}: {protocol} is not one of {}", PROTOCOLS.join(", ")));
             }
             if protocols.insert(name, protocol).is_some() {
-                return Err(format!("{MAP}: a name stands twice ({entry})"));
+                return Err(format!("{MAP}: a listener name appears twice ({entry})"));
             }
         }
         if !self.is_given(MAP) {
@@ -191,21 +192,24 @@ impl Resolved {
         self.text("metadata.log.dir").or_else(|| self.log_dirs().first().copied()).unwrap_or_default()
     }
 
-    /// What is missing, and what does not go together.
+    /// Returns a message for each missing or contradictory setting.
     pub(super) fn conflicts(&self) -> Vec<String> {
         let mut found = Vec::new();
         let roles = self.roles();
         if !roles.broker && !roles.controller {
             found.push(
-                "process.roles is missing: broker, controller, or both with a comma between".to_owned(),
+                "process.roles is missing: set it to broker, controller or broker,controller".to_owned(),
             );
         }
         match self.maybe_int("node.id") {
             Some(id) if id >= 0 => {}
-            _ => found.push("node.id is missing: a number from 0, unique in the cluster".to_owned()),
+            _ => found.push(
+                "node.id is missing: set it to a non-negative number that is unique in the cluster"
+                    .to_owned(),
+            ),
         }
         if self.list("log.dirs").len() > 1 {
-            found.push("log.dirs: one directory is supported so far".to_owned());
+            found.push("log.dirs: only one directory is supported".to_owned());
         }
         let checks = [
             self.listeners().map(|_| ()),
@@ -226,10 +230,10 @@ impl Resolved {
         let listeners = self.listeners().unwrap_or_default();
         let names: BTreeSet<&str> = listeners.iter().map(|l| l.name.as_str()).collect();
         if names.len() < listeners.len() {
-            found.push("listeners: every listener needs a name of its own".to_owned());
+            found.push("listeners: listener names must be unique".to_owned());
         }
         if let Some(twice) = same_address(&listeners) {
-            found.push(format!("listeners: every listener needs an address of its own, {twice} has not"));
+            found.push(format!("listeners: {twice} has the same address as another listener"));
         }
         let controllers = self.controller_listeners();
         if controllers.is_empty() {
@@ -242,7 +246,7 @@ impl Resolved {
                 controllers.join(" or ")
             )),
             Some(own) if !roles.controller => found.push(format!(
-                "listeners: {own} is a controller's by controller.listener.names, and this node is none"
+                "listeners: {own} is a controller listener, but process.roles does not include controller"
             )),
             _ => {}
         }
@@ -252,7 +256,7 @@ impl Resolved {
         }
     }
 
-    /// Nothing but PLAINTEXT is there: a listener that was to be encrypted or authenticated must not be open by mistake.
+    /// Rejects every protocol but PLAINTEXT, so that a listener meant to be secure is never left open.
     fn protocol_conflicts(&self, listeners: &[Listener], controllers: &[String], found: &mut Vec<String>) {
         let protocols = match self.protocols() {
             Ok(protocols) => protocols,
@@ -263,10 +267,10 @@ impl Resolved {
             match protocols.get(name).map(String::as_str) {
                 Some(PLAINTEXT) => {}
                 Some(other) => found.push(format!(
-                    "listener.security.protocol.map: {name} is to speak {other}; only {PLAINTEXT} is there so far"
+                    "listener.security.protocol.map: {name} uses {other}; only {PLAINTEXT} is supported"
                 )),
                 None => found.push(format!(
-                    "listener.security.protocol.map says nothing of {name}; add {name}:{PLAINTEXT}"
+                    "listener.security.protocol.map has no entry for {name}; add {name}:{PLAINTEXT}"
                 )),
             }
         }
@@ -281,19 +285,20 @@ impl Resolved {
         let inter_broker = self.inter_broker_listener();
         if controllers.contains(&inter_broker) {
             found.push(format!(
-                "inter.broker.listener.name: {inter_broker} is a controller's (controller.listener.names)"
+                "inter.broker.listener.name: {inter_broker} is a controller listener (controller.listener.names)"
             ));
         } else if !names.contains(inter_broker.as_str()) {
             found.push(format!("inter.broker.listener.name: listeners has no listener named {inter_broker}"));
         }
         let advertised = self.advertised_listeners().unwrap_or_default();
         if let Some(twice) = same_address(&advertised) {
-            found.push(format!("advertised.listeners: two listeners cannot be told apart by {twice}"));
+            found.push(format!("advertised.listeners: {twice} has the same address as another listener"));
         }
         for listener in &advertised {
             if listener.host == "0.0.0.0" || listener.host == "::" {
                 found.push(format!(
-                    "advertised.listeners: nobody can connect to {listener}; name an address that clients and other brokers can reach"
+                    "advertised.listeners: {listener} is a wildcard address; use one that clients and \
+                     other brokers can reach"
                 ));
             }
             if self.text("advertised.listeners").is_none() || controllers.contains(&listener.name) {
@@ -309,7 +314,7 @@ impl Resolved {
         }
         if names.contains(inter_broker.as_str()) && !advertised.iter().any(|l| l.name == inter_broker) {
             found.push(format!(
-                "advertised.listeners has no listener named {inter_broker}, by which brokers reach each other"
+                "advertised.listeners has no listener named {inter_broker}, the inter-broker listener"
             ));
         }
     }
@@ -318,7 +323,7 @@ impl Resolved {
         let voters = self.voters().unwrap_or_default();
         let ids: BTreeSet<ControllerId> = voters.iter().map(|v| v.id).collect();
         if ids.len() < voters.len() {
-            found.push("controller.quorum.voters: a node id stands twice".to_owned());
+            found.push("controller.quorum.voters: a node id appears twice".to_owned());
         }
         if voters.is_empty() && self.list("controller.quorum.bootstrap.servers").is_empty() {
             found.push(
@@ -333,7 +338,7 @@ impl Resolved {
         }
         if roles.broker && !roles.controller && is_voter {
             found.push(format!(
-                "node.id {shown} is a controller's (controller.quorum.voters); a broker needs another"
+                "node.id {shown} is in controller.quorum.voters; give this broker a different id"
             ));
         }
     }
@@ -393,9 +398,9 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together_is_told() {
+    fn conflicting_settings_are_reported() {
         for (change, wanted) in [
-            (("node.id", "101"), "a controller's"),
+            (("node.id", "101"), "a different id"),
             (("process.roles", "controller"), "CONTROLLER"),
             (("listeners", "PLAINTEXT:9092"), "NAME://host:port"),
             (("listeners", "INTERNAL://h:1"), "inter.broker.listener.name"),
@@ -404,12 +409,12 @@ mod tests {
             (("controller.quorum.voters", "h:1"), "id@host:port"),
             (("broker.heartbeat.interval.ms", "9001"), "broker.session.timeout.ms"),
             (("log.dirs", "/a,/b"), "one directory"),
-            (("listeners", "PLAINTEXT://h:1,controller://h:2"), "is a controller's"),
-            (("listeners", "PLAINTEXT://h:1,SSL://h:2"), "SSL is to speak SSL"),
+            (("listeners", "PLAINTEXT://h:1,controller://h:2"), "is a controller listener"),
+            (("listeners", "PLAINTEXT://h:1,SSL://h:2"), "SSL uses SSL"),
             (("listeners", "PLAINTEXT://h:1,INSIDE://h:2"), "add INSIDE:PLAINTEXT"),
             (("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"), "add CONTROLLER:PLAINTEXT"),
-            (("listener.security.protocol.map", "PLAINTEXT:TLS"), "TLS is none of"),
-            (("inter.broker.listener.name", "controller"), "CONTROLLER is a controller's"),
+            (("listener.security.protocol.map", "PLAINTEXT:TLS"), "TLS is not one of"),
+            (("inter.broker.listener.name", "controller"), "CONTROLLER is a controller listener"),
             (("advertised.listeners", "PLAINTEXT://:9092"), "has no host"),
             (("advertised.listeners", "OTHER://h:9092"), "no listener named OTHER"),
         ] {
@@ -450,11 +455,11 @@ mod tests {
             ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,A:PLAINTEXT,B:PLAINTEXT"),
             ("controller.quorum.voters", "2@h:9093"),
         ]);
-        assert_eq!(problems, ["advertised.listeners: two listeners cannot be told apart by B://h:1"]);
+        assert_eq!(problems, ["advertised.listeners: B://h:1 has the same address as another listener"]);
     }
 
     #[test]
-    fn what_is_missing_is_told() {
+    fn missing_settings_are_reported() {
         let (_, problems) = resolved(&[]);
         let text = problems.join("; ");
         assert!(text.contains("process.roles") && text.contains("node.id"), "{text}");

@@ -1,10 +1,11 @@
-//! Configuration: one table of Kafka's keys, values from several places with their sources, and what a topic's keys come to.
+//! Configuration: the tables of keys, validation, and the effective values for nodes and topics.
 //!
-//! [`resolve`] takes what was given in files, environment and on the command line and finds every problem at once; [`Resolved`] answers
-//! by key name. Topic values are found by [`Resolved::topic_value`].
+//! [`resolve`] merges the settings from a file, the environment and the command line, and reports all
+//! problems at once. [`Resolved`] looks values up by key, and [`Resolved::topic_value`] does so for a topic.
 
 mod broker_keys;
 mod changes;
+mod documentation;
 mod effect;
 mod key;
 mod layers;
@@ -12,28 +13,27 @@ mod listeners;
 mod resolved;
 mod topic;
 mod topic_keys;
-mod words;
 
 pub use changes::{EACH_ONCE, check_changed_keys};
-pub use effect::topic_no_effect;
+pub use documentation::{documentation, reference};
+pub use effect::{Scope, min_isr_warning, setting_warning, topic_no_effect};
 pub use key::{BadValue, Check, KeyDef, Kind, Update};
 pub use layers::{Given, Note, Problem, Resolution, Source, nearest_key, resolve};
 pub use listeners::{Listener, Roles, Voter};
 pub use resolved::{Resolved, Value};
 pub use topic::{ConfigSource, Dynamic, Synonym, TopicRefusal, TopicValue, check_topic};
-pub use words::{documentation, reference};
 
-/// The keys of brokers and controllers: Kafka's and ours, each part in the order of the names.
+/// Returns the broker and controller keys: Kafka's, then minikafka's, each sorted by name.
 pub fn broker_keys() -> impl Iterator<Item = &'static KeyDef> {
     broker_keys::BROKER_KEYS.iter().chain(broker_keys::OWN_KEYS)
 }
 
-/// The keys of topics, in the order of the names.
+/// Returns the topic keys, sorted by name.
 pub fn topic_keys() -> impl Iterator<Item = &'static KeyDef> {
     topic_keys::TOPIC_KEYS.iter()
 }
 
-/// A key of brokers and controllers.
+/// Looks up a broker or controller key.
 pub fn broker_key(name: &str) -> Option<&'static KeyDef> {
     let find = |table: &'static [KeyDef]| {
         table.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &table[index])
@@ -41,7 +41,7 @@ pub fn broker_key(name: &str) -> Option<&'static KeyDef> {
     find(broker_keys::BROKER_KEYS).or_else(|| find(broker_keys::OWN_KEYS))
 }
 
-/// A key of topics.
+/// Looks up a topic key.
 pub fn topic_key(name: &str) -> Option<&'static KeyDef> {
     let table = topic_keys::TOPIC_KEYS;
     table.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &table[index])
@@ -57,7 +57,7 @@ mod tests {
             assert!(table.is_sorted_by(|a, b| a.name < b.name));
             for key in table {
                 match key.default {
-                    // "Nothing" in lists is no value that somebody could give.
+                    // An empty default means unset, and need not be a valid value.
                     None | Some("") => {}
                     Some(default) => key.check(default).unwrap_or_else(|error| panic!("{error}")),
                 }
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_kafkas_words() {
+    fn error_messages_match_kafka() {
         let refusal = |key: &str, value: &str| {
             topic_key(key)
                 .or_else(|| broker_key(key))
@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn values_are_told_as_they_were_read() {
-        let told = |key, value| topic_key(key).expect("a key").canonical(value);
-        assert_eq!(told("cleanup.policy", " compact , delete,compact"), "compact,delete");
+    fn values_have_a_canonical_form() {
+        let canonical = |key, value| topic_key(key).expect("a key").canonical(value);
+        assert_eq!(canonical("cleanup.policy", " compact , delete,compact"), "compact,delete");
         assert_eq!(
-            (told("flush.ms", "+5"), told("preallocate", "FALSE")),
+            (canonical("flush.ms", "+5"), canonical("preallocate", "FALSE")),
             ("5".to_owned(), "false".to_owned())
         );
-        assert_eq!(told("min.cleanable.dirty.ratio", "1e-5"), "1.0E-5");
+        assert_eq!(canonical("min.cleanable.dirty.ratio", "1e-5"), "1.0E-5");
     }
 }

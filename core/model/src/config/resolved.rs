@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::effect::{Scope, setting_warning};
 use super::key::{KeyDef, Kind, items};
-use super::layers::Source;
+use super::layers::{Note, Source};
 use super::topic::Dynamic;
 use super::{broker_key, broker_keys};
 
@@ -24,7 +25,7 @@ impl Value {
         Value { text: Some(text), source }
     }
 
-    /// The text; none is "no value".
+    /// The value as text, or `None` for null.
     pub fn text(&self) -> Option<&str> {
         self.text.as_deref()
     }
@@ -35,8 +36,8 @@ impl Value {
     }
 }
 
-/// The configuration of a node. Every key has a value that fits its type; asking for a key that does not exist, or as another type than it
-/// has, is a mistake of the program and panics.
+/// The validated configuration of a node. The accessors panic on an unknown key or the wrong type, which are
+/// programming errors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
     values: BTreeMap<&'static str, Value>,
@@ -51,7 +52,7 @@ impl Resolved {
         self.values.get(key).unwrap_or_else(|| panic!("{key} is not in the table of keys"))
     }
 
-    /// The text of a value; none is "no value", and so is the empty text.
+    /// The value as text, or `None` if it is null or empty.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.value(key).text().filter(|text| !text.is_empty())
     }
@@ -61,7 +62,7 @@ impl Resolved {
         self.value(key).source()
     }
 
-    /// Whether somebody gave the value.
+    /// Whether the key was set explicitly.
     pub fn is_given(&self, key: &str) -> bool {
         *self.source(key) != Source::Default
     }
@@ -106,16 +107,38 @@ impl Resolved {
         text.parse().unwrap_or_else(|_| panic!("{key} is not a number"))
     }
 
-    /// The words of a LIST.
+    /// The items of a LIST.
     pub fn list(&self, key: &str) -> Vec<&str> {
         self.text(key).map(items).into_iter().flatten().collect()
     }
 
-    /// A number as it is in force while the cluster runs: this broker's dynamic value, else that of all brokers, else the static one.
-    /// A dynamic value that is no number counts for nothing: it was checked where it came in.
+    /// The effective value of a numeric key: the per-broker value, else the cluster default, else the static
+    /// value. A dynamic value that does not parse is skipped.
     pub fn int_now(&self, key: &str, dynamic: Dynamic<'_>) -> i64 {
         let set = [dynamic.broker, dynamic.all].into_iter().flatten().filter_map(|values| values.get(key));
         set.filter_map(|text| text.trim().parse().ok()).next().unwrap_or_else(|| self.int(key))
+    }
+
+    /// Returns a warning for each static setting that a different dynamic value overrides.
+    pub fn overridden(&self, dynamic: Dynamic<'_>) -> Vec<Note> {
+        let note = |(key, value): (&KeyDef, &Value)| {
+            let name = key.name;
+            let effective =
+                [dynamic.broker, dynamic.all].into_iter().flatten().find_map(|it| it.get(name))?;
+            let applied = setting_warning(Scope::ClusterDefault, name, effective).is_none();
+            let (configured, effective) = (key.canonical(value.text()?), key.canonical(effective));
+            (applied && configured != effective).then(|| {
+                Note(format!(
+                    "{}: {name}={configured} has no effect: the dynamic value {effective} overrides it; \
+                     change that with `minikafka configs set`",
+                    value.source
+                ))
+            })
+        };
+        self.entries()
+            .filter(|(key, _)| self.is_given(key.name) && !key.is_secret())
+            .filter_map(note)
+            .collect()
     }
 
     /// Every key with its value, in the order of the tables.
@@ -123,13 +146,13 @@ impl Resolved {
         broker_keys().map(|key| (key, self.value(key.name)))
     }
 
-    /// What somebody gave: key -> text (secrets too).
+    /// The explicitly set values by key, including secrets.
     pub fn given(&self) -> BTreeMap<String, String> {
         let given = self.values.iter().filter(|(_, value)| value.source != Source::Default);
         given.filter_map(|(key, value)| Some(((*key).to_owned(), value.text.clone()?))).collect()
     }
 
-    /// One line for each value that was given, with its source and without secrets: what a node prints at its start.
+    /// The lines that a node logs at start: each explicitly set value with its source. Secrets are hidden.
     pub fn lines(&self) -> Vec<String> {
         self.entries()
             .filter(|(_, value)| value.source != Source::Default)

@@ -1,9 +1,10 @@
-//! What a topic's keys come to: its own value, else the brokers' dynamic ones, else the node's static one, else the default
-//! (Kafka semantics 6.9).
+//! The effective configuration of a topic: its own value, else the dynamic broker value, else the static one,
+//! else the default.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::effect::ignored_value;
 use super::key::{BadValue, KeyDef};
 use super::layers::nearest_key;
 use super::resolved::Resolved;
@@ -32,14 +33,14 @@ impl ConfigSource {
     }
 }
 
-/// One of the places that give a value.
+/// One of the settings that can supply a topic's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synonym {
-    /// The key in that place.
+    /// The topic or broker key.
     pub name: &'static str,
-    /// Its value there, in the unit of that key.
+    /// The value, in the unit of that key.
     pub value: String,
-    /// The place.
+    /// Where it was set.
     pub source: ConfigSource,
 }
 
@@ -48,32 +49,32 @@ pub struct Synonym {
 pub struct TopicValue {
     /// The key.
     pub key: &'static KeyDef,
-    /// The value in force; none where Kafka says null.
+    /// The effective value in [canonical](KeyDef::canonical) form, or `None` for null.
     pub value: Option<String>,
     /// Where it comes from.
     pub source: ConfigSource,
-    /// All places that give a value, the strongest first.
+    /// The settings that supply a value, highest precedence first.
     pub synonyms: Vec<Synonym>,
 }
 
 /// Values that were set while the cluster runs, by broker key.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Dynamic<'a> {
-    /// Those of this broker.
+    /// The overrides for this broker.
     pub broker: Option<&'a BTreeMap<String, String>>,
-    /// Those of all brokers.
+    /// The cluster-wide defaults.
     pub all: Option<&'a BTreeMap<String, String>>,
 }
 
-/// A topic config that is not taken. The words are Kafka's.
+/// A rejected topic setting. The message matches Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicRefusal {
     /// No such key.
     UnknownKey {
-        /// As given.
+        /// The key as written.
         key: String,
     },
-    /// Not a value of it.
+    /// An invalid value.
     BadValue(BadValue),
 }
 
@@ -96,17 +97,17 @@ impl TopicRefusal {
     }
 }
 
-/// Whether a topic may have this value.
+/// Validates a topic setting.
 ///
 /// # Errors
-/// An unknown key, or a text that is not a value of it.
+/// The key is unknown or the value is invalid.
 pub fn check_topic(key: &str, value: &str) -> Result<(), TopicRefusal> {
     let definition = topic_key(key).ok_or_else(|| TopicRefusal::UnknownKey { key: key.to_owned() })?;
     definition.check(value).map_err(TopicRefusal::BadValue)
 }
 
 impl Resolved {
-    /// The value of one topic key; none for a key that topics do not have.
+    /// Returns the effective value of a topic key, or `None` if there is no such key.
     pub fn topic_value(
         &self,
         key: &str,
@@ -141,16 +142,17 @@ impl Resolved {
             Some((Synonym { name, value, source: ConfigSource::Default }, *unit))
         });
         synonyms.extend(defaults);
+        synonyms.retain(|(synonym, _)| ignored_value(synonym.name, &synonym.value).is_none());
         let value = match synonyms.first() {
-            Some((synonym, unit)) => Some(scaled(&synonym.value, *unit)),
+            Some((synonym, unit)) => Some(definition.canonical(&scaled(&synonym.value, *unit))),
             None => definition.default.map(str::to_owned),
         };
         let synonyms = shown(synonyms.into_iter().map(|(synonym, _)| synonym).collect(), of_brokers);
-        let source = synonyms.first().map_or(ConfigSource::Default, |strongest| strongest.source);
+        let source = synonyms.first().map_or(ConfigSource::Default, |primary| primary.source);
         Some(TopicValue { key: definition, value, source, synonyms })
     }
 
-    /// All values of a topic, in the order of their names; keys that Kafka keeps to itself are left out.
+    /// Returns a topic's effective values, sorted by name, without the internal keys.
     pub fn topic_values(&self, own: &BTreeMap<String, String>, dynamic: Dynamic<'_>) -> Vec<TopicValue> {
         topic_keys()
             .filter(|key| !key.name.starts_with("internal."))
@@ -159,19 +161,21 @@ impl Resolved {
     }
 }
 
-/// What Kafka tells of the places: those of the brokers begin with the first one of the strongest broker key. Where only a weaker key
-/// was given (`log.retention.hours`), none is told, and the value passes for a default.
+/// The synonyms that Kafka's DescribeConfigs lists. The broker's entries start at the first one for the
+/// primary key. If only a fallback such as `log.retention.hours` is set, none is listed and the value is
+/// reported as a default.
 fn shown(mut synonyms: Vec<Synonym>, of_brokers: &[(&str, Unit)]) -> Vec<Synonym> {
     let own = usize::from(synonyms.first().is_some_and(|first| first.source == ConfigSource::Topic));
     let mut of_broker = synonyms.split_off(own);
-    let strongest = of_brokers.first().map(|(name, _)| *name);
-    let from = of_broker.iter().position(|synonym| Some(synonym.name) == strongest);
+    let primary = of_brokers.first().map(|(name, _)| *name);
+    let from = of_broker.iter().position(|synonym| Some(synonym.name) == primary);
     of_broker.drain(..from.unwrap_or(of_broker.len()));
     synonyms.extend(of_broker);
     synonyms
 }
 
-/// A value in milliseconds, from the unit of the key that gave it. A negative number is "no limit" in every unit.
+/// A value in milliseconds, from the unit of the key that gave it. A negative number is "no limit" in every
+/// unit.
 fn scaled(value: &str, unit: Unit) -> String {
     let factor = match unit {
         Unit::Same => return value.to_owned(),
@@ -207,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_strongest_place_gives_the_value() {
+    fn the_topic_overrides_dynamic_and_static_defaults() {
         let resolved = resolved(&[("min.insync.replicas", "2")]);
         let all = map(&[("min.insync.replicas", "3")]);
         let dynamic = Dynamic { broker: None, all: Some(&all) };
@@ -234,10 +238,10 @@ mod tests {
         let none = map(&[]);
         let value = plain.topic_value("retention.ms", &none, Dynamic::default()).expect("a key");
         assert_eq!((value.value.as_deref(), value.source), (Some("604800000"), ConfigSource::Default));
-        assert_eq!(chain(&value), [""; 0], "a weaker key alone is not told");
+        assert_eq!(chain(&value), [""; 0], "Kafka lists no synonym in this case");
         let hours = resolved(&[("log.retention.hours", "1"), ("log.retention.minutes", "2")]);
         let value = hours.topic_value("retention.ms", &none, Dynamic::default()).expect("a key");
-        assert_eq!(value.value.as_deref(), Some("120000"), "minutes are stronger than hours");
+        assert_eq!(value.value.as_deref(), Some("120000"), "minutes override hours");
         let millis = resolved(&[("log.retention.hours", "1"), ("log.retention.ms", "5")]);
         let value = millis.topic_value("retention.ms", &none, Dynamic::default()).expect("a key");
         assert_eq!((value.value.as_deref(), value.source), (Some("5"), ConfigSource::StaticBroker));
@@ -260,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_kafkas_words() {
+    fn error_messages_match_kafka() {
         let error = check_topic("no.such.config", "1").expect_err("unknown");
         assert_eq!(error.to_string(), "Unknown topic config name: no.such.config");
         let error = check_topic("min.insync.replica", "1").expect_err("unknown");

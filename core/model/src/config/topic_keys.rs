@@ -1,4 +1,4 @@
-//! Every key of a topic's configuration in Kafka 4.4, and the broker keys that give a topic its default (Kafka semantics 6.9).
+//! The topic keys of Kafka 4.4, and the broker keys that supply their defaults.
 
 use super::key::Check::{Any, AtLeast, Between, EachOf, Fraction, GzipLevel, OneOf, Throttled};
 use super::key::Kind::{Boolean, Double, Int, List, Long, String};
@@ -8,7 +8,7 @@ const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, chec
     KeyDef { name, kind, default, check, update: Update::ClusterWide }
 }
 
-/// In the order of the names.
+/// Sorted by name.
 #[rustfmt::skip]
 pub(super) const TOPIC_KEYS: &[KeyDef] = &[
     key("cleanup.policy", List, Some("delete"), EachOf(&["compact", "delete"])),
@@ -51,7 +51,7 @@ pub(super) const TOPIC_KEYS: &[KeyDef] = &[
     key("unclean.leader.election.enable", Boolean, Some("false"), Any),
 ];
 
-/// In which unit a broker key gives what the topic key counts in milliseconds.
+/// The unit of a broker key, relative to the topic key that it supplies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unit {
     Same,
@@ -60,7 +60,7 @@ pub(super) enum Unit {
 }
 use Unit::{Hours, Minutes, Same};
 
-/// Broker keys by topic key, the strongest first.
+/// The broker keys for each topic key, highest precedence first.
 #[rustfmt::skip]
 pub(super) const SYNONYMS: &[(&str, &[(&str, Unit)])] = &[
     ("cleanup.policy", &[("log.cleanup.policy", Same)]),

@@ -1,0 +1,35 @@
+//! Logs warnings for accepted settings that have no effect. Kafka's responses have no field for them.
+
+use minikafka_metadata::Image;
+use minikafka_model::config::{Scope, min_isr_warning, setting_warning};
+
+use super::describe_configs::{BROKER, TOPIC};
+
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
+
+/// Warns about one setting of a topic.
+pub(super) fn warn_for_topic(topic: &str, replication_factor: Option<usize>, key: &str, value: &str) {
+    let warning = match replication_factor {
+        Some(replicas) if key == MIN_ISR => min_isr_warning(value, replicas),
+        _ => setting_warning(Scope::Topic, key, value),
+    };
+    if let Some(warning) = warning {
+        tracing::warn!("topic {topic}: {warning}");
+    }
+}
+
+/// Warns about one setting of a resource in an AlterConfigs or IncrementalAlterConfigs request.
+pub(super) fn warn_for_resource(image: &Image, resource_type: i8, name: &str, key: &str, value: &str) {
+    let (scope, label) = match resource_type {
+        TOPIC => {
+            let partition = image.topic_by_name(name).and_then(|topic| topic.partitions.values().next());
+            return warn_for_topic(name, partition.map(|it| it.replicas.len()), key, value);
+        }
+        BROKER if name.is_empty() => (Scope::ClusterDefault, "all brokers"),
+        BROKER => (Scope::Broker, "broker "),
+        _ => return,
+    };
+    if let Some(warning) = setting_warning(scope, key, value) {
+        tracing::warn!("{label}{name}: {warning}");
+    }
+}

@@ -1,0 +1,314 @@
+//! Descriptions of the keys, for DescribeConfigs and `docs/configuration.md`.
+
+use super::effect::{no_effect, topic_no_effect};
+use super::key::{Check, KeyDef};
+use super::{broker_key, broker_keys, topic_keys};
+
+/// Sorted by name. A topic key and a broker key with the same name share an entry.
+#[rustfmt::skip]
+const DESCRIPTIONS: &[(&str, &str)] = &[
+    ("advertised.listeners",
+     "The addresses given to clients and other brokers, each NAME://host:port. Defaults to listeners."),
+    ("auto.create.topics.enable", "Whether a Metadata request may create a missing topic."),
+    ("auto.leader.rebalance.enable",
+     "Whether the controller returns leadership to each partition's preferred replica once it is in sync."),
+    ("broker.heartbeat.interval.ms", "How often a broker sends a heartbeat to the controller."),
+    ("broker.id", "The old name of node.id."),
+    ("broker.rack", "The broker's rack. The replicas of new partitions are spread across racks."),
+    ("broker.session.timeout.ms",
+     "The controller fences a broker after this long without a heartbeat, which removes it from leadership \
+      and from the ISRs."),
+    ("cleanup.policy",
+     "delete removes old segments by retention; without it they are kept. compact rejects records without \
+      a key, but does not compact yet, and setting it logs a warning."),
+    ("compression.gzip.level",
+     "The level used when the broker recompresses a batch with gzip; -1 is the codec's default."),
+    ("compression.lz4.level", "The lz4 compression level."),
+    ("compression.type",
+     "The codec of stored batches. producer keeps the producer's codec; any other value converts batches \
+      that use a different one."),
+    ("compression.zstd.level", "The level used when the broker recompresses a batch with zstd."),
+    ("connections.max.idle.ms",
+     "A client connection is closed after this long without a request; -1 keeps it open."),
+    ("controlled.shutdown.enable",
+     "Whether a broker transfers leadership of its partitions before it stops."),
+    ("controller.listener.names", "The names of the listeners that controllers use."),
+    ("controller.quorum.bootstrap.servers",
+     "Controller addresses, each host:port, that a broker uses to find the active controller."),
+    ("controller.quorum.election.backoff.max.ms",
+     "The longest random delay before an election at start, after a split vote, or after the leader \
+      disconnects. If unset, it is shorter than Kafka's."),
+    ("controller.quorum.election.timeout.ms",
+     "How long a candidate waits for votes before it retries. If unset, it is shorter than Kafka's."),
+    ("controller.quorum.fetch.timeout.ms",
+     "How long a voter waits for a silent leader before it starts an election. If unset, it is shorter \
+      than Kafka's."),
+    ("controller.quorum.request.timeout.ms",
+     "How long the quorum leader waits for a leadership transfer. Unlike in Kafka, it limits no other \
+      request."),
+    ("controller.quorum.voters", "The controllers, id@host:port each; the same on every node."),
+    ("default.replication.factor",
+     "The replication factor of a topic created without one. Set it on the controllers; a broker's value \
+      applies only to the topics that it auto-creates."),
+    ("delete.retention.ms", "How long a tombstone stays in a compacted topic."),
+    ("delete.topic.enable", "Whether the controller allows topics to be deleted."),
+    ("errors.deadletterqueue.group.enable", "Whether share groups may use the topic as a dead-letter queue."),
+    ("fetch.max.bytes",
+     "The maximum record bytes in a response to a consumer. The first batch is returned even if it is \
+      larger."),
+    ("file.delete.delay.ms",
+     "How long the files of deleted segments remain on disk, so that reads in progress can finish."),
+    ("flush.messages",
+     "The log is synced once this many records are unsynced, before the write is acknowledged. By default, \
+      durability relies on replication."),
+    ("flush.ms",
+     "The log is synced when this long has passed since the last sync. Checked every \
+      log.flush.scheduler.interval.ms."),
+    ("follower.replication.throttled.replicas",
+     "The replicas throttled as followers: partition:broker pairs, or * for all."),
+    ("index.interval.bytes", "The bytes of records between two entries of the offset index."),
+    ("initial.broker.registration.timeout.ms",
+     "How long a starting broker tries to register before it gives up."),
+    ("inter.broker.listener.name", "The listener that brokers use to reach each other."),
+    ("internal.segment.bytes", "segment.bytes without its lower limit, for tests."),
+    ("leader.imbalance.check.interval.seconds",
+     "How often the controller checks for partitions not led by their preferred replica."),
+    ("leader.replication.throttled.replicas",
+     "The replicas throttled as leaders: partition:broker pairs, or * for all."),
+    ("listener.security.protocol.map",
+     "The protocol of each listener, as NAME:PROTOCOL. Only PLAINTEXT is supported. Read at start only."),
+    ("listeners",
+     "The addresses to bind, each NAME://host:port. An empty host binds all interfaces; port 0 picks a \
+      free port. Read at start only."),
+    ("local.retention.bytes", "How many bytes of a tiered log stay on the broker's disk."),
+    ("local.retention.ms", "How long the records of a tiered log stay on the broker's disk."),
+    ("log.cleanup.policy", "The default of cleanup.policy."),
+    ("log.dir", "The data directory, if log.dirs is not set."),
+    ("log.dirs", "The data directory. Only one is supported."),
+    ("log.flush.interval.messages", "The default of flush.messages."),
+    ("log.flush.interval.ms", "The default of flush.ms."),
+    ("log.flush.offset.checkpoint.interval.ms",
+     "How often recovery points are checkpointed. Recovery after an unclean shutdown starts there."),
+    ("log.flush.scheduler.interval.ms",
+     "How often logs are checked against flush.ms; every second if unset. Also the default of \
+      log.flush.interval.ms."),
+    ("log.index.interval.bytes", "The default of index.interval.bytes."),
+    ("log.index.size.max.bytes", "The default of segment.index.bytes."),
+    ("log.initial.task.delay.ms",
+     "The delay before the first retention check. If unset, it is at most log.retention.check.interval.ms."),
+    ("log.message.timestamp.after.max.ms", "The default of message.timestamp.after.max.ms."),
+    ("log.message.timestamp.before.max.ms", "The default of message.timestamp.before.max.ms."),
+    ("log.message.timestamp.type", "The default of message.timestamp.type."),
+    ("log.preallocate", "The default of preallocate."),
+    ("log.retention.bytes", "The default of retention.bytes."),
+    ("log.retention.check.interval.ms", "How often logs are checked for segments to delete."),
+    ("log.retention.hours",
+     "The default of retention.ms in hours, if neither log.retention.ms nor log.retention.minutes is set."),
+    ("log.retention.minutes", "The default of retention.ms in minutes, if log.retention.ms is not set."),
+    ("log.retention.ms", "The default of retention.ms."),
+    ("log.roll.hours", "The default of segment.ms in hours, if log.roll.ms is not set."),
+    ("log.roll.jitter.hours", "The default of segment.jitter.ms in hours, if log.roll.jitter.ms is not set."),
+    ("log.roll.jitter.ms", "The default of segment.jitter.ms."),
+    ("log.roll.ms", "The default of segment.ms."),
+    ("log.segment.bytes", "The default of segment.bytes."),
+    ("log.segment.delete.delay.ms", "The default of file.delete.delay.ms."),
+    ("max.compaction.lag.ms", "The longest time that a record remains uncompacted."),
+    ("max.connections", "The maximum number of open client connections to a broker."),
+    ("max.decompressed.message.bytes", "The maximum decompressed size of a batch."),
+    ("max.incremental.fetch.session.cache.slots",
+     "The maximum number of client fetch sessions on a broker; 0 disables sessions."),
+    ("max.message.bytes",
+     "The maximum size of a batch, both as sent and as stored. A larger one fails with MESSAGE_TOO_LARGE. \
+      Fetches are not limited by it."),
+    ("max.request.partition.size.limit",
+     "The maximum number of partitions in a DescribeTopicPartitions response."),
+    ("message.max.bytes", "The default of max.message.bytes."),
+    ("message.timestamp.after.max.ms", "How far ahead of the broker's clock a producer's timestamp may be."),
+    ("message.timestamp.before.max.ms", "How far behind the broker's clock a producer's timestamp may be."),
+    ("message.timestamp.type",
+     "CreateTime keeps the producer's timestamps; LogAppendTime replaces them with the broker's time."),
+    ("metadata.log.dir", "The directory of a controller's metadata log. Defaults to the data directory."),
+    ("metadata.log.max.record.bytes.between.snapshots",
+     "A controller takes a snapshot after this many bytes of metadata records."),
+    ("metadata.log.max.snapshot.interval.ms",
+     "A controller takes a snapshot after this long, if the metadata has changed; 0 disables timed \
+      snapshots."),
+    ("min.cleanable.dirty.ratio", "The uncompacted fraction of a log at which compaction starts."),
+    ("min.compaction.lag.ms", "The shortest time that a record remains uncompacted."),
+    ("min.insync.replicas",
+     "The ISR size needed to accept acks=all writes and to commit records, capped at the replication \
+      factor. A new cluster stores the controller's value as a dynamic default, which overrides static \
+      values from then on."),
+    ("minikafka.cluster.id",
+     "The cluster id (also CLUSTER_ID in the environment). If unset, it comes from the data directory or \
+      the controllers."),
+    ("minikafka.front.threads", "The number of network threads, which serve clients and followers."),
+    ("minikafka.http.listen",
+     "The host:port of the HTTP server (health, state, events, metrics). If unset, there is none."),
+    ("minikafka.lab.faults.enable",
+     "Enables /v1/faults, which cuts or delays links and slows disks. For exercises and tests only."),
+    ("minikafka.log.format", "The format of log lines: text in Kafka's style, or one JSON object per line."),
+    ("minikafka.log.scrub.bytes.per.second",
+     "The maximum read rate of the background scrub, which verifies the checksums of stored batches; 0 \
+      disables it."),
+    ("minikafka.log.scrub.interval.ms",
+     "The time from the end of one scrub of all logs to the start of the next. The first begins shortly \
+      after start."),
+    ("minikafka.ready.file", "A file to which the node writes its bound addresses once it is ready."),
+    ("minikafka.replica.fetch.max.outstanding",
+     "How many fetches of one partition a follower may have in flight; 1 matches Kafka."),
+    ("minikafka.replica.fetcher.spread",
+     "How partitions are assigned to fetcher threads: evenly, or by Kafka's hash, which can leave threads \
+      idle."),
+    ("node.id", "The id of this node, unique in the cluster."),
+    ("num.partitions",
+     "The partition count of a topic created without one. Set it on the controllers; a broker's value \
+      applies only to the topics that it auto-creates."),
+    ("num.recovery.threads.per.data.dir",
+     "The number of threads that open and recover logs. Read at start only."),
+    ("num.replica.fetchers", "The number of fetcher threads per source broker."),
+    ("preallocate", "Whether disk space is reserved when a segment is created."),
+    ("process.roles", "The roles of this process: broker, controller, or broker,controller."),
+    ("producer.id.expiration.check.interval.ms", "How often expired producer ids are removed."),
+    ("producer.id.expiration.ms",
+     "A partition drops an idempotent producer's state after this long without a write."),
+    ("remote.copy.lag.bytes", "How many bytes accumulate before they are copied to remote storage."),
+    ("remote.copy.lag.ms", "How long records wait before they are copied to remote storage."),
+    ("remote.log.copy.disable", "Stops copying segments to remote storage."),
+    ("remote.log.delete.on.disable", "Whether remote segments are deleted when tiered storage is disabled."),
+    ("remote.storage.enable", "Enables tiered storage for the topic."),
+    ("replica.fetch.backoff.ms",
+     "How long a follower waits to fetch a partition after an error, and the longest delay before it \
+      reconnects."),
+    ("replica.fetch.max.bytes",
+     "The maximum bytes per partition in a response to a follower. The first batch is returned even if it \
+      is larger."),
+    ("replica.fetch.response.max.bytes",
+     "The maximum record bytes in a response to a follower. The first batch is returned even if it is \
+      larger."),
+    ("replica.fetch.wait.max.ms",
+     "How long a leader holds a follower's fetch when there are no new records."),
+    ("replica.high.watermark.checkpoint.interval.ms", "How often high watermarks are checkpointed."),
+    ("replica.lag.time.max.ms", "A follower is removed from the ISR after this long without catching up."),
+    ("request.timeout.ms", "The timeout of requests that a broker forwards to the controller."),
+    ("retention.bytes", "The partition size above which the oldest segments are deleted; -1 for no limit."),
+    ("retention.ms", "A segment is deleted when its newest record is older than this; -1 for no limit."),
+    ("segment.bytes", "The maximum size of a segment file."),
+    ("segment.index.bytes", "The maximum size of each index file. The log rolls when an index is full."),
+    ("segment.jitter.ms",
+     "The maximum random time subtracted from segment.ms, so that logs do not all roll at once."),
+    ("segment.ms",
+     "The log rolls when the active segment spans more than this time, even if it is not full."),
+    ("socket.request.max.bytes", "The maximum size of a request. A larger one closes the connection."),
+    ("unclean.leader.election.enable",
+     "Whether the controller may elect an out-of-sync replica as a last resort, which can lose \
+      acknowledged records. Per-broker values are ignored."),
+    ("unclean.leader.election.interval.ms",
+     "How often the controller checks leaderless partitions for an unclean election."),
+];
+
+/// Describes a key. If it has no effect, the description says why.
+pub fn documentation(key: &KeyDef) -> String {
+    let index = DESCRIPTIONS.binary_search_by(|(name, _)| name.cmp(&key.name));
+    let description = index.map_or("A Kafka setting.", |index| DESCRIPTIONS[index].1);
+    let reason = if broker_key(key.name).is_some() { no_effect(key.name) } else { topic_no_effect(key.name) };
+    match reason {
+        Some(reason) => format!("{description} No effect in minikafka: {reason}."),
+        None => description.to_owned(),
+    }
+}
+
+const INTRODUCTION: &str = "# Configuration
+
+Generated from the tables in `core/model/src/config`:
+`cargo run -p minikafka-model --example configuration > docs/configuration.md`.
+
+minikafka uses Kafka's keys. Each of these sources overrides the ones before it:
+
+1. The built-in default.
+2. A `.properties` file.
+3. The environment: `KAFKA_NUM_PARTITIONS` or `KAFKA_CFG_NUM_PARTITIONS` sets `num.partitions`. `__` stands
+   for `_` and `___` for `-`. `CLUSTER_ID` sets the cluster id.
+4. The command line: `-X key=value`.
+5. Dynamic values (`minikafka configs set`): for all brokers, then for one broker, then for a topic.
+
+A key unknown to Kafka 4.4 is an error in a file or on the command line, and a warning in the environment.
+All problems are reported at once, with file and line. `/v1/config` shows each static value with its source.
+A node ignores the keys of a role that it does not have, so brokers and controllers can share settings.
+
+Setting a key or value that has no effect gives a warning with the reason: in the node's log at start, in the
+log of the broker that handles the request, and on stderr of `minikafka topic create` and `configs set`.
+";
+
+/// Generates `docs/configuration.md`.
+pub fn reference() -> String {
+    let mut page = String::from(INTRODUCTION);
+    page.push_str("\n## minikafka keys\n\n");
+    rows(&mut page, broker_keys().filter(|key| key.name.starts_with("minikafka.")));
+    page.push_str("\n## Broker and controller keys\n\n");
+    let works = |key: &&KeyDef| !key.name.starts_with("minikafka.") && no_effect(key.name).is_none();
+    rows(&mut page, broker_keys().filter(works));
+    page.push_str("\n## Topic keys\n\nA topic that does not set a key uses the broker's default.\n\n");
+    rows(&mut page, topic_keys().filter(|key| !key.name.starts_with("internal.")));
+    page.push_str("\n## Kafka's keys without effect\n\nThese are accepted with a warning.\n\n");
+    for key in broker_keys() {
+        if let Some(reason) = no_effect(key.name).filter(|_| !key.name.starts_with("internal.")) {
+            page.push_str(&format!("- `{}`: {reason}\n", key.name));
+        }
+    }
+    page
+}
+
+fn rows(page: &mut String, keys: impl Iterator<Item = &'static KeyDef>) {
+    page.push_str("| Key | Type | Default | Values | Meaning |\n|---|---|---|---|---|\n");
+    for key in keys {
+        let default = match key.default {
+            None => "none".to_owned(),
+            Some("") => "empty".to_owned(),
+            Some(default) => format!("`{default}`"),
+        };
+        let kind = key.kind.name().to_ascii_lowercase();
+        page.push_str(&format!(
+            "| `{}` | {kind} | {default} | {} | {} |\n",
+            key.name,
+            values(key.check),
+            documentation(key)
+        ));
+    }
+}
+
+fn values(check: Check) -> String {
+    match check {
+        Check::Any => String::new(),
+        Check::AtLeast(least) => format!("at least {least}"),
+        Check::Between(least, most) => format!("{least} to {most}"),
+        Check::Fraction(least, most) => format!("{least} to {most}"),
+        Check::OneOf(words) | Check::OneOfIgnoringCase(words) => words.join(", "),
+        Check::EachOf(words) => format!("a list of {}", words.join(", ")),
+        Check::NonEmpty => "not empty".to_owned(),
+        Check::GzipLevel => "1 to 9, or -1".to_owned(),
+        Check::Throttled => "`*` or `partition:broker`, ...".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_implemented_key_is_described() {
+        assert!(DESCRIPTIONS.is_sorted_by(|a, b| a.0 < b.0));
+        let works = broker_keys().filter(|key| no_effect(key.name).is_none());
+        for key in works.chain(topic_keys()) {
+            assert!(DESCRIPTIONS.iter().any(|(name, _)| *name == key.name), "{}", key.name);
+        }
+        for (name, _) in DESCRIPTIONS {
+            assert!(broker_keys().chain(topic_keys()).any(|key| key.name == *name), "{name} is no key");
+        }
+        let key = broker_key("sasl.enabled.mechanisms").expect("a key");
+        assert_eq!(
+            documentation(key),
+            "A Kafka setting. No effect in minikafka: authentication is not implemented."
+        );
+    }
+}
