@@ -2,9 +2,45 @@
 
 use std::fmt;
 
+use minikafka_log_manager::LogEvent;
 use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, MetadataOffset};
 use minikafka_replication::ReplicaEvent;
 use serde::Serialize;
+
+/// An entry of the broker's event ring.
+#[derive(Debug, Clone, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Event {
+    Broker(BrokerEvent),
+    Log(LogEvent),
+}
+
+impl From<BrokerEvent> for Event {
+    fn from(event: BrokerEvent) -> Event {
+        Event::Broker(event)
+    }
+}
+
+impl From<NodeEvent> for Event {
+    fn from(event: NodeEvent) -> Event {
+        Event::Broker(event.into())
+    }
+}
+
+impl From<LogEvent> for Event {
+    fn from(event: LogEvent) -> Event {
+        Event::Log(event)
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Event::Broker(event) => event.fmt(f),
+            Event::Log(event) => event.fmt(f),
+        }
+    }
+}
 
 /// A turn in the life of a broker, with its numbers.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -215,11 +251,9 @@ impl fmt::Display for NodeEvent {
             NodeEvent::FetcherStream { source, fetcher, reason } => {
                 write!(f, "[ReplicaFetcher fetcherId={fetcher}, leaderId={source}] {reason}")
             }
-            NodeEvent::Recovery { logs, recovered, clean, took_ms } => write!(
-                f,
-                "Loaded {logs} logs in {took_ms}ms after {} shutdown; {recovered} were recovered",
-                if *clean { "a clean" } else { "an unclean" }
-            ),
+            &NodeEvent::Recovery { logs, recovered, clean, took_ms } => {
+                LogEvent::Recovery { logs, recovered, clean, took_ms }.fmt(f)
+            }
             NodeEvent::LogDirectoryOffline { reason } => {
                 write!(f, "The log directory is offline: {reason}")
             }

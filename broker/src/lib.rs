@@ -3,15 +3,15 @@
 mod controller_link;
 mod event;
 mod fetcher;
-mod janitor;
 mod kafka;
+mod log_dir;
+mod log_maintenance;
 mod metrics;
 mod rpc;
 mod run;
 mod server;
 mod service;
 mod settings;
-mod store;
 mod surface;
 mod witness;
 

@@ -14,24 +14,24 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{IncarnationId, Uuid};
 use minikafka_node::{
-    Clock, EventRing, Faults, HttpStartError, HttpThread, ReadyFile, ReadyFileError, Shutdown, Surface,
-    block_on_thread, spawn_named,
+    Clock, DirLock, EventRing, Faults, HttpStartError, HttpThread, ReadyFile, ReadyFileError, Shutdown,
+    Surface, block_on_thread, spawn_named,
 };
 use minikafka_proto::cluster::Listener;
-use minikafka_replication::{Replica, ShutDown};
+use minikafka_replication::ShutDown;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::controller_link::{
     BrokerEpochCell, Controllers, Forwarder, LifeEnd, Link, LinkParts, ProducerIds, Registration, Voter,
 };
-use crate::event::{BrokerEvent, NodeEvent, reason_of};
+use crate::event::{Event, NodeEvent, reason_of};
 use crate::fetcher::{FetcherPool, Identity};
 use crate::kafka::{BindError, BoundListener, Dispatch, Door, Doors, FetchSessions, accept_all};
+use crate::log_dir::StoreError;
 use crate::rpc::{CONNECTIONS, ReplicaDoor, serve_grpc};
-use crate::service::{ReplicaCell, Service, TopicSettings};
+use crate::service::Service;
 use crate::settings::{BrokerSettings, SettingsError};
-use crate::store::{LogStore, OpenedStore, StoreError};
 use crate::surface::BrokerSurface;
 use crate::witness::BrokerWitness;
 
@@ -100,6 +100,7 @@ pub struct Broker {
     doors: watch::Receiver<Doors>,
     janitor: JoinHandle<()>,
     http: Option<HttpThread>,
+    _dir_lock: Option<DirLock>,
     /// Ends the front door; ends the janitor and HTTP.
     stop_front: Shutdown,
     stop_rest: Shutdown,
@@ -114,23 +115,13 @@ impl Broker {
     pub fn start(settings: BrokerSettings) -> Result<Broker, StartError> {
         let clock = Clock::new();
         let settings = Arc::new(settings);
-        let begun = std::time::Instant::now();
-        let opened = LogStore::open(&settings, clock.now())?;
-        let order = settings.event_order.clone();
-        let events = Arc::new(EventRing::<BrokerEvent>::new(EventRing::<BrokerEvent>::CAPACITY, order));
+        let (logs, dir_lock) = crate::log_dir::open(&settings, clock.mono())?;
+        let identity = logs.identity().clone();
+        let events = Arc::new(EventRing::new(EventRing::<Event>::CAPACITY, settings.event_order.clone()));
         let faults = Arc::clone(&settings.fault_table);
-        let OpenedStore { store, identity, logs, recovered, clean, deleted } = opened;
         let image = Image::empty(identity.cluster.clone());
         let service =
-            Arc::new(Service::new(Arc::clone(&settings), clock, image, events, Arc::clone(&faults), store));
-        adopt_logs(&service, logs);
-        deleted.into_iter().for_each(|folder| service.chores.remove_folder(clock.mono(), folder));
-        service.tell(NodeEvent::Recovery {
-            logs: service.replicas.len(),
-            recovered,
-            clean,
-            took_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
-        });
+            Arc::new(Service::new(Arc::clone(&settings), clock, image, events, Arc::clone(&faults), logs));
 
         let epoch = Arc::new(BrokerEpochCell::default());
         let fetcher_identity = Identity {
@@ -203,6 +194,7 @@ impl Broker {
             doors,
             janitor,
             http,
+            _dir_lock: dir_lock,
             stop_front,
             stop_rest,
             stopping,
@@ -299,7 +291,11 @@ impl Broker {
         link.stop();
         stop_rest.request();
         join("janitor", janitor);
-        service.store.close(&service.replicas.all(), epoch.get());
+        match service.logs.close(&*service, epoch.get()) {
+            Ok(true) => tracing::info!("Closed all logs"),
+            Ok(false) => tracing::warn!("Not all logs are intact or recovered; the next start checks them"),
+            Err(error) => tracing::error!("Cannot close the logs cleanly: {error}"),
+        }
         if let Some(http) = http {
             http.join();
         }
@@ -316,27 +312,6 @@ fn join(name: &str, thread: JoinHandle<()>) {
 fn incarnation() -> IncarnationId {
     let drawn = std::iter::repeat_with(|| Uuid::from_random(rand::random())).flatten().next();
     IncarnationId(drawn.unwrap_or_default())
-}
-
-/// Replicas found on the disk: followers of nobody until the metadata gives them a role.
-fn adopt_logs(service: &Service, logs: Vec<crate::store::FoundLog>) {
-    let image = service.image.load();
-    let cells = logs.into_iter().map(|found| {
-        let settings = Arc::new(TopicSettings::resolve(&service.settings, &image, found.at.topic));
-        let replica = match found.log {
-            Ok(log) => Replica::new(
-                found.at,
-                service.id,
-                log,
-                found.high_watermark,
-                settings.replica(&service.settings),
-            ),
-            Err(why) => Replica::offline(found.at, why),
-        };
-        let traffic = service.metrics.topic(&found.topic);
-        Arc::new(ReplicaCell::new(found.topic, replica, settings, traffic))
-    });
-    service.replicas.add(cells.collect::<Vec<_>>());
 }
 
 /// What others are told of the listeners.
@@ -469,7 +444,7 @@ fn start_http(
 /// Checkpoints, retention, deletion: what may take its time.
 fn start_janitor(service: &Arc<Service>, stop: &Shutdown) -> io::Result<JoinHandle<()>> {
     let (service, stop) = (Arc::clone(service), stop.clone());
-    block_on_thread("janitor", move || async move { crate::janitor::clean(service, stop).await })
+    block_on_thread("log-maintenance", move || crate::log_maintenance::run(service, stop))
 }
 
 fn write_ready_file(settings: &BrokerSettings, addresses: &BrokerAddresses) -> Result<(), StartError> {

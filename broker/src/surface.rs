@@ -46,7 +46,7 @@ impl Surface for BrokerSurface {
                 self.service.id
             ));
         }
-        if self.service.store.has_failed() {
+        if self.service.logs.has_failed() {
             reasons.push("the log directory is offline".to_owned());
         }
         reasons
@@ -74,6 +74,7 @@ impl Surface for BrokerSurface {
                 "metadata_offset": image.offset().map(|offset| offset.0),
                 "waiting_writes": self.service.waiting.writes_waiting(),
             },
+            "scrub_passes": self.service.logs.scrub_passes(),
             "replicas": replicas,
             "fetchers": fetchers,
         })
@@ -168,6 +169,7 @@ impl BrokerSurface {
             "waiting_writes": status.waiting_writes,
             "not_fetching": status.not_fetching,
             "offline_reason": status.offline_reason,
+            "repair": self.service.logs.repair_status(cell.at),
             "followers": followers,
         })
     }

@@ -23,7 +23,7 @@ use minikafka_storage::ProducerVerdict;
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use crate::event::BrokerEvent;
+use crate::event::Event;
 use crate::fetcher::FetcherPool;
 use crate::service::{ReplicaCell, Service};
 
@@ -62,7 +62,7 @@ impl BrokerWitness {
     fn peers(&self, image: &Image) -> Vec<Peer> {
         let listener = &self.service.settings.inter_broker_listener;
         let address = |broker: &minikafka_metadata::BrokerRegistration| {
-            broker.listener(listener).map(|it| format!("{}:{}", it.host, it.port))
+            broker.listener(listener).map(|it| minikafka_node::net::host_port(&it.host, it.port))
         };
         let brokers = image.brokers().values().map(|broker| Peer {
             node: Node::Broker(broker.id),
@@ -93,12 +93,12 @@ impl BrokerWitness {
                 batch: bytes(settings.as_ref().map(|it| it.rules.max_message_bytes)),
                 segment: bytes(settings.as_ref().map(|it| it.log.segment_bytes as usize)),
             },
-            recent: self.recent(question),
+            recent: cell.iter().filter_map(|it| self.repair(it, now)).chain(self.recent(question)).collect(),
         }
     }
 
     fn replica(&self, cell: &ReplicaCell, question: &Question, now: Mono) -> ReplicaFacts {
-        let config = cell.settings().replica(&self.service.settings);
+        let config = cell.settings().replica.clone();
         let (status, producer_refused) = {
             let core = cell.lock();
             (core.replica.status(), core.replica.log().and_then(|log| refusal(log.producers(), question)))
@@ -109,6 +109,7 @@ impl BrokerWitness {
             .map(|(wanted, since)| IsrChange { wanted: wanted.clone(), waits_ms: ms(now.since(*since)) });
         ReplicaFacts {
             role: match status.role {
+                _ if status.offline_reason.is_some() => Role::Offline,
                 RoleName::Leader => Role::Leader,
                 RoleName::Follower => Role::Follower,
                 RoleName::Offline => Role::Offline,
@@ -142,9 +143,15 @@ impl BrokerWitness {
         self.fetchers.fetching(at).map(|traffic| traffic.facts(now))
     }
 
+    fn repair(&self, cell: &ReplicaCell, now: Mono) -> Option<Recent> {
+        let repair = self.service.logs.repair_status(cell.at)?;
+        let text = format!("The replica on broker {} {}: {}", self.service.id, repair.stage, repair.reason);
+        Some(Recent { ms_ago: ms(now.since(repair.since)), text })
+    }
+
     fn recent(&self, question: &Question) -> Vec<Recent> {
         let now = self.service.clock.wall();
-        let about = |event: &BrokerEvent| event.is_failed_write_to(&question.topic, question.partition);
+        let about = |event: &Event| matches!(event, Event::Broker(it) if it.is_failed_write_to(&question.topic, question.partition));
         let told = self.service.events.newest(RECENT, about);
         told.into_iter()
             .filter(|told| now.0 - told.time_ms < RECENT_MS)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use minikafka_log_manager::{MetadataWentBack, RegisteredImage};
 use minikafka_metadata::{Delta, Image, Position, decode_records, decode_snapshot};
 use minikafka_model::{ControllerId, MetadataOffset, Term, WallMs};
 use minikafka_node::{Direction, FaultKind};
@@ -49,6 +50,8 @@ pub(crate) struct Feed {
 /// Why the feed stops for good.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FeedError {
+    #[error(transparent)]
+    WentBack(#[from] MetadataWentBack),
     #[error("the metadata cannot be applied: {0}")]
     Apply(#[from] minikafka_metadata::ApplyError),
     #[error("a metadata entry cannot be read: {0}")]
@@ -137,7 +140,9 @@ impl Feed {
                 chunk = timeout(SILENCE, stream.message()) => chunk,
                 () = self.life.sees_itself() => {
                     // The answer to the registration came later than the metadata that holds it.
-                    self.adopt().await;
+                    if let Err(error) = self.adopt().await {
+                        return error.into();
+                    }
                     self.look_caught_up();
                     continue;
                 }
@@ -174,6 +179,9 @@ impl Feed {
             Some(Body::Snapshot(piece)) => self.snapshot_piece(&piece, snapshot).await,
             Some(Body::Progress(progress)) => {
                 self.committed = Some(MetadataOffset(progress.committed));
+                if self.adopted && self.image.offset() >= self.committed {
+                    self.service.logs.metadata_is_current(self.service.clock.mono());
+                }
                 self.look_caught_up();
                 Ok(())
             }
@@ -196,8 +204,7 @@ impl Feed {
         let records = decode_records(&entry.records)?;
         let delta = self.image.apply(at, &records)?;
         self.service.metrics.metadata_applied(WallMs(entry.timestamp_ms));
-        self.applied(delta).await;
-        Ok(())
+        Ok(self.applied(delta).await?)
     }
 
     async fn snapshot_piece(
@@ -227,40 +234,38 @@ impl Feed {
         }
         let delta = Delta::between(&self.image, &image);
         self.image = image;
-        self.applied(delta).await;
-        Ok(())
+        Ok(self.applied(delta).await?)
     }
 
-    async fn applied(&mut self, delta: Delta) {
+    async fn applied(&mut self, delta: Delta) -> Result<(), MetadataWentBack> {
         if self.adopted {
-            self.on_disk(move |service, image| service.apply(image, &delta)).await;
+            self.apply_to_replicas(Some(delta)).await?;
         } else {
             self.service.show(&self.image);
         }
-        let Some(offset) = self.image.offset() else { return };
+        let Some(offset) = self.image.offset() else { return Ok(()) };
         self.shown.send_replace(Some(offset));
-        // Seeing oneself comes after the replicas have what came before.
         if self.life.metadata(offset, &self.image) {
-            self.adopt().await;
+            self.adopt().await?;
         }
         self.look_caught_up();
+        Ok(())
     }
 
-    /// The replicas take their roles from the metadata from now on.
-    async fn adopt(&mut self) {
-        if !self.adopted {
-            self.adopted = true;
-            self.on_disk(Service::adopt).await;
-        }
+    /// Opens the logs, once the metadata contains this process's registration.
+    async fn adopt(&mut self) -> Result<(), MetadataWentBack> {
+        if std::mem::replace(&mut self.adopted, true) { Ok(()) } else { self.apply_to_replicas(None).await }
     }
 
-    /// Makes and deletes logs away from the link's thread: with many partitions that takes longer than a session, and the heartbeats go on.
-    async fn on_disk(&self, work: impl FnOnce(&Service, &Image) + Send + 'static) {
-        let (service, image) = (Arc::clone(&self.service), self.image.clone());
-        if let Err(failed) = tokio::task::spawn_blocking(move || work(&service, &image)).await
-            && failed.is_panic()
-        {
-            std::panic::resume_unwind(failed.into_panic());
+    /// Works on another thread: many logs can take longer than a session, and heartbeats must go on.
+    async fn apply_to_replicas(&self, delta: Option<Delta>) -> Result<(), MetadataWentBack> {
+        let image = self.life.broker_epoch().and_then(|epoch| RegisteredImage::new(&self.image, epoch));
+        let image = image.expect("the broker has seen its registration");
+        let service = Arc::clone(&self.service);
+        match tokio::task::spawn_blocking(move || service.apply(image, delta.as_ref())).await {
+            Ok(result) => result,
+            Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
+            Err(_shutting_down) => Ok(()),
         }
     }
 

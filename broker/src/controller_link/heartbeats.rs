@@ -144,6 +144,11 @@ impl Life {
         }
     }
 
+    /// The epoch of this process's registration, once the controller has responded.
+    pub(crate) fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        self.epoch.get()
+    }
+
     fn clock(&self) -> &Clock {
         &self.service.clock
     }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use std::time::Duration;
 
 use minikafka_explain::Fetching;
+use minikafka_log_manager::LogEvent;
 use minikafka_model::batch::BatchRefusal;
 use minikafka_model::{ErrorCode, Mono, WallMs};
 use minikafka_node::{Count, Times};
@@ -36,6 +37,8 @@ pub(crate) struct BrokerMetrics {
     pub(crate) follower_fetch_expires: Count,
     isr_shrinks: Count,
     isr_expands: Count,
+    damage_found: Count,
+    repairs_completed: Count,
     failed_isr_updates: Count,
     truncated: Count,
     failures: Mutex<BTreeMap<ErrorCode, u64>>,
@@ -154,6 +157,14 @@ impl FetcherTraffic {
 }
 
 impl BrokerMetrics {
+    pub(crate) fn count_log_event(&self, event: &LogEvent) {
+        match event {
+            LogEvent::ReplicaDamaged { .. } => self.damage_found.one(),
+            LogEvent::RepairCompleted { .. } => self.repairs_completed.one(),
+            _ => {}
+        }
+    }
+
     /// The counters of this topic, to be held by its replicas.
     pub(crate) fn topic(&self, name: &Arc<str>) -> Arc<TopicTraffic> {
         Arc::clone(self.topics.lock().entry(Arc::clone(name)).or_default())

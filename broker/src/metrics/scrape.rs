@@ -60,6 +60,9 @@ impl Gauges<'_> {
         scrape.put(&list::PRODUCER_IDS, &[], sums.producers);
         scrape.put(&list::MAX_LAG, &[&REPLICA], sums.largest_lag);
         scrape.put(&list::FAILED_PARTITIONS, &[&REPLICA], sums.failed);
+        scrape.put(&list::UNDER_REPAIR, &[], self.service.logs.repairs_in_progress());
+        scrape.put(&list::SCRUB_PASSES, &[], self.service.logs.scrub_passes());
+        scrape.put(&list::SCRUBBED_BYTES, &[], self.service.logs.scrubbed_bytes());
         self.fetchers(scrape);
         self.waiting(scrape);
         self.metadata(&image, scrape);
@@ -126,7 +129,7 @@ fn replica(cell: &ReplicaCell, image: &Image, sums: &mut Sums, scrape: &mut Scra
             }
         }
     }
-    sums.offline += usize::from(status.role == RoleName::Offline);
+    sums.offline += usize::from(status.offline_reason.is_some());
     sums.failed += usize::from(status.leader.is_some() && status.not_fetching.is_some());
     if let Some(lag) = status.lag {
         sums.largest_lag = sums.largest_lag.max(lag);
@@ -179,6 +182,8 @@ impl BrokerMetrics {
             (&list::FAILED_ISR_UPDATES, &self.failed_isr_updates),
             (&list::REPLICATION_IN, &self.replication_in),
             (&list::REPLICATION_OUT, &self.replication_out),
+            (&list::DAMAGE_FOUND, &self.damage_found),
+            (&list::REPAIRS, &self.repairs_completed),
             (&list::TRUNCATED, &self.truncated),
             (&list::PRODUCE_EXPIRES, &self.produce_expires),
         ] {

@@ -42,7 +42,9 @@ impl Service {
         let answer = self.carry_out(&cell, answer);
         cell.traffic.reads.one();
         match &answer {
-            ReadAnswer::Records { records, .. } => cell.traffic.bytes_out.add(records.len() as u64),
+            ReadAnswer::Records { records, .. } => {
+                cell.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum())
+            }
             ReadAnswer::Diverging(..) => {}
             ReadAnswer::OutOfRange | ReadAnswer::Refused(_) | ReadAnswer::NotHosted => {
                 cell.traffic.failed_reads.one();
@@ -51,7 +53,7 @@ impl Service {
         answer
     }
 
-    fn carry_out(&self, cell: &ReplicaCell, answer: ConsumerAnswer) -> ReadAnswer {
+    fn carry_out(&self, cell: &Arc<ReplicaCell>, answer: ConsumerAnswer) -> ReadAnswer {
         match answer {
             ConsumerAnswer::Read { plan, bounds } => match plan.run() {
                 Ok(read) => ReadAnswer::Records { records: read.batches, bounds },
@@ -67,10 +69,9 @@ impl Service {
         }
     }
 
-    /// A read met an error of the disk, or bytes that are no batch: the replica goes offline, or the directory.
-    pub(crate) fn read_failed(&self, cell: &ReplicaCell, error: &LogError) {
-        let (why, reach) = (error.to_string(), error.reach());
-        self.with_replica(cell, |replica, out| replica.fail(why, reach, out));
+    /// Reports a failed read: damage starts a repair, and a disk error takes the directory offline.
+    pub(crate) fn read_failed(&self, cell: &Arc<ReplicaCell>, error: &LogError) {
+        self.logs.replica_error(self, cell, error);
     }
 
     /// Begins to wait for news of some partitions. What is left behind in the replicas goes when the wait is dropped.
@@ -92,9 +93,6 @@ impl NewsWait {
     /// Waits for the high watermark of this partition to pass `position`, or for its role to change. False: look again at once.
     pub(crate) fn park(&mut self, at: TopicPartition, position: Offset) -> bool {
         let Some(cell) = self.service.replicas.get(at) else { return false };
-        if cell.is_gone() {
-            return false;
-        }
         let parked = cell.lock().replica.park(self.ticket, position);
         self.parked.push(cell);
         parked

@@ -1,14 +1,13 @@
 //! What both doors call: the replicas, what they want done, callers that wait, topic settings, checkpoints, timers.
 
 mod apply;
-mod chores;
 mod consume;
 mod followers;
+mod log_runtime;
 mod perform;
 mod produce;
 mod refusals;
 mod registry;
-mod topic_settings;
 mod traces;
 mod waiting;
 mod wakeups;
@@ -19,6 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use minikafka_log_manager::LogManager;
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_node::{Clock, EventRing, Faults};
@@ -26,21 +26,18 @@ use minikafka_replication::{Effect, IsrProposal, Replica};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-pub(crate) use chores::Chores;
 pub(crate) use consume::{ReadAnswer, ReadAsk};
 pub(crate) use followers::{Followers, StreamTimes};
 pub(crate) use produce::{WriteOutcome, WriteStart};
 pub(crate) use refusals::FailedWrite;
 pub(crate) use registry::{Registry, ReplicaCell};
-pub(crate) use topic_settings::TopicSettings;
 pub(crate) use traces::Traces;
 pub(crate) use waiting::{StreamWakes, Waiting};
 pub(crate) use wakeups::Wakeups;
 
-use crate::event::{BrokerEvent, SilentControllers};
+use crate::event::{Event, SilentControllers};
 use crate::metrics::BrokerMetrics;
 use crate::settings::BrokerSettings;
-use crate::store::LogStore;
 
 /// ISR proposals that the link has not sent yet: at most one for each partition.
 #[derive(Debug, Default)]
@@ -52,6 +49,11 @@ pub(crate) struct Proposals {
 impl Proposals {
     fn put(&self, at: TopicPartition, proposal: IsrProposal) {
         self.queue.lock().insert(at, proposal);
+        self.news.notify_one();
+    }
+
+    fn put_if_absent(&self, at: TopicPartition, proposal: IsrProposal) {
+        self.queue.lock().entry(at).or_insert(proposal);
         self.news.notify_one();
     }
 
@@ -147,16 +149,16 @@ pub(crate) struct Service {
     pub(crate) proposals: Proposals,
     /// Work for the fetcher pool.
     pub(crate) ask_changes: AskChanges,
-    /// What is left to be done when it suits.
-    pub(crate) chores: Chores,
+    /// Wakes the log maintenance thread.
+    pub(crate) maintenance_due: Notify,
     /// What happened.
-    pub(crate) events: Arc<EventRing<BrokerEvent>>,
+    pub(crate) events: Arc<EventRing<Event>>,
     /// What it counts.
     pub(crate) metrics: BrokerMetrics,
     /// The faults of the lab.
     pub(crate) faults: Arc<Faults>,
     /// The data directory.
-    pub(crate) store: LogStore,
+    pub(crate) logs: LogManager<Arc<ReplicaCell>>,
     /// Completes when the log directory has failed: the process ends, for it is the only one.
     pub(crate) directory_failed: Notify,
 }
@@ -167,9 +169,9 @@ impl Service {
         settings: Arc<BrokerSettings>,
         clock: Clock,
         image: Image,
-        events: Arc<EventRing<BrokerEvent>>,
+        events: Arc<EventRing<Event>>,
         faults: Arc<Faults>,
-        store: LogStore,
+        logs: LogManager<Arc<ReplicaCell>>,
     ) -> Service {
         let image = Arc::new(image);
         Service {
@@ -187,11 +189,11 @@ impl Service {
             wakeups: Wakeups::default(),
             proposals: Proposals::default(),
             ask_changes: AskChanges::default(),
-            chores: Chores::default(),
+            maintenance_due: Notify::new(),
             events,
             metrics: BrokerMetrics::default(),
             faults,
-            store,
+            logs,
             directory_failed: Notify::new(),
         }
     }
@@ -199,7 +201,7 @@ impl Service {
     /// Brings one input to a replica, and performs what it wants done after its lock is released.
     pub(crate) fn with_replica<T>(
         &self,
-        cell: &ReplicaCell,
+        cell: &Arc<ReplicaCell>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
         let (answer, effects) = self.input(cell, input);
@@ -210,7 +212,7 @@ impl Service {
     /// Brings one input to a replica; the effects are the caller's to perform.
     pub(crate) fn input<T>(
         &self,
-        cell: &ReplicaCell,
+        cell: &Arc<ReplicaCell>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>) {
         let mut effects = Vec::new();
@@ -228,12 +230,13 @@ impl Service {
             self.wakeups.arm(cell.at, core.armed, wake);
             core.armed = wake;
         }
-        let next_segment = core.replica.log().is_some_and(minikafka_storage::Log::needs_next_segment);
+        let next_segment =
+            core.replica.writable_log().is_some_and(minikafka_storage::Log::needs_next_segment);
         let watched = self.traces.any().then(|| core.replica.bounds().map(|bounds| bounds.high_watermark));
         drop(core);
         self.metrics.lock_hold.took(locked.elapsed());
         if next_segment {
-            self.chores.make_next_segment(cell.at);
+            self.logs.prepare_next_segment(self, cell.at);
         }
         if let Some(high_watermark) = watched {
             self.saw_high_watermark(cell, high_watermark);
@@ -250,7 +253,7 @@ impl Service {
     }
 
     /// Tells and keeps an event.
-    pub(crate) fn tell(&self, event: impl Into<BrokerEvent>) {
+    pub(crate) fn tell(&self, event: impl Into<Event>) {
         self.events.tell(self.clock.wall(), event.into());
     }
 

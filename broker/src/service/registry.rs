@@ -2,14 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
+use minikafka_log_manager::TopicSettings;
 use minikafka_model::{Mono, TopicPartition};
 use minikafka_replication::Replica;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::topic_settings::TopicSettings;
 use crate::metrics::TopicTraffic;
 
 /// One replica with its lock.
@@ -23,7 +22,6 @@ pub(crate) struct ReplicaCell {
     pub(crate) traffic: Arc<TopicTraffic>,
     core: Mutex<Core>,
     settings: ArcSwap<TopicSettings>,
-    gone: AtomicBool,
 }
 
 /// What the lock guards.
@@ -49,7 +47,6 @@ impl ReplicaCell {
             traffic,
             core: Mutex::new(Core { replica, armed: None }),
             settings: ArcSwap::new(settings),
-            gone: AtomicBool::new(false),
         }
     }
 
@@ -67,22 +64,11 @@ impl ReplicaCell {
     pub(crate) fn set_settings(&self, settings: Arc<TopicSettings>) {
         self.settings.store(settings);
     }
-
-    /// The partition was deleted or is no longer assigned: whoever still holds the cell finds nothing in it.
-    pub(crate) fn is_gone(&self) -> bool {
-        self.gone.load(Ordering::Acquire)
-    }
-
-    /// Takes the replica out for good.
-    pub(crate) fn take(&self) -> Replica {
-        self.gone.store(true, Ordering::Release);
-        std::mem::replace(&mut self.core.lock().replica, Replica::removed(self.at))
-    }
 }
 
 type Map = HashMap<TopicPartition, Arc<ReplicaCell>>;
 
-/// All replicas. Reading costs no lock; only the metadata thread changes the set.
+/// All replicas. Reading costs no lock; only the log manager changes the set.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     map: ArcSwap<Map>,
@@ -102,11 +88,6 @@ impl Registry {
         cells
     }
 
-    /// How many there are.
-    pub(crate) fn len(&self) -> usize {
-        self.map.load().len()
-    }
-
     /// Adds replicas.
     pub(crate) fn add(&self, cells: impl IntoIterator<Item = Arc<ReplicaCell>>) {
         let _one_at_a_time = self.changing.lock();
@@ -116,11 +97,12 @@ impl Registry {
     }
 
     /// Takes replicas out.
-    pub(crate) fn remove(&self, gone: &[TopicPartition]) -> Vec<Arc<ReplicaCell>> {
+    pub(crate) fn remove(&self, gone: &[TopicPartition]) {
         let _one_at_a_time = self.changing.lock();
         let mut map = Map::clone(&self.map.load());
-        let removed = gone.iter().filter_map(|at| map.remove(at)).collect();
+        for at in gone {
+            map.remove(at);
+        }
         self.map.store(Arc::new(map));
-        removed
     }
 }

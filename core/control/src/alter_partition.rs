@@ -32,6 +32,9 @@ impl Draft<'_> {
     }
 
     fn alter_one(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionOutcome, ErrorCode> {
+        if item.isr.is_empty() {
+            return self.resign(sender, item).map(outcome);
+        }
         let at = item.at;
         if let Err((code, why)) = self.check_new_isr(sender, item) {
             let topic = self.name(at.topic);
@@ -61,13 +64,7 @@ impl Draft<'_> {
                 .map(|state| PartitionState::clone(state))
                 .ok_or(ErrorCode::UnknownServerError)?,
         };
-        Ok(PartitionOutcome {
-            leader: after.leader,
-            leader_epoch: after.leader_epoch,
-            partition_epoch: after.partition_epoch,
-            isr: after.isr,
-            recovery: after.recovery,
-        })
+        Ok(outcome(after))
     }
 
     fn check_new_isr(&self, sender: BrokerId, item: &NewIsr) -> Result<(), Objection> {
@@ -105,6 +102,11 @@ impl Draft<'_> {
         }
         Ok(())
     }
+}
+
+fn outcome(state: PartitionState) -> PartitionOutcome {
+    let PartitionState { leader, leader_epoch, partition_epoch, isr, recovery, .. } = state;
+    PartitionOutcome { leader, leader_epoch, partition_epoch, isr, recovery }
 }
 
 fn check_epochs(

@@ -30,6 +30,7 @@ mod producer_ids;
 mod reason;
 mod reassignment;
 mod registration;
+mod resignation;
 mod seeded;
 mod session;
 mod topic_create;

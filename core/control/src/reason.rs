@@ -27,5 +27,6 @@ minikafka_model::reasons! {
         Cancelled = "cancelled",
         ElrOn = "eligible leader replicas were switched on",
         ElrOff = "eligible leader replicas were switched off",
+        ReplicaResigned = "its replica is damaged or offline",
     }
 }

@@ -1,1 +1,27 @@
 //! A broker's log directory: start-up, retention, deletion, checkpoints and self-repair.
+//!
+//! [`LogManager`] decides when a log is opened, shortened, set aside or removed. The broker and the simulator
+//! both run it; each supplies locks, clocks and threads through [`Runtime`].
+//!
+//! Nothing destructive happens on default, missing or stale metadata. No log is open before
+//! [`LogManager::apply`] has been given a [`RegisteredImage`], the only source of [`TopicSettings`]. Retention
+//! also needs a current metadata lease, and repair needs proof that the replica cannot be elected.
+
+mod config;
+mod event;
+mod manager;
+mod metadata;
+mod metadata_checkpoint;
+mod runtime;
+mod store;
+mod tasks;
+mod topic_settings;
+
+pub use config::{LogManagerConfig, SeededBug};
+pub use event::{LogEvent, RepairStage, RepairStatus};
+pub use manager::LogManager;
+pub use metadata::RegisteredImage;
+pub use metadata_checkpoint::{METADATA_CHECKPOINT, MetadataWentBack};
+pub use runtime::{NewReplica, Runtime};
+pub use store::{ACCEPT_DATA_LOSS, DirectoryIdentity};
+pub use topic_settings::TopicSettings;

@@ -103,6 +103,10 @@ impl Online {
         let bounds = self.bounds();
         match self.place(ask.position, ask.last_epoch) {
             Place::Within => {}
+            // The consumer's position is right and this log is wrong: it must not reset its offset.
+            _ if self.has_lost_tail() && ask.position >= bounds.log_start => {
+                return ConsumerAnswer::Refused(NotServed::Offline);
+            }
             Place::Diverging(divergence) => return ConsumerAnswer::Diverging(divergence, bounds),
             Place::OutOfRange => return ConsumerAnswer::OutOfRange(bounds),
         }
@@ -171,6 +175,9 @@ impl Online {
         }
         if !matches!(self.role, Role::Leader(_)) {
             return EpochEndAnswer::Refused(NotServed::NotLeader);
+        }
+        if self.has_lost_tail() {
+            return EpochEndAnswer::Refused(NotServed::Offline);
         }
         self.log_end_offset_for(epoch).map_or(EpochEndAnswer::Unknown, EpochEndAnswer::Found)
     }

@@ -22,6 +22,9 @@ impl Replica {
     /// Deletes what lies below an offset, at most the high watermark; none: all that is committed.
     pub fn delete_records(&mut self, below: Option<Offset>, out: &mut Vec<Effect>) -> Deletion {
         self.run(out, |online, out| {
+            if online.is_read_only() {
+                return Ok(Deletion::Refused(NotServed::Offline));
+            }
             let Role::Leader(leader) = &mut online.role else {
                 return Ok(Deletion::Refused(NotServed::NotLeader));
             };

@@ -55,7 +55,8 @@ pub enum Effect {
     AskChanged,
     /// Keep and tell this event.
     Emit(ReplicaEvent),
-    /// The log failed and the replica is offline. Where the directory was hit, every replica in it must go offline.
+    /// A log operation failed. Depending on `reach` it can be retried, the replica needs repair, or every replica
+    /// in the directory must go offline.
     LogFailed {
         /// What the storage said.
         error: String,
@@ -73,6 +74,13 @@ pub struct IsrProposal {
     pub partition_epoch: PartitionEpoch,
     /// The ISR wanted, each member with the epoch of the process that was seen to be in sync; `None` skips the check.
     pub isr: BTreeMap<BrokerId, Option<BrokerEpoch>>,
+}
+
+impl IsrProposal {
+    /// The proposal with which a damaged or offline replica leaves the ISR and the ELR: an empty ISR.
+    pub fn resignation(leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> IsrProposal {
+        IsrProposal { leader_epoch, partition_epoch, isr: BTreeMap::new() }
+    }
 }
 
 /// The controller's answer to a proposal.

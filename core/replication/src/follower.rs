@@ -180,7 +180,7 @@ impl Online {
     pub(crate) fn ask_anew(&mut self) -> Option<Ask> {
         let Role::Follower(follower) = &self.role else { return None };
         let leader = follower.leader?;
-        if matches!(follower.state, Fetching::Failed { .. }) {
+        if matches!(follower.state, Fetching::Failed { .. }) || !self.may_fetch() {
             return None;
         }
         self.drop_held();
@@ -306,7 +306,7 @@ impl Online {
         let ready = received.batches.iter().take_while(|batch| batch.header().leader_epoch <= known).count();
         let ready: Vec<Batch<Replicated>> = received.batches.drain(..ready).collect();
         match self.log.append(&ready, now.wall) {
-            Ok(appended) => self.after_append(appended, out),
+            Ok(appended) => self.after_append(appended, out)?,
             Err(error) if error.reach() == Reach::Call => {
                 let (reason, at) = (error.to_string(), self.log.end_offset());
                 out.push(Effect::Emit(ReplicaEvent::BadReplicaData { reason, at }));

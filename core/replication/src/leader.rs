@@ -115,7 +115,7 @@ impl Online {
     /// Takes the lead in a new leader epoch. The epoch starts at the log end, before any record exists (KAFKA-7415).
     pub(crate) fn become_leader(&mut self, now: Mono, facts: &PartitionFacts, out: &mut Vec<Effect>) {
         let epoch_start = self.log.end_offset();
-        if !self.context.config.has(SeededBug::EpochNotAssigned) {
+        if !self.is_read_only() && !self.context.config.has(SeededBug::EpochNotAssigned) {
             // Whatever changed is in the checkpoint that is written below.
             let _ = self.log.assign_epoch(facts.leader_epoch, epoch_start);
         }
@@ -136,7 +136,9 @@ impl Online {
             isr: facts.isr.clone(),
             unclean,
         }));
-        out.push(self.write_epochs());
+        if !self.is_read_only() {
+            out.push(self.write_epochs());
+        }
         self.raise_high_watermark(now, out);
     }
 

@@ -14,6 +14,7 @@
 mod acks;
 mod config;
 mod consumer;
+mod damage;
 mod deletion;
 mod effect;
 mod event;
@@ -40,6 +41,7 @@ mod truncation;
 
 pub use config::ReplicaConfig;
 pub use consumer::{ConsumerAnswer, ConsumerAsk, EpochEndAnswer, OffsetAnswer, OffsetSpec};
+pub use damage::{ReplicaDamage, Severity};
 pub use deletion::Deletion;
 pub use effect::{Effect, IsrAnswer, IsrProposal, StreamId};
 pub use event::{IsrDecision, ReplicaEvent};

@@ -84,11 +84,18 @@ impl Online {
 
     /// Rows 10 and 11: leadership and, for acks=all, the minimum.
     fn admit(&mut self, now: Mono, produce: &Produce, out: &mut Vec<Effect>) -> Result<(), ProduceRefusal> {
+        let read_only = self.is_read_only();
         let Role::Leader(leader) = &mut self.role else {
             return Err(ProduceRefusal::NotServed(NotServed::NotLeader));
         };
+        if read_only {
+            return Err(ProduceRefusal::NotServed(NotServed::Offline));
+        }
         if !leader.admitted {
-            return Err(ProduceRefusal::NotServed(NotServed::NotLeader));
+            return Err(match leader.no_room.clone() {
+                Some(why) => ProduceRefusal::NotWritten { why },
+                None => ProduceRefusal::NotServed(NotServed::NotLeader),
+            });
         }
         if produce.acks == Acks::All && leader.below_min_isr(&self.context) {
             let few = leader.too_few(now, &self.context);
@@ -119,14 +126,19 @@ impl Online {
         if !leader.progress.is_empty() {
             leader.recent.appended(batch);
         }
-        self.after_append(appended, out);
+        self.after_append(appended, out)?;
         let log_start_offset = self.log.start_offset();
         Ok(Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
     }
 
-    /// What an append leaves to be done outside.
-    pub(crate) fn after_append(&mut self, appended: Option<Appended>, out: &mut Vec<Effect>) {
-        let Some(appended) = appended else { return };
+    /// Schedules the work that follows an append. The sync for `flush.messages` happens here, under the lock as
+    /// in Kafka, so that neither a leader nor a follower acknowledges the records before it.
+    pub(crate) fn after_append(
+        &mut self,
+        appended: Option<Appended>,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), LogError> {
+        let Some(appended) = appended else { return Ok(()) };
         if appended.epochs_changed {
             out.push(Effect::SaveEpochs(self.log.epoch_checkpoint()));
         }
@@ -134,8 +146,13 @@ impl Online {
             out.push(Effect::SyncDue(SyncUpto::Sealed));
         }
         if appended.sync_due {
-            out.push(Effect::SyncDue(SyncUpto::End));
+            match self.log.sync() {
+                // The records are synced first, through open files. Only the auxiliary files remain.
+                Err(error) if error.is_resource_exhaustion() => out.push(Effect::SyncDue(SyncUpto::End)),
+                result => result?,
+            }
         }
+        Ok(())
     }
 
     fn answer_or_wait(&mut self, written: Written, acks: Acks, ticket: Ticket, deadline: Mono) -> Produced {

@@ -13,7 +13,7 @@ use crate::{
     Ask, Bounds, Brokers, ConsumerAnswer, ConsumerAsk, Divergence, Effect, EpochEndAnswer, Fetched,
     FollowerAnswer, FollowerAsk, IsrAnswer, IsrProposal, Late, LeaderBounds, Next, NotServed, OffsetAnswer,
     OffsetSpec, PartitionFacts, Produce, ProduceDone, ProduceRefusal, Produced, Progress, ReadLimit,
-    ReadPlan, ReplicaConfig, ReplicaEvent,
+    ReadPlan, ReplicaConfig, ReplicaDamage, ReplicaEvent, Severity,
 };
 
 /// Whether a broker may be in an ISR, by the metadata (KIP-841).
@@ -63,6 +63,7 @@ pub(crate) struct Online {
     pub(crate) partition_epoch: Option<PartitionEpoch>,
     /// Follower: which ask is the present one.
     pub(crate) generation: u64,
+    pub(crate) damage: Option<ReplicaDamage>,
 }
 
 #[derive(Debug)]
@@ -138,6 +139,7 @@ impl Replica {
             role: Role::Follower(Box::new(Follower::unassigned())),
             partition_epoch: None,
             generation: 0,
+            damage: None,
         };
         Replica { partition, state: State::Online(Box::new(online)) }
     }
@@ -172,7 +174,8 @@ impl Replica {
         }
     }
 
-    /// Runs one input on a working replica. A log error takes it offline, and answers whoever waits on it.
+    /// Runs one input on a working replica. Lack of space or descriptors fails only the input, damage
+    /// makes the log read-only, and any other error takes the replica offline.
     pub(crate) fn run<T>(
         &mut self,
         out: &mut Vec<Effect>,
@@ -185,10 +188,30 @@ impl Replica {
                 Some(answer)
             }
             Err(error) => {
-                self.fail(error.to_string(), error.reach(), out);
+                // A truncation may have stopped halfway.
+                let (start, end) = (online.log.start_offset(), online.log.end_offset());
+                online.high_watermark = online.high_watermark.max(start).min(end);
+                if error.is_resource_exhaustion() {
+                    out.push(Effect::LogFailed { error: error.to_string(), reach: Reach::Call });
+                } else if error.reach() == Reach::Replica {
+                    online.mark_damaged(error.to_string(), Severity::ReadOnly, out);
+                } else {
+                    self.fail(error.to_string(), error.reach(), out);
+                }
                 None
             }
         }
+    }
+
+    /// Runs one input from the fetcher. After an error a replica that can still fetch backs off and retries.
+    fn run_fetch(
+        &mut self,
+        now: Mono,
+        out: &mut Vec<Effect>,
+        input: impl FnOnce(&mut Online, &mut Vec<Effect>) -> Result<Next, LogError>,
+    ) -> Next {
+        let next = self.run(out, input);
+        next.or_else(|| self.run(out, |online, _| Ok(online.back_off(now)))).unwrap_or(Next::Stop)
     }
 
     /// Takes the replica offline: its log, or its log directory, failed. Nothing is ever appended again (KAFKA-10778).
@@ -300,6 +323,9 @@ impl Replica {
     pub fn bounds_for_follower(&self, leader_epoch: LeaderEpoch) -> Result<LeaderBounds, NotServed> {
         let online = self.online().ok_or_else(|| self.absence())?;
         online.fence(Some(leader_epoch))?;
+        if online.is_read_only() {
+            return Err(NotServed::Offline);
+        }
         match online.role {
             Role::Leader(_) => {
                 Ok(LeaderBounds { log_start: online.log.start_offset(), log_end: online.log.end_offset() })
@@ -349,7 +375,7 @@ impl Replica {
 
     /// The leader's answer for this partition.
     pub fn fetched(&mut self, now: Now, fetched: Fetched, out: &mut Vec<Effect>) -> Next {
-        self.run(out, |online, out| online.fetched(now, fetched, out)).unwrap_or(Next::Stop)
+        self.run_fetch(now.mono, out, |online, out| online.fetched(now, fetched, out))
     }
 
     /// The leader's bounds, asked for after [`Next::AskBounds`].
@@ -360,13 +386,34 @@ impl Replica {
         bounds: Result<LeaderBounds, minikafka_model::ErrorCode>,
         out: &mut Vec<Effect>,
     ) -> Next {
-        self.run(out, |online, out| online.leader_bounds(now, generation, bounds, out)).unwrap_or(Next::Stop)
+        self.run_fetch(now.mono, out, |online, out| online.leader_bounds(now, generation, bounds, out))
     }
 
     /// The epoch checkpoint is on disk, as [`Effect::WriteEpochs`] asked: a leader takes writes from now on, a follower appends
     /// what it held. The answer is for the follower's fetcher.
     pub fn epochs_written(&mut self, now: Now, leader_epoch: LeaderEpoch, out: &mut Vec<Effect>) -> Next {
-        self.run(out, |online, out| online.epochs_written(now, leader_epoch, out)).unwrap_or(Next::Stop)
+        self.run_fetch(now.mono, out, |online, out| online.epochs_written(now, leader_epoch, out))
+    }
+
+    /// The epoch checkpoint could not be written. A leader rejects writes with `reason` until
+    /// [`Replica::retry_epochs`] succeeds; a follower drops the batches it held and fetches them again.
+    pub fn epochs_not_written(&mut self, now: Mono, reason: String, out: &mut Vec<Effect>) -> Next {
+        self.run_fetch(now, out, |online, _| match &mut online.role {
+            Role::Leader(leader) => {
+                leader.no_room = (!leader.admitted).then_some(reason);
+                Ok(Next::Ignore)
+            }
+            Role::Follower(_) => Ok(online.back_off(now)),
+        })
+    }
+
+    /// Resumes after [`Replica::epochs_not_written`].
+    pub fn retry_epochs(&self, out: &mut Vec<Effect>) {
+        let Some(online) = self.online().filter(|online| !online.is_read_only()) else { return };
+        match &online.role {
+            Role::Leader(_) => out.push(online.write_epochs()),
+            Role::Follower(_) => out.push(Effect::AskChanged),
+        }
     }
 
     /// The log, for flushing, checkpoints, retention and rolling; none when offline.
@@ -374,13 +421,14 @@ impl Replica {
         self.online().map(|online| &online.log)
     }
 
-    /// Work on the log that moves none of its marks but the log start: rolling, retention, flushing. An error takes the replica
-    /// offline.
+    /// Work on the log that moves none of its marks but the log start: rolling, retention, flushing. Returns
+    /// `None` if the work fails or the log must not be changed.
     pub fn with_log<T>(
         &mut self,
         out: &mut Vec<Effect>,
         work: impl FnOnce(&mut Log, Offset) -> Result<T, LogError>,
     ) -> Option<T> {
+        self.writable_log()?;
         self.run(out, |online, _| work(&mut online.log, online.high_watermark))
     }
 
@@ -438,6 +486,8 @@ impl Replica {
             State::Removed => status.offline_reason = Some("it was removed from this broker".to_owned()),
             State::Online(online) => {
                 status.partition_epoch = online.partition_epoch;
+                let damage = online.damage.as_ref().map(|damage| &damage.reason);
+                status.offline_reason = damage.filter(|_| online.is_read_only()).cloned();
                 match &online.role {
                     Role::Leader(leader) => {
                         status.role = RoleName::Leader;
@@ -457,7 +507,10 @@ impl Replica {
                         let behind =
                             |mark: Offset| u64::try_from(mark.0 - online.log.end_offset().0).unwrap_or(0);
                         status.lag = follower.leaders_mark.map(behind);
-                        status.not_fetching = follower.not_fetching();
+                        status.not_fetching = damage
+                            .filter(|_| !online.may_fetch())
+                            .cloned()
+                            .or_else(|| follower.not_fetching());
                     }
                 }
             }
@@ -544,10 +597,14 @@ impl Online {
         leader_epoch: LeaderEpoch,
         out: &mut Vec<Effect>,
     ) -> Result<Next, LogError> {
+        if self.is_read_only() {
+            return Ok(Next::Stop);
+        }
         match &mut self.role {
             Role::Leader(leader) => {
                 if leader.epoch == leader_epoch {
                     leader.admitted = true;
+                    leader.no_room = None;
                 }
                 Ok(Next::Ignore)
             }

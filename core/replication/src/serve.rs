@@ -77,7 +77,10 @@ impl Online {
             return FollowerAnswer::Refused(refused);
         }
         match self.place(ask.position, ask.last_epoch) {
+            // A follower may hold the only copy of records that this log has lost.
+            _ if self.has_lost_tail() => return FollowerAnswer::Refused(NotServed::Offline),
             Place::Within => {}
+            _ if self.is_read_only() => return FollowerAnswer::Refused(NotServed::Offline),
             Place::Diverging(divergence) => {
                 if self.context.config.has(SeededBug::DivergingCounts) {
                     self.note_progress(now, ask, out);

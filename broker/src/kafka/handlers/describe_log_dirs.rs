@@ -22,7 +22,7 @@ pub(crate) fn handle(request: DescribeLogDirsRequest, service: &Service) -> Desc
         space.as_ref().map_or(-1, |space| i64::try_from(of(*space)).unwrap_or(i64::MAX))
     };
     let mut topics: BTreeMap<Arc<str>, Vec<LogDirPartition>> = BTreeMap::new();
-    let failed = service.store.has_failed();
+    let failed = service.logs.has_failed();
     for cell in service.replicas.all().iter().filter(|_| !failed) {
         let name = (cell.topic.to_string(), cell.at.partition.0);
         if wanted.as_ref().is_none_or(|wanted| wanted.contains(&name)) {

@@ -69,5 +69,10 @@ metrics! {
     REQUEST_REMOTE = Times(Milliseconds), "kafka_network_requestmetrics_remotetimems" ["request"] "Waiting: for in-sync replicas, for records, for the controllers, and for the answers to earlier requests of the connection.";
     REQUEST_SEND = Times(Milliseconds), "kafka_network_requestmetrics_responsesendtimems" ["request"] "Writing the answer to the socket.";
     REQUEST_TOTAL = Times(Milliseconds), "kafka_network_requestmetrics_totaltimems" ["request"] "All of it.";
+    DAMAGE_FOUND = Counter, "minikafka_replica_damage_found" [] "Replicas found damaged at start-up, on a read or by the scrub.";
+    UNDER_REPAIR = Gauge, "minikafka_replicas_under_repair" [] "Replicas that are damaged or still copying from the leader.";
+    REPAIRS = Counter, "minikafka_replica_repairs" [] "Completed repairs.";
+    SCRUB_PASSES = Counter, "minikafka_log_scrub_passes" [] "Completed passes of the scrub over all logs.";
+    SCRUBBED_BYTES = Counter, "minikafka_log_scrub_bytes" [] "Bytes that the scrub has verified.";
     LOCK_HOLD = Times(Seconds), "minikafka_replica_lock_hold_seconds" [] "How long a replica's lock was held for one input.";
 }

@@ -3,7 +3,7 @@
 mod names;
 
 use names::FolderKind;
-pub use names::KAFKA_METADATA_TOPIC;
+pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -113,6 +113,14 @@ impl Checkpoint {
 
 type Offsets = BTreeMap<CheckpointName, Offset>;
 
+/// The entries of one checkpoint.
+#[derive(Debug, Default)]
+struct CheckpointEntries {
+    offsets: Offsets,
+    /// The file is out of date, because the last write failed.
+    dirty: bool,
+}
+
 /// An open log directory. Its lock file is the business of `node`.
 #[derive(Debug)]
 pub struct LogDirectory {
@@ -120,8 +128,8 @@ pub struct LogDirectory {
     path: PathBuf,
     meta: MetaProperties,
     clean: bool,
-    /// As they stand in the files; locked while one is written.
-    checkpoints: Mutex<BTreeMap<Checkpoint, Offsets>>,
+    /// Locked while a checkpoint is written.
+    checkpoints: Mutex<BTreeMap<Checkpoint, CheckpointEntries>>,
     /// Of the logs that were opened: before one is renamed, nobody is at work in it any more.
     folders: Mutex<BTreeMap<PathBuf, Arc<LogFolder>>>,
 }
@@ -175,8 +183,8 @@ impl LogDirectory {
         for checkpoint in Checkpoint::ALL {
             let file = path.join(checkpoint.file_name());
             let text = read_text(&**disk, &file)?;
-            checkpoints
-                .insert(checkpoint, text.map_or(Ok(Offsets::new()), |text| offsets_from_text(&file, &text))?);
+            let offsets = text.map_or(Ok(Offsets::new()), |text| offsets_from_text(&file, &text))?;
+            checkpoints.insert(checkpoint, CheckpointEntries { offsets, dirty: false });
         }
         contents.clean = take_clean_mark(&**disk, path)?;
         let directory = LogDirectory {
@@ -208,7 +216,7 @@ impl LogDirectory {
         partition: PartitionIndex,
     ) -> Option<Offset> {
         let checkpoints = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        checkpoints.get(&checkpoint)?.get(&(topic.to_owned(), partition)).copied()
+        checkpoints.get(&checkpoint)?.offsets.get(&(topic.to_owned(), partition)).copied()
     }
 
     /// Opens the log of a folder that [`LogDirectory::open`] found. Different folders may be opened at once.
@@ -221,15 +229,33 @@ impl LogDirectory {
         config: LogConfig,
         now: WallMs,
     ) -> Result<(Log, RecoveryReport), LogError> {
+        self.open_log(&folder.path, config, self.opening(folder, now))
+    }
+
+    /// Opens a damaged log for reading, without changing it.
+    ///
+    /// # Errors
+    /// As [`Log::open_damaged`].
+    pub fn open_damaged_partition(
+        &self,
+        folder: &PartitionFolder,
+        config: LogConfig,
+        now: WallMs,
+    ) -> Result<Log, LogError> {
+        let log = Log::open_damaged(&self.disk, &folder.path, config, self.opening(folder, now))?;
+        self.track(&log);
+        Ok(log)
+    }
+
+    fn opening(&self, folder: &PartitionFolder, now: WallMs) -> Opening {
         let stands = |checkpoint| self.checkpointed(checkpoint, &folder.topic, folder.partition);
-        let opening = Opening {
+        Opening {
             clean: self.clean,
             recovery_point: stands(Checkpoint::RecoveryPoint),
             start_offset: stands(Checkpoint::LogStart),
             high_watermark: stands(Checkpoint::HighWatermark),
             now,
-        };
-        self.open_log(&folder.path, config, opening)
+        }
     }
 
     /// Makes a partition's folder with its `partition.metadata` and an empty log. What checkpoints say of an older partition of that
@@ -262,9 +288,13 @@ impl LogDirectory {
         opening: Opening,
     ) -> Result<(Log, RecoveryReport), LogError> {
         let (log, report) = Log::open(&self.disk, path, config, opening)?;
-        let mut folders = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
-        folders.insert(path.to_owned(), Arc::clone(log.folder()));
+        self.track(&log);
         Ok((log, report))
+    }
+
+    fn track(&self, log: &Log) {
+        let mut folders = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        folders.insert(log.dir().to_owned(), Arc::clone(log.folder()));
     }
 
     /// Writes `partition.metadata` into a folder.
@@ -298,6 +328,23 @@ impl LogDirectory {
         self.set_aside(topic, partition, id, "stray")
     }
 
+    /// Renames the directory of a damaged replica, so that a new copy can take its place.
+    ///
+    /// # Errors
+    /// The rename or the checkpoint update fails.
+    pub fn set_damaged(&self, topic: &str, partition: PartitionIndex, id: Uuid) -> Result<PathBuf, LogError> {
+        self.set_aside(topic, partition, id, names::DAMAGED)
+    }
+
+    /// Lists the directories that [`LogDirectory::set_damaged`] has left.
+    ///
+    /// # Errors
+    /// The log directory cannot be listed.
+    pub fn damaged_copies(&self) -> Result<Vec<DamagedCopy>, LogError> {
+        let entries = self.disk.list(&self.path).at(DiskOp::List, &self.path)?;
+        Ok(entries.iter().filter_map(|entry| DamagedCopy::parse(&self.path, &entry.name)).collect())
+    }
+
     fn set_aside(
         &self,
         topic: &str,
@@ -311,10 +358,15 @@ impl LogDirectory {
         if let Some(folder) = folder {
             folder.give_up();
         }
-        self.disk.rename(&path, &to).at(DiskOp::Rename, &path)?;
-        self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path)?;
-        self.forget(topic, partition)?;
-        Ok(to)
+        if self.disk.exists(&path).at(DiskOp::List, &path)? {
+            self.disk.rename(&path, &to).at(DiskOp::Rename, &path)?;
+        }
+        let synced = self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path);
+        match synced.and(self.forget(topic, partition)) {
+            // Deleting is how a full disk is freed. The next checkpoint write completes the rest.
+            Err(error) if !error.is_resource_exhaustion() => Err(error),
+            _ => Ok(to),
+        }
     }
 
     /// Removes a folder that was set aside.
@@ -342,24 +394,25 @@ impl LogDirectory {
     ) -> Result<(), LogError> {
         let mut checkpoints = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
         let known = checkpoints.entry(checkpoint).or_default();
-        let mut offsets = known.clone();
         for (name, offset) in entries {
-            match offset {
-                Some(offset) => offsets.insert(name, offset),
-                None => offsets.remove(&name),
+            let before = match offset {
+                Some(offset) => known.offsets.insert(name, offset),
+                None => known.offsets.remove(&name),
             };
+            known.dirty |= before != offset;
         }
-        if offsets == *known {
-            return Ok(());
+        if known.dirty {
+            let path = self.path.join(checkpoint.file_name());
+            FileWrite { path, bytes: offsets_to_text(&known.offsets).into_bytes() }.run(&*self.disk)?;
+            known.dirty = false;
         }
-        let path = self.path.join(checkpoint.file_name());
-        FileWrite { path, bytes: offsets_to_text(&offsets).into_bytes() }.run(&*self.disk)?;
-        *known = offsets;
         Ok(())
     }
 
+    /// Drops a partition from all checkpoints, at least in memory.
     fn forget(&self, topic: &str, partition: PartitionIndex) -> Result<(), LogError> {
-        Checkpoint::ALL.into_iter().try_for_each(|it| self.save(it, [((topic.to_owned(), partition), None)]))
+        let results = Checkpoint::ALL.map(|it| self.save(it, [((topic.to_owned(), partition), None)]));
+        results.into_iter().collect()
     }
 
     /// The very last step of an orderly stop, after every log was closed and every checkpoint written without an error.

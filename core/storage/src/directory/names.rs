@@ -9,6 +9,28 @@ pub const KAFKA_METADATA_TOPIC: &str = "__cluster_metadata";
 /// Longest name of a folder.
 const MOST_BYTES: usize = 255;
 
+pub(crate) const DAMAGED: &str = "damaged";
+
+/// The files of a damaged replica, kept until its new copy has caught up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DamagedCopy {
+    /// The directory.
+    pub path: PathBuf,
+    id: Uuid,
+}
+
+impl DamagedCopy {
+    pub(crate) fn parse(dir: &Path, name: &str) -> Option<DamagedCopy> {
+        let (_, id) = name.strip_suffix(DAMAGED)?.strip_suffix('-')?.rsplit_once('.')?;
+        Some(DamagedCopy { path: dir.join(name), id: Uuid(u128::from_str_radix(id, 16).ok()?) })
+    }
+
+    /// Whether these are the files of the given partition.
+    pub fn is_of(&self, topic: &str, partition: PartitionIndex) -> bool {
+        self.path.ends_with(set_aside(Path::new(""), topic, partition, self.id, DAMAGED))
+    }
+}
+
 /// What a folder stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FolderKind {

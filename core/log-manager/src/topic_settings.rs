@@ -3,28 +3,29 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_metadata::{ConfigResource, Image};
+use minikafka_metadata::ConfigResource;
 use minikafka_model::TopicId;
 use minikafka_model::batch::{CheckRules, Compression, CompressionType, TimestampType};
 use minikafka_model::config::Dynamic;
 use minikafka_replication::ReplicaConfig;
 use minikafka_storage::LogConfig;
 
-use crate::settings::BrokerSettings;
+use crate::config::LogManagerConfig;
+use crate::metadata::RegisteredImage;
 
-/// The settings of one topic.
+/// The settings of one topic. They can only be resolved from a [`RegisteredImage`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TopicSettings {
+pub struct TopicSettings {
     /// How a client's batch is checked.
-    pub(crate) rules: CheckRules,
-    /// `min.insync.replicas`.
-    pub(crate) min_insync_replicas: usize,
+    pub rules: CheckRules,
+    /// Settings of the replicas.
+    pub replica: ReplicaConfig,
     /// `segment.jitter.ms`, of which each log draws its own part.
-    pub(crate) segment_jitter_ms: i64,
+    segment_jitter_ms: i64,
     /// `flush.ms`: how long a record may wait for a sync.
-    pub(crate) flush_after: Duration,
+    pub flush_after: Duration,
     /// Settings of the logs, before the jitter.
-    pub(crate) log: LogConfig,
+    pub log: LogConfig,
 }
 
 /// `flush.messages` from here on means never (Kafka's default is the largest number).
@@ -32,14 +33,18 @@ const NEVER: u64 = i64::MAX as u64;
 
 impl TopicSettings {
     /// The settings that `image` and the broker's own configuration give the topic.
-    pub(crate) fn resolve(broker: &BrokerSettings, image: &Image, topic: TopicId) -> TopicSettings {
+    pub(crate) fn resolve(
+        config: &LogManagerConfig,
+        image: &RegisteredImage,
+        topic: TopicId,
+    ) -> TopicSettings {
         let nothing = BTreeMap::new();
         let own = image.configs(ConfigResource::Topic(topic)).map_or(&nothing, |own| &**own);
         let dynamic = Dynamic {
-            broker: image.configs(ConfigResource::Broker(broker.id)).map(|values| &**values),
+            broker: image.configs(ConfigResource::Broker(config.broker)).map(|values| &**values),
             all: image.configs(ConfigResource::ClusterDefault).map(|values| &**values),
         };
-        let text = |key: &str| broker.config.topic_value(key, own, dynamic).and_then(|it| it.value);
+        let text = |key: &str| config.defaults.topic_value(key, own, dynamic).and_then(|it| it.value);
         // The values were checked where they came in; one that cannot be read all the same falls back to the widest meaning.
         let number = |key: &str| text(key).and_then(|value| value.trim().parse::<i64>().ok());
         let limit = |key: &str| number(key).filter(|value| *value >= 0);
@@ -52,25 +57,37 @@ impl TopicSettings {
         let segment_bytes = number("internal.segment.bytes")
             .and_then(|value| u32::try_from(value).ok())
             .unwrap_or_else(|| narrow("segment.bytes", u32::MAX >> 1));
+        let log_append_time = text("message.timestamp.type").as_deref() == Some("LogAppendTime");
+        let codec = text("compression.type").and_then(|name| match name.trim() {
+            "uncompressed" => Some(CompressionType::None),
+            // `producer` is no codec.
+            name => name.parse().ok(),
+        });
+        let producer_expiration_ms = [dynamic.broker, dynamic.all]
+            .into_iter()
+            .find_map(|values| values?.get("producer.id.expiration.ms")?.trim().parse().ok())
+            .unwrap_or(i64::try_from(config.producer_id_expiration.as_millis()).unwrap_or(i64::MAX));
         TopicSettings {
             rules: CheckRules {
                 max_message_bytes: narrow("max.message.bytes", u32::MAX >> 1) as usize,
                 compacted: cleans("compact"),
-                timestamp_type: if text("message.timestamp.type").as_deref() == Some("LogAppendTime") {
+                timestamp_type: if log_append_time {
                     TimestampType::LogAppendTime
                 } else {
                     TimestampType::CreateTime
                 },
                 timestamp_before_max_ms: number("message.timestamp.before.max.ms").unwrap_or(i64::MAX),
                 timestamp_after_max_ms: number("message.timestamp.after.max.ms").unwrap_or(i64::MAX),
-                compression: text("compression.type").and_then(|name| name.parse().ok()).map(|codec| {
-                    Compression {
-                        codec,
-                        level: level_key(codec).and_then(number).and_then(|level| i32::try_from(level).ok()),
-                    }
+                compression: codec.map(|codec| Compression {
+                    codec,
+                    level: level_key(codec).and_then(number).and_then(|level| i32::try_from(level).ok()),
                 }),
             },
-            min_insync_replicas: narrow("min.insync.replicas", 1) as usize,
+            replica: ReplicaConfig {
+                min_insync_replicas: narrow("min.insync.replicas", 1) as usize,
+                log_append_time,
+                ..config.replica.clone()
+            },
             segment_jitter_ms: limit("segment.jitter.ms").unwrap_or(0),
             flush_after: Duration::from_millis(unsigned("flush.ms").unwrap_or(NEVER)),
             log: LogConfig {
@@ -85,25 +102,20 @@ impl TopicSettings {
                 file_delete_delay_ms: unsigned("file.delete.delay.ms").unwrap_or(60_000),
                 flush_messages: unsigned("flush.messages").filter(|records| *records < NEVER),
                 preallocate: text("preallocate").as_deref() == Some("true"),
-                producer_expiration_ms: i64::try_from(broker.producer_id_expiration.as_millis())
-                    .unwrap_or(i64::MAX),
+                producer_expiration_ms,
             },
         }
     }
 
-    /// What the replica has to know of it.
-    pub(crate) fn replica(&self, broker: &BrokerSettings) -> ReplicaConfig {
-        ReplicaConfig {
-            min_insync_replicas: self.min_insync_replicas,
-            lag_time_max: broker.replica_lag_time_max,
-            fetch_backoff: broker.replica_fetch_backoff,
-            log_append_time: self.rules.timestamp_type == TimestampType::LogAppendTime,
-            recent: broker.recent.clone(),
-        }
+    /// The settings of one log. Each takes a random share of the jitter, so that logs roll at different times.
+    pub(crate) fn log_config(&self, random: u128) -> LogConfig {
+        let max_jitter = u128::try_from(self.segment_jitter_ms.min(self.log.segment_ms)).unwrap_or(0);
+        let jitter = (random % (max_jitter + 1)) as i64;
+        LogConfig { segment_ms: self.log.segment_ms - jitter, ..self.log.clone() }
     }
 
     /// `file.delete.delay.ms`.
-    pub(crate) fn delete_delay(&self) -> Duration {
+    pub fn delete_delay(&self) -> Duration {
         Duration::from_millis(self.log.file_delete_delay_ms)
     }
 }

@@ -1,0 +1,87 @@
+//! Locks, formats and opens the broker's log directory.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use minikafka_log_manager::{LogManager, LogManagerConfig};
+use minikafka_model::{ClusterId, DirectoryId, Mono, Uuid};
+use minikafka_node::{DirLock, DirLockError, OsDisk};
+use minikafka_replication::ReplicaConfig;
+use minikafka_storage::{DirectoryError, LogDirectory, LogError, MetaProperties};
+
+use crate::settings::BrokerSettings;
+
+/// Enough for a checkpoint, the controller connection and a few clients.
+const SPARE_DESCRIPTORS: usize = 32;
+
+/// The log directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// It cannot be created.
+    #[error("cannot create the data directory {} (log.dirs): {source}", path.display())]
+    Make {
+        /// The directory.
+        path: PathBuf,
+        /// The operating system's error.
+        source: std::io::Error,
+    },
+    /// Another process holds its lock.
+    #[error("{0} (log.dirs)")]
+    Locked(#[from] DirLockError),
+    /// It belongs to another node or cluster, or is damaged.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// A file in it cannot be read or written.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// It is new, and the configuration has no cluster id to format it with.
+    #[error("{} is new, and no cluster is named: set minikafka.cluster.id (or CLUSTER_ID)", path.display())]
+    NoCluster {
+        /// The directory.
+        path: PathBuf,
+    },
+}
+
+/// Opens the directory, formatting it if it is new. The lock must outlive the log manager.
+pub(crate) fn open<H: Clone>(
+    settings: &BrokerSettings,
+    now: Mono,
+) -> Result<(LogManager<H>, Option<DirLock>), StoreError> {
+    let path = settings.log_dir.as_path();
+    std::fs::create_dir_all(path).map_err(|source| StoreError::Make { path: path.to_owned(), source })?;
+    let lock = settings.take_lock.then(|| DirLock::take(path)).transpose()?;
+    let expected = settings.cluster_id.clone().map(ClusterId);
+    if LogDirectory::read_meta(&OsDisk, path)?.is_none() {
+        let cluster = expected.clone().ok_or_else(|| StoreError::NoCluster { path: path.to_owned() })?;
+        tracing::info!("Formatting {} for cluster {cluster}", path.display());
+        let id = std::iter::repeat_with(|| Uuid::from_random(rand::random())).flatten().next();
+        let directory = DirectoryId(id.unwrap_or_default());
+        LogDirectory::format(&OsDisk, path, &MetaProperties { cluster, node: settings.id.0, directory })?;
+    }
+    Ok((LogManager::open(Arc::new(OsDisk), path, expected.as_ref(), config(settings), now)?, lock))
+}
+
+fn config(settings: &BrokerSettings) -> LogManagerConfig {
+    LogManagerConfig {
+        broker: settings.id,
+        defaults: Arc::clone(&settings.config),
+        replica: ReplicaConfig {
+            lag_time_max: settings.replica_lag_time_max,
+            fetch_backoff: settings.replica_fetch_backoff,
+            recent: settings.recent.clone(),
+            ..ReplicaConfig::default()
+        },
+        high_watermark_checkpoint_interval: settings.high_watermark_checkpoint_interval,
+        recovery_point_checkpoint_interval: settings.recovery_point_checkpoint_interval,
+        flush_interval: settings.flush_interval,
+        retention_check_interval: settings.retention_check_interval,
+        initial_task_delay: settings.retention_first,
+        producer_id_expiration: settings.producer_id_expiration,
+        producer_id_expiration_interval: settings.producer_id_expiration_interval,
+        recovery_threads: settings.recovery_threads,
+        scrub_interval: settings.config.millis("minikafka.log.scrub.interval.ms"),
+        scrub_bytes_per_second: settings.config.size("minikafka.log.scrub.bytes.per.second") as u64,
+        spare_descriptors: SPARE_DESCRIPTORS,
+        seeded: None,
+    }
+}

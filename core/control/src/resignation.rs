@@ -1,0 +1,44 @@
+//! A damaged or offline replica gives up its leadership and its right to be elected.
+//!
+//! Any replica resigns by sending AlterPartition with an empty ISR. Kafka has no equivalent: it can take only
+//! a complete log directory offline.
+
+use minikafka_metadata::PartitionState;
+use minikafka_model::{BrokerId, ErrorCode};
+
+use crate::command::NewIsr;
+use crate::draft::{Draft, Exclusion};
+use crate::election::{Change, Wish};
+use crate::reason::Reason;
+
+impl Draft<'_> {
+    /// Removes `sender` from the ISR and the ELR, provided that another replica leads afterwards.
+    pub(crate) fn resign(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionState, ErrorCode> {
+        let before = self.image.partition(item.at).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if !before.replicas.contains(&sender) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        // A delayed duplicate must not remove a replica that has been repaired since.
+        if (item.leader_epoch, item.partition_epoch) != (before.leader_epoch, before.partition_epoch) {
+            return Err(ErrorCode::InvalidUpdateVersion);
+        }
+        let isr = before.isr.iter().copied().filter(|id| *id != sender).collect();
+        let wish = Wish { unclean_shutdown: vec![sender], ..Wish::isr(isr) };
+        let excluded = Exclusion { leaving: None, unclean: Some(sender) };
+        let planned = self.plan(item.at, wish, self.usual_kind(item.at.topic), excluded);
+        let mut change = planned.unwrap_or_else(|| Change {
+            after: PartitionState::clone(before),
+            elected: None,
+            completed_reassignment: false,
+        });
+        if change.after.leader.is_none() {
+            return Err(ErrorCode::EligibleLeadersNotAvailable);
+        }
+        // In a new leader epoch the leader forgets how far the sender had fetched, so it cannot put the sender
+        // back into the ISR for records that the repair is about to set aside.
+        change.after.leader_epoch = before.leader_epoch.next();
+        change.after.partition_epoch = before.partition_epoch.next();
+        self.commit(item.at, &change, Reason::ReplicaResigned);
+        Ok(change.after)
+    }
+}

@@ -1,0 +1,62 @@
+//! Settings of the log manager.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_model::BrokerId;
+use minikafka_model::config::Resolved;
+use minikafka_replication::ReplicaConfig;
+
+/// Settings of a [`LogManager`](crate::LogManager).
+#[derive(Debug, Clone)]
+pub struct LogManagerConfig {
+    /// This broker.
+    pub broker: BrokerId,
+    /// The broker's static configuration, which supplies the defaults of topic keys.
+    pub defaults: Arc<Resolved>,
+    /// Replica settings. Each topic overrides the minimum ISR and the timestamp type.
+    pub replica: ReplicaConfig,
+    /// `replica.high.watermark.checkpoint.interval.ms`.
+    pub high_watermark_checkpoint_interval: Duration,
+    /// `log.flush.offset.checkpoint.interval.ms`.
+    pub recovery_point_checkpoint_interval: Duration,
+    /// `log.flush.scheduler.interval.ms`.
+    pub flush_interval: Duration,
+    /// `log.retention.check.interval.ms`.
+    pub retention_check_interval: Duration,
+    /// `log.initial.task.delay.ms`.
+    pub initial_task_delay: Duration,
+    /// `producer.id.expiration.ms`, unless it is set dynamically.
+    pub producer_id_expiration: Duration,
+    /// `producer.id.expiration.check.interval.ms`.
+    pub producer_id_expiration_interval: Duration,
+    /// `num.recovery.threads.per.data.dir`.
+    pub recovery_threads: usize,
+    /// `minikafka.log.scrub.interval.ms`.
+    pub scrub_interval: Duration,
+    /// `minikafka.log.scrub.bytes.per.second`; 0 disables the scrub.
+    pub scrub_bytes_per_second: u64,
+    /// File descriptors that opening logs must leave free for connections and checkpoints.
+    pub spare_descriptors: usize,
+    /// A bug for the simulator to find. Ignored without the `seeded-bugs` feature.
+    pub seeded: Option<SeededBug>,
+}
+
+/// A rule that is broken on purpose, to show that the tests notice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SeededBug {
+    /// Retention runs with default settings before the first metadata arrives.
+    RetentionBeforeMetadata,
+    /// Retention runs on a broker that is cut off from the controllers.
+    RetentionOnStaleMetadata,
+    /// A damaged replica never resigns.
+    DamagedReplicaStays,
+    /// A damaged replica sets its files aside while it can still be elected.
+    RepairWhileElectable,
+}
+
+impl LogManagerConfig {
+    pub(crate) fn has(&self, bug: SeededBug) -> bool {
+        cfg!(feature = "seeded-bugs") && self.seeded == Some(bug)
+    }
+}

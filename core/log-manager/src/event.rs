@@ -1,0 +1,109 @@
+//! What the log manager reports.
+
+use std::fmt;
+
+use minikafka_model::{BrokerId, Mono, Offset};
+use serde::Serialize;
+
+/// An event of the log directory or of one log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the Display text shows the meaning of each field")]
+pub enum LogEvent {
+    /// The logs were opened at start-up.
+    Recovery { logs: usize, recovered: usize, clean: bool, took_ms: u64 },
+    /// Opening a log changed it.
+    LogRecovered { topic: String, partition: i32, reason: String },
+    /// A malformed checkpoint or `partition.metadata` was renamed.
+    FileSetAside { reason: String },
+    /// A directory that the metadata does not assign to this broker was renamed.
+    StrayLog { topic: String, partition: i32, path: String },
+    /// Retention deleted a segment.
+    SegmentDeleted { topic: String, partition: i32, base_offset: Offset, bytes: u64, reason: String },
+    /// An operation lacked disk space, quota or file descriptors, and will be retried.
+    StorageUnavailable { reason: String },
+    /// Damage was found.
+    ReplicaDamaged { topic: String, partition: i32, reason: String },
+    /// No other replica can lead, so the damaged one stays.
+    RepairBlocked { topic: String, partition: i32, reason: String },
+    /// The damaged files were set aside.
+    RepairStarted { topic: String, partition: i32, leader: Option<BrokerId>, path: String },
+    /// The replica is healthy again.
+    RepairCompleted { topic: String, partition: i32, reason: String },
+}
+
+impl fmt::Display for LogEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (topic, partition, text) = match self {
+            LogEvent::Recovery { logs, recovered, clean, took_ms } => {
+                let how = if *clean { "a clean" } else { "an unclean" };
+                return write!(
+                    f,
+                    "Loaded {logs} logs in {took_ms}ms after {how} shutdown; {recovered} were recovered"
+                );
+            }
+            LogEvent::FileSetAside { reason } => return write!(f, "Renamed a malformed file: {reason}"),
+            LogEvent::StorageUnavailable { reason } => {
+                return write!(f, "Storage is unavailable, retrying: {reason}");
+            }
+            LogEvent::LogRecovered { topic, partition, reason } => (topic, partition, reason.clone()),
+            LogEvent::StrayLog { topic, partition, path } => {
+                (topic, partition, format!("The log is not assigned to this broker; moved it to {path}"))
+            }
+            LogEvent::SegmentDeleted { topic, partition, base_offset, bytes, reason } => {
+                (topic, partition, format!("Deleting segment {base_offset} of {bytes} bytes: {reason}"))
+            }
+            LogEvent::ReplicaDamaged { topic, partition, reason } => {
+                (topic, partition, format!("The replica is damaged: {reason}"))
+            }
+            LogEvent::RepairBlocked { topic, partition, reason } => {
+                (topic, partition, format!("The replica {}: {reason}", RepairStage::Blocked))
+            }
+            LogEvent::RepairStarted { topic, partition, path, .. } => {
+                (topic, partition, format!("Moved the damaged files to {path}; copying from the leader"))
+            }
+            LogEvent::RepairCompleted { topic, partition, reason } => {
+                (topic, partition, format!("The replica is repaired: {reason}"))
+            }
+        };
+        write!(f, "[Partition {topic}-{partition}] {text}")
+    }
+}
+
+/// How far the repair of a replica has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RepairStage {
+    /// Waiting for the controller to commit that the replica cannot be elected.
+    Resigning,
+    /// No other eligible replica is available.
+    Blocked,
+    /// Copying from the leader.
+    Copying,
+}
+
+impl fmt::Display for RepairStage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            RepairStage::Resigning => "is damaged and waits for the controller to remove it from the ISR",
+            RepairStage::Blocked => {
+                "is damaged, and no other eligible replica is available. It keeps its files and serves what is \
+                 intact (see \"A damaged broker\" in docs/operations.md)"
+            }
+            RepairStage::Copying => "was damaged and is being repaired from the leader",
+        })
+    }
+}
+
+/// A repair in progress.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RepairStatus {
+    /// The current stage.
+    pub stage: RepairStage,
+    /// The damage that was found.
+    pub reason: String,
+    /// When the stage began.
+    #[serde(skip)]
+    pub since: Mono,
+}

@@ -1,0 +1,341 @@
+//! Applies metadata to the local replicas: deletions, settings, new logs, leaders, then followers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use minikafka_metadata::{ConfigResource, Delta, local_plan};
+use minikafka_model::{TopicId, TopicPartition, Uuid};
+use minikafka_replication::{Effect, PartitionFacts, Replica, brokers_of};
+use minikafka_storage::{Checkpoint, Log, LogConfig};
+
+use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
+use crate::event::{LogEvent, RepairStage};
+use crate::metadata::RegisteredImage;
+use crate::metadata_checkpoint::MetadataWentBack;
+use crate::runtime::{NewReplica, Runtime};
+use crate::store::{Inventory, Opened, Source};
+use crate::tasks::Garbage;
+use crate::topic_settings::TopicSettings;
+
+/// Creating a log takes several syncs, which the disk combines when they arrive together.
+const CREATION_THREADS: usize = 8;
+
+/// A log that is about to be opened.
+struct ToOpen {
+    at: TopicPartition,
+    topic: Arc<str>,
+    source: Source,
+    settings: Arc<TopicSettings>,
+    config: LogConfig,
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Brings the replicas in line with `image`. `delta` is the change since the previous call. The first call
+    /// ignores it, and opens and recovers the logs with their topics' settings.
+    ///
+    /// # Errors
+    /// The first image lacks history that an earlier process had applied. The broker must exit.
+    pub fn apply(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        image: RegisteredImage,
+        delta: &Delta,
+    ) -> Result<(), MetadataWentBack> {
+        let mut state = lock(&self.state);
+        match &mut *state {
+            State::AwaitingMetadata(inventory) => {
+                let inventory = std::mem::take(inventory);
+                *state = State::Closed;
+                *state = State::Running(self.load(rt, image, inventory)?);
+            }
+            State::Running(logs) => {
+                logs.image = image;
+                self.apply_delta(rt, logs, delta);
+            }
+            State::Closed => {}
+        }
+        if let State::Running(logs) = &mut *state {
+            self.advance_repairs(rt, logs, |at| delta.partitions.contains_key(&at));
+        }
+        Ok(())
+    }
+
+    fn load(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        image: RegisteredImage,
+        found: Inventory,
+    ) -> Result<Logs<H>, MetadataWentBack> {
+        let Inventory { clean, mut partitions, damaged, events, .. } = found;
+        let begun = rt.now().mono;
+        events.into_iter().for_each(|event| rt.emit(event));
+        let mut sources = Vec::new();
+        let mut damaged_copies = BTreeMap::<_, Vec<_>>::new();
+        for (at, state) in
+            image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
+        {
+            let Some(topic) = image.topic_name(at.topic) else { continue };
+            let name = (topic.to_string(), at.partition);
+            let source = match partitions.get(&name).cloned() {
+                Some(folder) if self.store.holds(&folder, at.topic) => {
+                    partitions.remove(&name);
+                    Source::Existing(folder)
+                }
+                None if self.store.had_records(&name) && state.replicas.len() > 1 => Source::Missing,
+                None if self.store.had_records(&name) => {
+                    let reason =
+                        "The directory of the only replica is missing; starting an empty log".to_owned();
+                    rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
+                    Source::New
+                }
+                _ => Source::New,
+            };
+            sources.push((at, source));
+            for copy in damaged.iter().filter(|copy| copy.is_of(topic, at.partition)) {
+                damaged_copies.entry(at).or_default().push(copy.path.clone());
+            }
+        }
+        let all_known = partitions.values().filter_map(|it| it.topic_id).all(|id| image.topic(id).is_some());
+        lock(&self.metadata_checkpoint).check(&*self.store.disk, image.broker_epoch(), all_known)?;
+        self.checkpoint_metadata(rt, &image);
+
+        for at in damaged_copies.keys() {
+            self.set_stage(rt, *at, RepairStage::Copying, "found before the last restart");
+        }
+        let leaving = partitions.into_keys().map(|name| (name, Departure::Stray)).collect();
+        let mut logs =
+            Logs { image, hosted: BTreeMap::new(), unhealthy: BTreeMap::new(), damaged_copies, leaving };
+        self.rename_leaving(rt, &mut logs);
+        let existing = sources.iter().filter(|(_, source)| matches!(source, Source::Existing(_))).count();
+        let recovered = self.open_logs(rt, &mut logs, sources);
+        let took_ms = u64::try_from(rt.now().mono.since(begun).as_millis()).unwrap_or(u64::MAX);
+        rt.emit(LogEvent::Recovery { logs: existing, recovered, clean, took_ms });
+        logs.assign_roles(rt, logs.hosted.keys());
+        rt.leaders_ready();
+        Ok(logs)
+    }
+
+    fn apply_delta(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, delta: &Delta) {
+        let plan = local_plan(&logs.image, delta, self.config.broker);
+        let changed: BTreeSet<TopicPartition> = plan.lead.keys().chain(plan.follow.keys()).copied().collect();
+        let new = changed.iter().filter(|at| !logs.hosted.contains_key(at));
+        let new: Vec<_> = new.map(|at| (*at, Source::New)).collect();
+        if !new.is_empty() || !delta.configs.is_empty() {
+            self.checkpoint_metadata(rt, &logs.image);
+        }
+        self.delete(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());
+        self.reconfigure(rt, logs, &delta.configs);
+        self.open_logs(rt, logs, new);
+        logs.assign_roles(rt, plan.lead.keys());
+        rt.leaders_ready();
+        logs.assign_roles(rt, plan.follow.keys());
+        if !delta.brokers.is_empty() {
+            let (now, brokers) = (rt.now().mono, brokers_of(&logs.image));
+            for hosted in logs.hosted.values().filter(|hosted| !changed.contains(&hosted.at)) {
+                rt.update(&hosted.handle, |replica, out| replica.brokers_changed(now, &brokers, out));
+            }
+        }
+    }
+
+    fn delete(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, partitions: &[TopicPartition]) {
+        if partitions.is_empty() {
+            return;
+        }
+        rt.remove(partitions);
+        for hosted in partitions.iter().filter_map(|at| logs.hosted.remove(at)) {
+            drop(hosted.take_log(rt));
+            let delay = hosted.settings.delete_delay();
+            logs.leaving.entry(hosted.name()).or_insert(Departure::Delete(delay));
+            logs.unhealthy.remove(&hosted.at);
+            lock(&self.repairs).remove(&hosted.at);
+            for path in logs.damaged_copies.remove(&hosted.at).unwrap_or_default() {
+                lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
+            }
+        }
+        self.rename_leaving(rt, logs);
+    }
+
+    fn rename_leaving(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
+        let directory = &self.store.directory;
+        logs.leaving.retain(|(topic, partition), departure| {
+            let id = Uuid(rt.random());
+            let renamed = match *departure {
+                Departure::Delete(delay) => directory.delete_partition(topic, *partition, id).map(|path| {
+                    lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
+                }),
+                Departure::Stray => directory.set_stray(topic, *partition, id).map(|path| {
+                    let path = path.display().to_string();
+                    rt.emit(LogEvent::StrayLog { topic: topic.clone(), partition: partition.0, path });
+                }),
+            };
+            renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
+        });
+    }
+
+    /// Retries the renames and opens that lacked space or descriptors, for as long as they succeed.
+    pub(super) fn retry_unopened(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
+        self.rename_leaving(rt, logs);
+        let unopened = logs.unhealthy.iter().filter_map(|(at, condition)| match condition {
+            Condition::Unopened(source) => Some((*at, source.clone())),
+            Condition::Damaged { .. } => None,
+        });
+        for batch in unopened.collect::<Vec<_>>().chunks(CREATION_THREADS) {
+            self.open_logs(rt, logs, batch.to_vec());
+            logs.assign_roles(rt, batch.iter().map(|(at, _)| at));
+            if batch.iter().all(|(at, _)| logs.unhealthy.contains_key(at)) {
+                break;
+            }
+        }
+    }
+
+    /// Hosts a replica for each partition, offline if its log cannot be opened. Returns how many logs were
+    /// scanned.
+    pub(super) fn open_logs(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &mut Logs<H>,
+        sources: Vec<(TopicPartition, Source)>,
+    ) -> usize {
+        if sources.is_empty() {
+            return 0;
+        }
+        let recovers = sources.iter().any(|(_, source)| matches!(source, Source::Existing(_)));
+        let threads = if recovers { self.config.recovery_threads } else { CREATION_THREADS };
+        let mut resolved = BTreeMap::new();
+        let to_open = sources.into_iter().filter_map(|(at, source)| {
+            let topic = Arc::clone(logs.image.topic_name(at.topic)?);
+            let settings = self.settings(&mut resolved, &logs.image, at.topic);
+            Some(ToOpen { at, topic, source, config: settings.log_config(rt.random()), settings })
+        });
+        let to_open: Vec<ToOpen> = to_open.collect();
+        let (store, leaving, now) = (&self.store, &logs.leaving, rt.now());
+        let spare = store.reserve_descriptors(self.config.spare_descriptors);
+        let results = rt.parallel(&to_open, threads, |it| {
+            let free = !leaving.contains_key(&(it.topic.to_string(), it.at.partition));
+            free.then(|| store.open_log(&it.topic, it.at, &it.source, &it.config, now.wall))
+        });
+        drop(spare);
+
+        let mut scanned = 0;
+        let mut replicas = Vec::with_capacity(to_open.len());
+        for (it, result) in to_open.iter().zip(results) {
+            logs.unhealthy.insert(it.at, Condition::Unopened(it.source.clone()));
+            let replica = match result {
+                Some(Ok(opened)) => {
+                    scanned += usize::from(!matches!(opened, Opened::Healthy { scanned: false, .. }));
+                    self.replica_of(rt, logs, it, opened)
+                }
+                Some(Err(error)) => {
+                    self.directory_error(rt, &error);
+                    Replica::offline(it.at, error.to_string())
+                }
+                None => {
+                    Replica::offline(it.at, "an earlier log of this name cannot be renamed yet".to_owned())
+                }
+            };
+            replicas.push(NewReplica {
+                topic: Arc::clone(&it.topic),
+                replica,
+                settings: Arc::clone(&it.settings),
+            });
+        }
+        for (ToOpen { at, topic, settings, .. }, handle) in to_open.into_iter().zip(rt.add(replicas)) {
+            logs.hosted.insert(at, Hosted { at, topic, handle, settings, last_flush: now.mono });
+        }
+        scanned
+    }
+
+    fn replica_of(&self, rt: &impl Runtime, logs: &mut Logs<H>, it: &ToOpen, opened: Opened) -> Replica {
+        let high_watermark =
+            self.store.directory.checkpointed(Checkpoint::HighWatermark, &it.topic, it.at.partition);
+        let online =
+            |log| Replica::new(it.at, self.config.broker, log, high_watermark, it.settings.replica.clone());
+        let (replica, reason) = match opened {
+            Opened::Healthy { log, change, .. } => {
+                if let Some(reason) = change {
+                    let (topic, partition) = (it.topic.to_string(), it.at.partition.0);
+                    rt.emit(LogEvent::LogRecovered { topic, partition, reason });
+                }
+                logs.unhealthy.remove(&it.at);
+                return online(log);
+            }
+            Opened::Damaged { log, severity, reason } => {
+                let mut replica = online(log);
+                // Nothing waits on a new replica, so the effects do not matter.
+                replica.mark_damaged(reason.clone(), severity, &mut Vec::new());
+                (replica, reason)
+            }
+            Opened::Unusable { reason } => (Replica::offline(it.at, reason.clone()), reason),
+        };
+        self.record_damage(rt, logs, it.at, reason, None);
+        replica
+    }
+
+    fn reconfigure(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &mut Logs<H>,
+        changed: &BTreeSet<ConfigResource>,
+    ) {
+        if changed.is_empty() {
+            return;
+        }
+        let all = changed.contains(&ConfigResource::ClusterDefault)
+            || changed.contains(&ConfigResource::Broker(self.config.broker));
+        let (now, mut resolved) = (rt.now().mono, BTreeMap::new());
+        for hosted in logs.hosted.values_mut() {
+            if !all && !changed.contains(&ConfigResource::Topic(hosted.at.topic)) {
+                continue;
+            }
+            hosted.settings = self.settings(&mut resolved, &logs.image, hosted.at.topic);
+            rt.configure(&hosted.handle, Arc::clone(&hosted.settings));
+            let config = hosted.settings.log_config(rt.random());
+            rt.update(&hosted.handle, |replica, out| {
+                replica.with_log(out, |log, _| {
+                    log.set_config(config);
+                    Ok(())
+                });
+                replica.reconfigure(now, hosted.settings.replica.clone(), out);
+            });
+        }
+    }
+
+    fn settings(
+        &self,
+        cache: &mut BTreeMap<TopicId, Arc<TopicSettings>>,
+        image: &RegisteredImage,
+        topic: TopicId,
+    ) -> Arc<TopicSettings> {
+        let resolve = || Arc::new(TopicSettings::resolve(&self.config, image, topic));
+        Arc::clone(cache.entry(topic).or_insert_with(resolve))
+    }
+}
+
+impl<H: Clone> Logs<H> {
+    /// Makes these replicas leaders or followers. Their epoch checkpoints are written together.
+    pub(super) fn assign_roles<'a>(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    ) {
+        let (now, brokers) = (rt.now(), brokers_of(&self.image));
+        let effects = partitions.into_iter().filter_map(|at| {
+            let (handle, state) = (&self.hosted.get(at)?.handle, self.image.partition(*at)?);
+            let facts = PartitionFacts::from(&**state);
+            let ((), effects) = rt.lock(handle, |replica, out| replica.metadata(now, &facts, &brokers, out));
+            Some((handle.clone(), effects))
+        });
+        rt.perform(effects.collect());
+    }
+}
+
+impl<H> Hosted<H> {
+    /// Ends the replica and fails whatever waits on it. Returns its log if that may be written.
+    pub(super) fn take_log(&self, rt: &impl Runtime<Handle = H>) -> Option<Log> {
+        rt.update(&self.handle, |replica, out| {
+            let writable = replica.writable_log().is_some();
+            out.push(Effect::AskChanged);
+            std::mem::replace(replica, Replica::removed(self.at)).remove(out).filter(|_| writable)
+        })
+    }
+}

@@ -1,0 +1,93 @@
+//! The checkpoints of the log directory, and the clean shutdown.
+//!
+//! Offsets are read while the checkpoint is locked. A replica that was deleted meanwhile has none, so its
+//! offsets cannot reappear under a name that now belongs to another topic. A read-only replica has none either,
+//! which preserves the evidence of what it has lost.
+
+use minikafka_model::BrokerEpoch;
+use minikafka_storage::{Checkpoint, LogError};
+
+use super::{Hosted, LogManager, State, lock};
+use crate::metadata::RegisteredImage;
+use crate::runtime::Runtime;
+
+impl<H: Clone> LogManager<H> {
+    pub(super) fn checkpoint_metadata(&self, rt: &impl Runtime, image: &RegisteredImage) {
+        let Some(offset) = image.offset() else { return };
+        if let Err(error) = lock(&self.metadata_checkpoint).save(&*self.store.disk, offset) {
+            self.directory_error(rt, &error);
+        }
+    }
+
+    pub(super) fn checkpoint_high_watermarks(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        all: &[Hosted<H>],
+    ) -> Result<(), LogError> {
+        let entries = all.iter().filter_map(|hosted| {
+            let bounds =
+                rt.update(&hosted.handle, |replica, _| replica.writable_log().and(replica.bounds()))?;
+            Some((hosted.name(), Some(bounds.high_watermark)))
+        });
+        self.store.directory.save(Checkpoint::HighWatermark, entries)
+    }
+
+    /// Writes the recovery points and the log start offsets.
+    pub(super) fn checkpoint_recovery_points(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        all: &[Hosted<H>],
+    ) -> Result<(), LogError> {
+        let mut saved = Vec::with_capacity(all.len());
+        let points = all.iter().filter_map(|hosted| {
+            let point = hosted.with_log(rt, |log| log.recovery_point())?;
+            saved.push((hosted, point));
+            Some((hosted.name(), Some(point)))
+        });
+        self.store.directory.save(Checkpoint::RecoveryPoint, points)?;
+        let starts =
+            all.iter().filter_map(|it| Some((it.name(), it.with_log(rt, |log| log.start_to_checkpoint())?)));
+        self.store.directory.save(Checkpoint::LogStart, starts)?;
+        saved
+            .into_iter()
+            .filter_map(|(it, point)| it.with_log(rt, |log| log.recovery_point_saved(point)))
+            .collect()
+    }
+
+    /// Syncs and closes the logs. Returns whether the clean shutdown marker was written, which requires every
+    /// log to be complete. `epoch` is this process's broker epoch, if it has registered.
+    ///
+    /// # Errors
+    /// A log or a checkpoint could not be written. The next start recovers as after a crash.
+    pub fn close(&self, rt: &impl Runtime<Handle = H>, epoch: Option<BrokerEpoch>) -> Result<bool, LogError> {
+        let state = std::mem::replace(&mut *lock(&self.state), State::Closed);
+        let clean = match state {
+            // No log was opened, so they are as clean as they were.
+            State::AwaitingMetadata(inventory) => inventory.clean,
+            State::Running(logs) if !self.has_failed() => {
+                self.checkpoint_metadata(rt, &logs.image);
+                self.close_logs(rt, &logs.hosted.into_values().collect::<Vec<_>>())?
+            }
+            State::Running(_) | State::Closed => false,
+        };
+        if clean {
+            self.store.directory.mark_clean(epoch.or(self.store.identity.previous_epoch))?;
+        }
+        Ok(clean)
+    }
+
+    /// Closes every log even if one fails, and returns whether all were open and writable.
+    fn close_logs(&self, rt: &impl Runtime<Handle = H>, all: &[Hosted<H>]) -> Result<bool, LogError> {
+        let mut result = self.checkpoint_high_watermarks(rt, all);
+        let (mut points, mut starts) = (Vec::new(), Vec::new());
+        for hosted in all {
+            let Some(log) = hosted.take_log(rt) else { continue };
+            starts.push((hosted.name(), log.start_to_checkpoint()));
+            result = result.and(log.close().map(|end| points.push((hosted.name(), Some(end)))));
+        }
+        let complete = points.len() == all.len();
+        self.store.directory.save(Checkpoint::RecoveryPoint, points)?;
+        self.store.directory.save(Checkpoint::LogStart, starts)?;
+        result.map(|()| complete)
+    }
+}

@@ -1,0 +1,193 @@
+//! The schedule of background work, and the tasks that replicas queue.
+//!
+//! Disk work is planned under a replica's lock and carried out without it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_model::Mono;
+use minikafka_storage::{Log, LogError, SyncUpto};
+
+use super::{Hosted, LogManager, lock};
+use crate::config::LogManagerConfig;
+use crate::runtime::Runtime;
+use crate::tasks::{Garbage, Task};
+
+/// How often failed operations and resignations are retried.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
+const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(5);
+
+/// Periodic work, in the order in which it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    Retry,
+    Flush,
+    Retention,
+    HighWatermarks,
+    RecoveryPoints,
+    ProducerExpiry,
+    Scrub,
+}
+
+/// When each job runs next.
+#[derive(Debug)]
+pub(super) struct Timers(BTreeMap<Job, Mono>);
+
+impl Timers {
+    pub(super) fn new(config: &LogManagerConfig, now: Mono) -> Timers {
+        let first = [
+            (Job::Retry, RETRY_INTERVAL),
+            (Job::Flush, config.flush_interval),
+            (Job::Retention, config.initial_task_delay),
+            (Job::HighWatermarks, config.high_watermark_checkpoint_interval),
+            (Job::RecoveryPoints, config.recovery_point_checkpoint_interval),
+            (Job::ProducerExpiry, config.producer_id_expiration_interval),
+            (Job::Scrub, config.scrub_interval.min(FIRST_SCRUB_DELAY)),
+        ];
+        let enabled =
+            first.into_iter().filter(|(job, _)| *job != Job::Scrub || config.scrub_bytes_per_second > 0);
+        Timers(enabled.map(|(job, delay)| (job, now.after(delay))).collect())
+    }
+
+    /// Has the recovery points checkpointed in the next tick, after its queued syncs.
+    pub(super) fn checkpoint_recovery_points_next(&mut self) {
+        self.0.insert(Job::RecoveryPoints, Mono::default());
+    }
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Runs the queued tasks and the periodic jobs that are due. Returns when to call it next.
+    pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
+        let now = rt.now().mono;
+        let due: Vec<Job> =
+            lock(&self.timers).0.extract_if(.., |_, at| *at <= now).map(|(job, _)| job).collect();
+        let tasks = lock(&self.tasks).take(due.contains(&Job::Retry));
+        for (task, at) in tasks {
+            let Some(hosted) = self.hosted(at) else { continue };
+            if let Err(error) = self.run_task(rt, &hosted, task) {
+                if error.is_resource_exhaustion() {
+                    lock(&self.tasks).postpone(task, at);
+                }
+                self.replica_error(rt, &hosted.handle, &error);
+            }
+        }
+        for job in due {
+            let pause = self.run_job(rt, job).max(MIN_INTERVAL);
+            lock(&self.timers).0.entry(job).or_insert(rt.now().mono.after(pause));
+        }
+        lock(&self.timers).0.values().copied().min().unwrap_or(now).max(now)
+    }
+
+    /// Returns the time until the job is due again.
+    fn run_job(&self, rt: &impl Runtime<Handle = H>, job: Job) -> Duration {
+        let config = &self.config;
+        let or_retry = |result: Result<(), LogError>, interval: Duration| {
+            let result = result.inspect_err(|error| self.directory_error(rt, error));
+            if result.is_ok() { interval } else { RETRY_INTERVAL }
+        };
+        match job {
+            Job::Retry => {
+                self.remove_garbage(rt);
+                self.with_logs(|logs| {
+                    self.retry_unopened(rt, logs);
+                    self.advance_repairs(rt, logs, |_| true);
+                });
+                RETRY_INTERVAL
+            }
+            Job::Flush => {
+                self.flush_old(rt);
+                config.flush_interval
+            }
+            Job::Retention if self.apply_retention(rt) => config.retention_check_interval,
+            Job::Retention => RETRY_INTERVAL,
+            Job::HighWatermarks => {
+                if let Some(image) = self.with_logs(|logs| logs.image.clone()) {
+                    self.checkpoint_metadata(rt, &image);
+                }
+                let result = self.checkpoint_high_watermarks(rt, &self.all_hosted());
+                or_retry(result, config.high_watermark_checkpoint_interval)
+            }
+            Job::RecoveryPoints => {
+                let result = self.checkpoint_recovery_points(rt, &self.all_hosted());
+                or_retry(result, config.recovery_point_checkpoint_interval)
+            }
+            Job::ProducerExpiry if self.expire_producers(rt) => config.producer_id_expiration_interval,
+            Job::ProducerExpiry => RETRY_INTERVAL,
+            Job::Scrub => self.scrub_step(rt),
+        }
+    }
+
+    fn run_task(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+        task: Task,
+    ) -> Result<(), LogError> {
+        match task {
+            Task::InspectDamage => {
+                self.with_logs(|logs| self.inspect(rt, logs, hosted.at));
+            }
+            Task::RetryEpochs => rt.update(&hosted.handle, |replica, out| replica.retry_epochs(out)),
+            Task::SaveEpochs => {
+                if let Some(checkpoint) = hosted.with_log(rt, |log| log.epoch_checkpoint()) {
+                    checkpoint.run()?;
+                }
+            }
+            Task::SyncSealed | Task::SyncAll => {
+                let upto = if task == Task::SyncAll { SyncUpto::End } else { SyncUpto::Sealed };
+                if let Some(plan) = hosted.with_log(rt, |log| log.sync_plan(upto)).flatten() {
+                    let synced = plan.run()?;
+                    hosted.with_log(rt, |log| log.synced(synced));
+                }
+            }
+            Task::PrepareSegment => {
+                let plan = hosted.with_log(rt, |log| log.needs_next_segment().then(|| log.next_segment()));
+                if let Some(plan) = plan.flatten() {
+                    let prepared = plan.run()?;
+                    hosted.with_log(rt, |log| log.install_next(prepared));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues a sync for each log whose last one is older than `flush.ms`.
+    fn flush_old(&self, rt: &impl Runtime) {
+        let now = rt.now().mono;
+        self.with_logs(|logs| {
+            for hosted in logs.hosted.values_mut() {
+                if now.since(hosted.last_flush) >= hosted.settings.flush_after {
+                    hosted.last_flush = now;
+                    self.push(rt, Task::SyncAll, hosted.at);
+                }
+            }
+        });
+    }
+
+    fn remove_garbage(&self, rt: &impl Runtime) {
+        let now = rt.now().mono;
+        let due = lock(&self.tasks).take_garbage(now);
+        for garbage in due {
+            let result = match &garbage {
+                Garbage::Files(removal) => removal.run(&*self.store.disk),
+                Garbage::Directory(path) => self.store.directory.remove_folder(path),
+            };
+            if let Err(error) = result {
+                self.warn(rt, error.to_string());
+                lock(&self.tasks).discard(now, garbage);
+            }
+        }
+    }
+}
+
+impl<H> Hosted<H> {
+    /// Runs `work` under the replica's lock. Returns `None` if the log is offline, read-only or removed.
+    pub(super) fn with_log<T>(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        work: impl FnOnce(&mut Log) -> T,
+    ) -> Option<T> {
+        rt.update(&self.handle, |replica, out| replica.with_log(out, |log, _| Ok(work(log))))
+    }
+}

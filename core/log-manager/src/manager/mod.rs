@@ -1,0 +1,274 @@
+//! The log manager's state, and its entry points for threads that must not wait.
+
+mod apply;
+mod checkpoints;
+mod maintenance;
+mod repair;
+mod retention;
+mod scrub;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use minikafka_model::{ClusterId, LeaderEpoch, Mono, TopicPartition};
+use minikafka_replication::{Effect, Next, Severity};
+use minikafka_storage::{CheckpointName, DirectoryError, Disk, EpochCheckpoint, LogError, Reach, SyncUpto};
+
+use crate::config::LogManagerConfig;
+use crate::event::{LogEvent, RepairStatus};
+use crate::metadata::{MetadataLease, RegisteredImage};
+use crate::metadata_checkpoint::MetadataCheckpoint;
+use crate::runtime::Runtime;
+use crate::store::{DirectoryIdentity, Inventory, Source, Store};
+use crate::tasks::{Garbage, Task, Tasks};
+use crate::topic_settings::TopicSettings;
+
+/// Lack of space or descriptors is reported at most this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Manages the logs of one broker. `H` is the runtime's [`Runtime::Handle`].
+///
+/// One thread calls [`LogManager::apply`] and another [`LogManager::tick`]. Only these two and
+/// [`LogManager::close`] take the lock that is held during disk work.
+#[derive(Debug)]
+pub struct LogManager<H> {
+    config: LogManagerConfig,
+    store: Store,
+    state: Mutex<State<H>>,
+    metadata_checkpoint: Mutex<MetadataCheckpoint>,
+    timers: Mutex<maintenance::Timers>,
+    scrub: Mutex<scrub::Scrub>,
+    tasks: Mutex<Tasks>,
+    lease: Mutex<MetadataLease>,
+    repairs: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
+    last_warning: Mutex<Option<Mono>>,
+    scrub_passes: AtomicU64,
+    scrubbed_bytes: AtomicU64,
+    failed: AtomicBool,
+}
+
+#[derive(Debug)]
+enum State<H> {
+    AwaitingMetadata(Inventory),
+    Running(Logs<H>),
+    Closed,
+}
+
+/// The replicas, with the metadata that assigns them.
+#[derive(Debug)]
+struct Logs<H> {
+    image: RegisteredImage,
+    hosted: BTreeMap<TopicPartition, Hosted<H>>,
+    /// Replicas that are not fully working.
+    unhealthy: BTreeMap<TopicPartition, Condition>,
+    /// The damaged files of replicas under repair.
+    damaged_copies: BTreeMap<TopicPartition, Vec<PathBuf>>,
+    /// Directories that could not be renamed yet. Their names are not free for new logs.
+    leaving: BTreeMap<CheckpointName, Departure>,
+}
+
+#[derive(Debug, Clone)]
+struct Hosted<H> {
+    at: TopicPartition,
+    topic: Arc<str>,
+    handle: H,
+    settings: Arc<TopicSettings>,
+    last_flush: Mono,
+}
+
+impl<H> Hosted<H> {
+    fn name(&self) -> CheckpointName {
+        (self.topic.to_string(), self.at.partition)
+    }
+}
+
+#[derive(Debug, Clone)]
+enum Condition {
+    /// The log could not be opened for lack of space or descriptors. This never leads to repair.
+    Unopened(Source),
+    /// `fetched_in` is the last leader epoch in which this process may have fetched the partition.
+    Damaged { reason: String, fetched_in: Option<LeaderEpoch> },
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Departure {
+    /// The broker saw the deletion or reassignment: the files are removed after this delay.
+    Delete(Duration),
+    /// The metadata merely does not mention the log: the files are kept.
+    Stray,
+}
+
+/// A panic stops the node, so poisoning carries no information.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Opens a formatted log directory. The logs in it stay closed until the first [`LogManager::apply`].
+    ///
+    /// # Errors
+    /// The directory belongs to another node or cluster, or cannot be read.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        cluster: Option<&ClusterId>,
+        config: LogManagerConfig,
+        now: Mono,
+    ) -> Result<LogManager<H>, DirectoryError> {
+        let (store, inventory) = Store::open(disk, path, cluster, config.broker)?;
+        let checkpoint = MetadataCheckpoint::read(&*store.disk, path, store.identity.previous_epoch)?;
+        let mut tasks = Tasks::default();
+        // Their deletion was decided before the restart, and a controller on this disk may need the space.
+        inventory.deleted.iter().for_each(|path| tasks.discard(now, Garbage::Directory(path.clone())));
+        Ok(LogManager {
+            timers: Mutex::new(maintenance::Timers::new(&config, now)),
+            config,
+            store,
+            state: Mutex::new(State::AwaitingMetadata(inventory)),
+            metadata_checkpoint: Mutex::new(checkpoint),
+            scrub: Mutex::default(),
+            tasks: Mutex::new(tasks),
+            lease: Mutex::default(),
+            repairs: Mutex::default(),
+            last_warning: Mutex::default(),
+            scrub_passes: AtomicU64::new(0),
+            scrubbed_bytes: AtomicU64::new(0),
+            failed: AtomicBool::new(false),
+        })
+    }
+
+    /// What the broker registers with.
+    pub fn identity(&self) -> &DirectoryIdentity {
+        &self.store.identity
+    }
+
+    /// Whether the disk has failed.
+    pub fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::Acquire)
+    }
+
+    /// The repair of this replica, if one is in progress.
+    pub fn repair_status(&self, at: TopicPartition) -> Option<RepairStatus> {
+        lock(&self.repairs).get(&at).cloned()
+    }
+
+    /// The number of replicas that are damaged or still copying.
+    pub fn repairs_in_progress(&self) -> usize {
+        lock(&self.repairs).len()
+    }
+
+    /// The active controller has just confirmed that everything committed has been applied.
+    pub fn metadata_is_current(&self, now: Mono) {
+        lock(&self.lease).confirm(now);
+    }
+
+    /// Performs [`Effect::WriteEpochs`]. The result is for the replica's fetcher.
+    pub fn write_epochs(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        handle: &H,
+        leader_epoch: LeaderEpoch,
+        checkpoint: &EpochCheckpoint,
+    ) -> (Next, Vec<Effect>) {
+        let result = checkpoint.run();
+        let now = rt.now();
+        let Err(error) = result else {
+            return rt.lock(handle, |replica, out| replica.epochs_written(now, leader_epoch, out));
+        };
+        self.replica_error(rt, handle, &error);
+        rt.lock(handle, |replica, out| {
+            lock(&self.tasks).postpone(Task::RetryEpochs, replica.partition());
+            replica.epochs_not_written(now.mono, error.to_string(), out)
+        })
+    }
+
+    /// Takes over `SaveEpochs`, `SyncDue`, `RemoveFiles` and `LogFailed`.
+    ///
+    /// # Panics
+    /// On any other effect.
+    pub fn schedule(&self, rt: &impl Runtime, at: TopicPartition, settings: &TopicSettings, effect: Effect) {
+        match effect {
+            Effect::SaveEpochs(_) => self.push(rt, Task::SaveEpochs, at),
+            Effect::SyncDue(SyncUpto::Sealed) => self.push(rt, Task::SyncSealed, at),
+            Effect::SyncDue(SyncUpto::End) => self.push(rt, Task::SyncAll, at),
+            Effect::RemoveFiles(removal) => {
+                lock(&self.tasks)
+                    .discard(rt.now().mono.after(settings.delete_delay()), Garbage::Files(removal));
+            }
+            Effect::LogFailed { error, reach: Reach::Directory } => self.fail(rt, &error),
+            Effect::LogFailed { error, reach } => {
+                if reach == Reach::Call {
+                    self.warn(rt, error);
+                }
+                self.push(rt, Task::InspectDamage, at);
+            }
+            other => unreachable!("{other:?} is for the runtime to perform"),
+        }
+    }
+
+    /// Has the files of a log's next segment created in the background.
+    pub fn prepare_next_segment(&self, rt: &impl Runtime, at: TopicPartition) {
+        self.push(rt, Task::PrepareSegment, at);
+    }
+
+    /// Handles the error of a read, or of other work done outside the replica's lock.
+    pub fn replica_error(&self, rt: &impl Runtime<Handle = H>, handle: &H, error: &LogError) {
+        let severity = match error {
+            LogError::Unreadable(damage) => Severity::Unreadable(damage.offset),
+            // The directory was removed under the running broker. The disk and the other logs are fine.
+            LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
+                Severity::ReadOnly
+            }
+            _ if error.reach() == Reach::Replica => Severity::ReadOnly,
+            _ => return self.directory_error(rt, error),
+        };
+        rt.update(handle, |replica, out| replica.mark_damaged(error.to_string(), severity, out));
+    }
+
+    fn directory_error(&self, rt: &impl Runtime, error: &LogError) {
+        if error.is_resource_exhaustion() {
+            self.warn(rt, error.to_string());
+        } else if error.reach() == Reach::Directory {
+            self.fail(rt, &error.to_string());
+        }
+    }
+
+    fn fail(&self, rt: &impl Runtime, reason: &str) {
+        if !self.failed.swap(true, Ordering::AcqRel) {
+            rt.directory_failed(reason);
+        }
+    }
+
+    fn warn(&self, rt: &impl Runtime, reason: String) {
+        let (now, mut last) = (rt.now().mono, lock(&self.last_warning));
+        if last.is_none_or(|last| now.since(last) >= WARNING_INTERVAL) {
+            *last = Some(now);
+            rt.emit(LogEvent::StorageUnavailable { reason });
+        }
+    }
+
+    fn push(&self, rt: &impl Runtime, task: Task, at: TopicPartition) {
+        if lock(&self.tasks).push(task, at) {
+            rt.wake();
+        }
+    }
+
+    /// Runs `work` while no metadata is being applied. Returns `None` unless the logs are open.
+    fn with_logs<T>(&self, work: impl FnOnce(&mut Logs<H>) -> T) -> Option<T> {
+        match &mut *lock(&self.state) {
+            State::Running(logs) if !self.has_failed() => Some(work(logs)),
+            _ => None,
+        }
+    }
+
+    fn hosted(&self, at: TopicPartition) -> Option<Hosted<H>> {
+        self.with_logs(|logs| logs.hosted.get(&at).cloned())?
+    }
+
+    fn all_hosted(&self) -> Vec<Hosted<H>> {
+        self.with_logs(|logs| logs.hosted.values().cloned().collect()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,86 @@
+//! Deletes old segments and producer state, but only while the topic settings are known to be current.
+//!
+//! A broker that is cut off from the controllers may have missed a longer `retention.ms`, and what it deleted
+//! would spread to the other replicas as the log start offset once it leads.
+
+use minikafka_storage::{DeletionReason, LogConfig};
+
+use super::{Hosted, LogManager, State, lock};
+use crate::config::SeededBug;
+use crate::event::LogEvent;
+use crate::metadata::Current;
+use crate::runtime::Runtime;
+use crate::tasks::{Garbage, Task};
+
+impl<H: Clone> LogManager<H> {
+    /// Returns whether every log was visited.
+    pub(super) fn apply_retention(&self, rt: &impl Runtime<Handle = H>) -> bool {
+        if self.config.has(SeededBug::RetentionBeforeMetadata) {
+            self.retain_with_defaults(rt);
+        }
+        if self.config.has(SeededBug::RetentionOnStaleMetadata) {
+            self.metadata_is_current(rt.now().mono);
+        }
+        self.while_current(rt, |hosted, current| self.retain(rt, hosted, current))
+    }
+
+    /// Returns whether every log was visited.
+    pub(super) fn expire_producers(&self, rt: &impl Runtime<Handle = H>) -> bool {
+        let now = rt.now().wall;
+        self.while_current(rt, |hosted, _| {
+            hosted.with_log(rt, |log| log.expire_producers(now));
+        })
+    }
+
+    fn while_current(&self, rt: &impl Runtime, work: impl Fn(&Hosted<H>, Current)) -> bool {
+        let current = || lock(&self.lease).current(rt.now().mono);
+        current().is_some()
+            && self.all_hosted().iter().all(|hosted| current().map(|proof| work(hosted, proof)).is_some())
+    }
+
+    fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, _: Current) {
+        let now = rt.now();
+        let result = rt.update(&hosted.handle, |replica, out| {
+            replica.with_log(out, |log, high_watermark| Ok(log.retain(now.wall, high_watermark)))
+        });
+        let retained = match result {
+            Some(Ok(retained)) => retained,
+            Some(Err(error)) => return self.replica_error(rt, &hosted.handle, &error),
+            None => return,
+        };
+        for segment in &retained.deleted {
+            rt.emit(LogEvent::SegmentDeleted {
+                topic: hosted.topic.to_string(),
+                partition: hosted.at.partition.0,
+                base_offset: segment.base,
+                bytes: segment.size,
+                reason: match segment.reason {
+                    DeletionReason::Time { largest } => {
+                        format!("its largest timestamp {} is past retention.ms", largest.0)
+                    }
+                    DeletionReason::Size { excess } => format!("the log exceeds retention.bytes by {excess}"),
+                    DeletionReason::LogStart => "it is below the log start offset".to_owned(),
+                },
+            });
+        }
+        if retained.epochs.is_some() {
+            self.push(rt, Task::SaveEpochs, hosted.at);
+        }
+        let due = now.mono.after(hosted.settings.delete_delay());
+        lock(&self.tasks).discard(due, Garbage::Files(retained.removal));
+    }
+
+    /// [`SeededBug::RetentionBeforeMetadata`].
+    fn retain_with_defaults(&self, rt: &impl Runtime) {
+        let State::AwaitingMetadata(inventory) = &*lock(&self.state) else { return };
+        let now = rt.now().wall;
+        for folder in inventory.partitions.values() {
+            if let Ok((mut log, report)) =
+                self.store.directory.open_partition(folder, LogConfig::default(), now)
+            {
+                let _ = log.retain(now, report.high_watermark.unwrap_or(log.start_offset()));
+                let _ = log.close();
+            }
+        }
+    }
+}

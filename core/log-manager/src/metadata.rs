@@ -1,0 +1,118 @@
+//! Proofs about the metadata. Each destructive operation takes one, and only this module creates them.
+
+use std::time::Duration;
+
+use minikafka_metadata::{Image, PartitionState};
+use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono};
+
+/// Metadata that contains this process's own registration, and so everything committed before it started.
+#[derive(Debug, Clone)]
+pub struct RegisteredImage {
+    image: Image,
+    epoch: BrokerEpoch,
+}
+
+impl RegisteredImage {
+    /// Returns `None` if `image` is older than the registration that was given `epoch`. A broker epoch is the
+    /// offset of its registration.
+    pub fn new(image: &Image, epoch: BrokerEpoch) -> Option<RegisteredImage> {
+        (image.offset()?.0 >= epoch.0).then(|| RegisteredImage { image: image.clone(), epoch })
+    }
+
+    pub(crate) fn broker_epoch(&self) -> BrokerEpoch {
+        self.epoch
+    }
+}
+
+impl std::ops::Deref for RegisteredImage {
+    type Target = Image;
+
+    fn deref(&self) -> &Image {
+        &self.image
+    }
+}
+
+/// How long one confirmation holds. The active controller sends one every 500 ms.
+const LEASE: Duration = Duration::from_secs(2);
+/// How long confirmations must have been arriving. After a pause the first ones come from a socket buffer, with
+/// newer metadata queued behind them.
+const SETTLE: Duration = Duration::from_millis(400);
+
+/// Tracks whether the broker has applied all committed metadata.
+#[derive(Debug, Default)]
+pub(crate) struct MetadataLease {
+    /// The first and the last confirmation of an unbroken series.
+    confirmed: Option<(Mono, Mono)>,
+}
+
+/// Proof that the topic settings in use were the committed ones a moment ago.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Current(());
+
+impl MetadataLease {
+    pub(crate) fn confirm(&mut self, now: Mono) {
+        let unbroken = self.confirmed.filter(|(_, last)| now.since(*last) <= LEASE);
+        self.confirmed = Some((unbroken.map_or(now, |(first, _)| first), now));
+    }
+
+    pub(crate) fn current(&self, now: Mono) -> Option<Current> {
+        let (first, last) = self.confirmed?;
+        (now.since(last) <= LEASE && last.since(first) >= SETTLE).then_some(Current(()))
+    }
+}
+
+/// Proof that another replica leads and that this one cannot be elected until it has caught up.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unelectable(());
+
+impl Unelectable {
+    /// `fetched_in` is the last leader epoch in which this process may have fetched the partition. A replica
+    /// enters the ISR only by fetching in the current epoch, so newer metadata cannot invalidate the proof.
+    pub(crate) fn of(me: BrokerId, state: &PartitionState, fetched_in: Option<LeaderEpoch>) -> Option<Self> {
+        let electable =
+            state.isr.contains(&me) || state.elr.contains(&me) || state.last_known_elr == Some(me);
+        (!electable && state.leader.is_some() && Some(state.leader_epoch) > fetched_in).then_some(Self(()))
+    }
+
+    /// A proof without grounds, for a seeded bug.
+    pub(crate) fn forged(seeded: bool) -> Option<Self> {
+        (cfg!(feature = "seeded-bugs") && seeded).then_some(Self(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lease_needs_an_unbroken_series_of_confirmations() {
+        let ms = |ms| Mono::default().after(Duration::from_millis(ms));
+        let mut lease = MetadataLease::default();
+        assert!(lease.current(ms(0)).is_none());
+        lease.confirm(ms(0));
+        lease.confirm(ms(500));
+        assert!(lease.current(ms(2500)).is_some());
+        assert!(lease.current(ms(2501)).is_none());
+        lease.confirm(ms(9000));
+        lease.confirm(ms(9001));
+        assert!(lease.current(ms(9500)).is_none(), "a burst after a pause proves nothing");
+        lease.confirm(ms(9500));
+        assert!(lease.current(ms(9500)).is_some());
+    }
+
+    #[test]
+    fn every_way_to_be_elected_prevents_repair() {
+        let (me, other) = (BrokerId(1), BrokerId(2));
+        let out = PartitionState::created(vec![me, other], vec![None, None], vec![other]);
+        assert!(Unelectable::of(me, &out, None).is_some());
+        assert!(Unelectable::of(me, &out, Some(out.leader_epoch)).is_none());
+        for state in [
+            PartitionState { isr: vec![me, other], ..out.clone() },
+            PartitionState { elr: vec![me], ..out.clone() },
+            PartitionState { last_known_elr: Some(me), ..out.clone() },
+            PartitionState { leader: None, ..out },
+        ] {
+            assert!(Unelectable::of(me, &state, None).is_none(), "{state:?}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! What the log manager needs from the process, or from the simulator.
+
+use std::sync::Arc;
+
+use minikafka_model::{Now, TopicPartition};
+use minikafka_replication::{Effect, IsrProposal, Replica};
+
+use crate::event::LogEvent;
+use crate::topic_settings::TopicSettings;
+
+/// A replica for the runtime to host.
+#[derive(Debug)]
+pub struct NewReplica {
+    /// The topic name.
+    pub topic: Arc<str>,
+    /// The replica, which has no role yet.
+    pub replica: Replica,
+    /// The topic's current settings.
+    pub settings: Arc<TopicSettings>,
+}
+
+/// Holds the replicas and performs their effects.
+pub trait Runtime {
+    /// Refers to one replica. It never refers to a later replica of the same partition, so work that finishes
+    /// after a deletion or a repair cannot touch the new log.
+    type Handle: Clone;
+
+    /// The current time.
+    fn now(&self) -> Now;
+
+    /// Random bits.
+    fn random(&self) -> u128;
+
+    /// Hosts replicas, replacing earlier ones of the same partitions. Returns their handles in order.
+    fn add(&self, replicas: Vec<NewReplica>) -> Vec<Self::Handle>;
+
+    /// Stops hosting these partitions.
+    fn remove(&self, partitions: &[TopicPartition]);
+
+    /// Publishes changed topic settings to the request handlers.
+    fn configure(&self, handle: &Self::Handle, settings: Arc<TopicSettings>);
+
+    /// Runs `input` under the replica's lock and returns the effects unperformed.
+    fn lock<T>(
+        &self,
+        handle: &Self::Handle,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> (T, Vec<Effect>);
+
+    /// Performs effects. Those that concern the disk go to [`LogManager::write_epochs`] and
+    /// [`LogManager::schedule`].
+    ///
+    /// [`LogManager::write_epochs`]: crate::LogManager::write_epochs
+    /// [`LogManager::schedule`]: crate::LogManager::schedule
+    fn perform(&self, effects: Vec<(Self::Handle, Vec<Effect>)>);
+
+    /// The new leaders of a metadata change are ready, so clients may be sent to them.
+    fn leaders_ready(&self);
+
+    /// Sends a resignation to the controller. It may be dropped, and must not displace an ISR proposal.
+    fn resign(&self, at: TopicPartition, resignation: IsrProposal);
+
+    /// Asks for a call of [`LogManager::tick`](crate::LogManager::tick) soon.
+    fn wake(&self);
+
+    /// Logs and records an event.
+    fn emit(&self, event: LogEvent);
+
+    /// The disk failed. Every replica must go offline and the broker must exit.
+    fn directory_failed(&self, reason: &str);
+
+    /// Maps `items` in order, on up to `threads` threads.
+    fn parallel<T: Sync, U: Send>(
+        &self,
+        items: &[T],
+        threads: usize,
+        work: impl Fn(&T) -> U + Sync,
+    ) -> Vec<U>;
+
+    /// Runs `input` under the replica's lock, then performs its effects.
+    fn update<T>(&self, handle: &Self::Handle, input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T) -> T {
+        let (result, effects) = self.lock(handle, input);
+        if !effects.is_empty() {
+            self.perform(vec![(handle.clone(), effects)]);
+        }
+        result
+    }
+}

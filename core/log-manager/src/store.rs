@@ -1,0 +1,208 @@
+//! Opens the log directory and single logs, and classifies what is found there.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use minikafka_model::{
+    BrokerEpoch, BrokerId, ClusterId, DirectoryId, Offset, TopicId, TopicPartition, WallMs,
+};
+use minikafka_replication::Severity;
+use minikafka_storage::{
+    Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, Log, LogConfig,
+    LogDirectory, LogError, META_PROPERTIES, OpenMode, PartitionFolder, RECOVERY_POINT_CHECKPOINT, Reach,
+};
+
+use crate::event::LogEvent;
+
+/// An operator creates this file in a partition's directory to have the log truncated at its first damage.
+pub const ACCEPT_DATA_LOSS: &str = "accept-data-loss";
+
+/// What a broker's registration says about its log directory.
+#[derive(Debug, Clone)]
+pub struct DirectoryIdentity {
+    /// The cluster that the directory belongs to.
+    pub cluster: ClusterId,
+    /// The directory id.
+    pub directory: DirectoryId,
+    /// The broker epoch of the last process, if it shut down cleanly.
+    pub previous_epoch: Option<BrokerEpoch>,
+}
+
+/// The contents of the directory at start-up. No log is open yet.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    pub(crate) clean: bool,
+    pub(crate) partitions: BTreeMap<CheckpointName, PartitionFolder>,
+    pub(crate) deleted: Vec<PathBuf>,
+    pub(crate) damaged: Vec<DamagedCopy>,
+    pub(crate) events: Vec<LogEvent>,
+}
+
+/// Where a replica's log comes from.
+#[derive(Debug, Clone)]
+pub(crate) enum Source {
+    New,
+    Existing(PartitionFolder),
+    /// The checkpoints show records, but the directory is gone.
+    Missing,
+}
+
+/// The result of opening a log.
+#[derive(Debug)]
+pub(crate) enum Opened {
+    Healthy {
+        log: Log,
+        scanned: bool,
+        change: Option<String>,
+    },
+    Damaged {
+        log: Log,
+        severity: Severity,
+        reason: String,
+    },
+    /// Damaged so that nothing can be served.
+    Unusable {
+        reason: String,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct Store {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) directory: LogDirectory,
+    pub(crate) identity: DirectoryIdentity,
+}
+
+impl Store {
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        cluster: Option<&ClusterId>,
+        broker: BrokerId,
+    ) -> Result<(Store, Inventory), DirectoryError> {
+        let mut events = Vec::new();
+        let mut trusted = true;
+        let (directory, contents) = loop {
+            match LogDirectory::open(&disk, path, cluster, broker.0) {
+                // Only the directory's identity is indispensable.
+                Err(DirectoryError::Log(ref error @ LogError::Malformed { path: ref file, .. }))
+                    if !file.ends_with(META_PROPERTIES) =>
+                {
+                    let renamed = disk.rename(file, &file.with_added_extension("malformed"));
+                    renamed.map_err(io_error(DiskOp::Rename, file))?;
+                    // Without recovery points a shortened log would pass as complete.
+                    trusted &= !file.ends_with(RECOVERY_POINT_CHECKPOINT);
+                    events.push(LogEvent::FileSetAside { reason: error.to_string() });
+                }
+                opened => break opened?,
+            }
+        };
+        let clean = contents.clean.filter(|_| trusted);
+        let identity = DirectoryIdentity {
+            cluster: directory.meta().cluster.clone(),
+            directory: directory.meta().directory,
+            previous_epoch: clean.as_ref().and_then(|marker| marker.broker_epoch),
+        };
+        let partitions = contents.partitions.into_iter().map(|it| ((it.topic.clone(), it.partition), it));
+        let inventory = Inventory {
+            clean: clean.is_some(),
+            partitions: partitions.collect(),
+            deleted: contents.deleted,
+            damaged: directory.damaged_copies()?,
+            events,
+        };
+        Ok((Store { disk, directory, identity }, inventory))
+    }
+
+    /// Whether the checkpoints show that a partition of this name had records here.
+    pub(crate) fn had_records(&self, (topic, partition): &CheckpointName) -> bool {
+        [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark]
+            .into_iter()
+            .any(|it| self.directory.checkpointed(it, topic, *partition) > Some(Offset::ZERO))
+    }
+
+    /// Whether a directory holds this topic rather than a deleted one of the same name.
+    pub(crate) fn holds(&self, folder: &PartitionFolder, topic: TopicId) -> bool {
+        match folder.topic_id {
+            // One damaged base64 digit changes at most six bits; two random ids differ in about sixty.
+            Some(found) => (found.0.0 ^ topic.0.0).count_ones() <= 6,
+            // Without records it is what a crash during creation leaves.
+            None => self.had_records(&(folder.topic.clone(), folder.partition)),
+        }
+    }
+
+    /// Occupies descriptors, so that opening logs cannot take the last ones.
+    pub(crate) fn reserve_descriptors(&self, count: usize) -> Vec<Arc<dyn File>> {
+        let path = self.directory.path().join(META_PROPERTIES);
+        (0..count).map_while(|_| self.disk.open(&path, OpenMode::Read).ok()).collect()
+    }
+
+    /// Damage is a result. An error is a failed disk, or a lack of space or descriptors.
+    pub(crate) fn open_log(
+        &self,
+        topic: &str,
+        at: TopicPartition,
+        source: &Source,
+        config: &LogConfig,
+        now: WallMs,
+    ) -> Result<Opened, LogError> {
+        let create = || self.directory.create_partition(topic, at.partition, at.topic, config.clone(), now);
+        let folder = match source {
+            Source::New => return Ok(Opened::Healthy { log: create()?, scanned: false, change: None }),
+            Source::Missing => {
+                let path = self.directory.path().join(format!("{topic}-{}", at.partition));
+                return Ok(Opened::Unusable { reason: format!("{} is missing", path.display()) });
+            }
+            Source::Existing(folder) => folder,
+        };
+        let marker = folder.path.join(ACCEPT_DATA_LOSS);
+        if self.disk.exists(&marker).map_err(io_error(DiskOp::List, &marker))? {
+            // Without its checkpoints the log is verified from the start and truncated at the first damage.
+            let log = create()?;
+            self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?;
+            self.disk.sync_dir(&folder.path).map_err(io_error(DiskOp::SyncDir, &folder.path))?;
+            let change = format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
+            return Ok(Opened::Healthy { log, scanned: true, change: Some(change) });
+        }
+        if folder.topic_id != Some(at.topic) {
+            let reason = format!("partition.metadata in {} is missing or damaged", folder.path.display());
+            return Ok(Opened::Unusable { reason });
+        }
+        match self.directory.open_partition(folder, config.clone(), now) {
+            Ok((log, report)) => {
+                // The next start removes whatever is left.
+                let _ = report.removal.run(&*self.disk);
+                let change = report.torn.map(|torn| format!("Truncated an incomplete batch: {torn}"));
+                Ok(Opened::Healthy { log, scanned: report.scanned_segments > 0, change })
+            }
+            Err(error) if error.reach() == Reach::Replica => {
+                self.salvage(folder, config, now, error.to_string())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn salvage(
+        &self,
+        folder: &PartitionFolder,
+        config: &LogConfig,
+        now: WallMs,
+        reason: String,
+    ) -> Result<Opened, LogError> {
+        let synced = self.directory.checkpointed(Checkpoint::RecoveryPoint, &folder.topic, folder.partition);
+        match self.directory.open_damaged_partition(folder, config.clone(), now) {
+            Ok(log) => {
+                let complete = synced.is_some_and(|synced| log.end_offset() >= synced);
+                let severity = if complete { Severity::ReadOnly } else { Severity::TailLost };
+                Ok(Opened::Damaged { log, severity, reason })
+            }
+            Err(error) if error.reach() == Reach::Replica => Ok(Opened::Unusable { reason }),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+pub(crate) fn io_error(op: DiskOp, path: &Path) -> impl FnOnce(std::io::Error) -> LogError {
+    move |source| LogError::Io { op, path: path.to_owned(), source }
+}

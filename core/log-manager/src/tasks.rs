@@ -1,0 +1,61 @@
+//! The queue of background disk work.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use minikafka_model::{Mono, TopicPartition};
+use minikafka_storage::Removal;
+
+/// Work on one replica. It is planned when it runs, so duplicates can be dropped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Task {
+    InspectDamage,
+    RetryEpochs,
+    SaveEpochs,
+    SyncSealed,
+    SyncAll,
+    PrepareSegment,
+}
+
+/// Files that were renamed and wait for `file.delete.delay.ms`.
+#[derive(Debug)]
+pub(crate) enum Garbage {
+    Files(Removal),
+    Directory(PathBuf),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Tasks {
+    ready: BTreeSet<(Task, TopicPartition)>,
+    postponed: BTreeSet<(Task, TopicPartition)>,
+    garbage: Vec<(Mono, Garbage)>,
+}
+
+impl Tasks {
+    /// Returns whether the task is new. One that has just failed keeps waiting for its retry.
+    pub(crate) fn push(&mut self, task: Task, at: TopicPartition) -> bool {
+        !self.postponed.contains(&(task, at)) && self.ready.insert((task, at))
+    }
+
+    pub(crate) fn postpone(&mut self, task: Task, at: TopicPartition) {
+        self.ready.remove(&(task, at));
+        self.postponed.insert((task, at));
+    }
+
+    pub(crate) fn take(&mut self, with_postponed: bool) -> BTreeSet<(Task, TopicPartition)> {
+        if with_postponed {
+            self.ready.append(&mut self.postponed);
+        }
+        std::mem::take(&mut self.ready)
+    }
+
+    pub(crate) fn discard(&mut self, due: Mono, garbage: Garbage) {
+        if !matches!(&garbage, Garbage::Files(removal) if removal.is_empty()) {
+            self.garbage.push((due, garbage));
+        }
+    }
+
+    pub(crate) fn take_garbage(&mut self, now: Mono) -> Vec<Garbage> {
+        self.garbage.extract_if(.., |(due, _)| *due <= now).map(|(_, garbage)| garbage).collect()
+    }
+}
