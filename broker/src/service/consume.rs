@@ -43,7 +43,7 @@ impl Service {
         cell.traffic.reads.one();
         match &answer {
             ReadAnswer::Records { records, .. } => {
-                cell.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum())
+                cell.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum());
             }
             ReadAnswer::Diverging(..) => {}
             ReadAnswer::OutOfRange | ReadAnswer::Refused(_) | ReadAnswer::NotHosted => {

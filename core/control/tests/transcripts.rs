@@ -28,4 +28,5 @@ transcripts! {
     configs: "configs.txt",
     producer_ids: "producer-ids.txt",
     log_dirs: "log-dirs.txt",
+    resignation: "resignation.txt",
 }

@@ -1,0 +1,88 @@
+"""Lack of disk space or file descriptors gives errors. The broker stays up, repairs nothing and recovers."""
+
+import contextlib
+import pathlib
+import resource
+import subprocess
+import sys
+
+import cluster as lab
+import pytest
+from clients import Raw, produce_all, read_all
+
+SMALL = ("--brokers", "1", "--controllers", "1")
+STORAGE_ERROR = 56
+CONFIG = {"log.flush.offset.checkpoint.interval.ms": 200, "broker.session.timeout.ms": 20000}
+
+
+def write_until_refused(raw, topic):
+    for written in range(10000):
+        code, _, message = raw.produce(topic, b"x" * 1000)
+        if code:
+            assert code == STORAGE_ERROR, message
+            return written
+    raise AssertionError("no write was refused")
+
+
+def assert_recovered(c, topic, written):
+    assert produce_all(c.bootstrap, topic, [b"after"]) == [(b"after", None, written)]
+    assert len(read_all(c.bootstrap, topic)) == written + 1
+    assert all(node.alive() for node in c.nodes)
+    assert "replica_damaged" not in {event["kind"] for event in c.kinds(c.brokers[1])}
+
+
+def fill_the_disk(mount):
+    """Runs in a mount namespace of its own."""
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", mount], check=True)
+    ballast = mount / "ballast"
+    ballast.write_bytes(bytes(3 << 20))
+    with lab.Cluster(*SMALL, config=CONFIG, data=mount / "data") as c:
+        broker = c.brokers[1]
+        c.create("full", [[1]], internal_segment_bytes=100000)
+        with contextlib.closing(Raw(broker)) as raw:
+            written = write_until_refused(raw, "full")
+        with contextlib.suppress(OSError), open(ballast, "ab", buffering=0) as file:
+            while file.write(bytes(4096)):
+                pass
+        c.create("late", [[1]])
+        lab.eventually(
+            "a warning", lambda: any(e["kind"] == "storage_unavailable" for e in c.kinds(broker)), 30
+        )
+        assert len(read_all(c.bootstrap, "full")) == written
+        ballast.unlink()
+        assert_recovered(c, "full", written)
+        assert_recovered(c, "late", 0)
+
+
+def test_writes_resume_after_a_full_disk(tmp_path):
+    if subprocess.run("unshare -rm true", shell=True, check=False).returncode:
+        pytest.skip("needs user namespaces to mount a small file system")
+    subprocess.run(["unshare", "-rm", sys.executable, __file__, tmp_path], check=True)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs prlimit")
+def test_writes_and_new_partitions_resume_after_descriptors_ran_out():
+    with lab.Cluster(*SMALL, config=CONFIG) as c, contextlib.closing(Raw(c.brokers[1])) as raw:
+        broker = c.brokers[1]
+        c.create("rolling", [[1]], internal_segment_bytes=5000)
+        assert raw.produce("rolling", b"first")[0] == 0
+        soft, hard = resource.prlimit(broker.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (3, hard))
+        written = 1 + write_until_refused(raw, "rolling")
+        lab.eventually("a warning", lambda: "Storage is unavailable" in broker.log(), 30)
+
+        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (128, hard))
+        c.create("wide", [[1]] * 120)
+
+        def roles():
+            return {replica["role"] for replica in broker.get("/v1/state")["replicas"]}
+
+        lab.eventually("some logs cannot be opened", lambda: roles() == {"leader", "offline"}, 30)
+        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (soft, hard))
+        lab.eventually("every log is open", lambda: roles() == {"leader"}, 60)
+        assert_recovered(c, "rolling", written)
+        assert produce_all(c.bootstrap, "wide", [b"a"], 119) == [(b"a", None, 0)]
+
+
+if __name__ == "__main__":
+    fill_the_disk(pathlib.Path(sys.argv[1]))

@@ -1,0 +1,200 @@
+"""A damaged replica gives up leadership and copies from a healthy leader. The last one discards nothing."""
+
+import os
+import shutil
+
+import cluster as lab
+import pytest
+from clients import Raw, ask, described, elect, produce_all, read_all
+from metrics import Metrics
+
+VALUES = [b"%04d" % n + b"." * 200 for n in range(400)]
+RECORDS = list(enumerate(VALUES))
+STORAGE_ERROR = 56
+SCRUB_RATE, SCRUB_INTERVAL = "minikafka.log.scrub.bytes.per.second", "minikafka.log.scrub.interval.ms"
+
+
+@pytest.fixture(scope="module")
+def c():
+    """Without the scrub and with long sessions, so that only the test moves leaders."""
+    timers = {**lab.LAB, "broker.session.timeout.ms": 20000, "replica.lag.time.max.ms": 20000}
+    config = {SCRUB_RATE: 0, SCRUB_INTERVAL: 100}
+    with lab.Cluster("--controllers", "1", config=config, timers=timers) as running:
+        yield running
+
+
+def fill(c, topic, replicas=(1, 2, 3)):
+    c.create(topic, [list(replicas)], internal_segment_bytes=20000, min_insync_replicas=2)
+    outcomes = produce_all(c.bootstrap, topic, VALUES, batch_num_messages=10, enable_idempotence=True)
+    assert not any(error for _, error, _ in outcomes)
+    return c.brokers[replicas[0]].data / f"{topic}-0"
+
+
+def segments(directory):
+    return sorted(directory.glob("[0-9]*.log"))
+
+
+def contents(directory):
+    return b"".join(path.read_bytes() for path in segments(directory))
+
+
+def flip(path, position=None):
+    with open(path, "r+b") as file:
+        position = path.stat().st_size // 2 + 300 if position is None else position
+        byte = os.pread(file.fileno(), 1, position)[0]
+        os.pwrite(file.fileno(), bytes([byte ^ 1]), position)
+
+
+def halve(path):
+    os.truncate(path, path.stat().st_size // 2)
+
+
+def start(node):
+    node.start()
+    node.ready()
+
+
+def kinds(c, topic, broker):
+    return [event["kind"] for event in c.kinds(c.brokers[broker]) if event.get("topic") == topic]
+
+
+def blocked(c, topic, broker):
+    def condition():
+        state = c.state(topic, 0, broker)
+        return state["leader"] == broker and (state["repair"] or {}).get("stage") == "blocked"
+
+    lab.eventually("the damaged replica leads for lack of another", condition, 30)
+
+
+def repaired(c, topic, broker):
+    data = c.brokers[broker].data
+    lab.eventually(f"{topic} is repaired", lambda: "repair_completed" in kinds(c, topic, broker), 30)
+    lab.eventually("a full ISR", lambda: c.partition(topic)["isr"] == [1, 2, 3], 30)
+    lab.eventually("the old files are removed", lambda: not list(data.glob(f"{topic}-0.*")), 30)
+    assert len({contents(node.data / f"{topic}-0") for node in c.brokers.values()}) == 1
+    assert read_all(c.bootstrap, topic, count=len(VALUES)) == RECORDS
+
+
+def fetch(node, topic, offset):
+    partition = {"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}
+    body = {"ReplicaId": -1, "MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [partition]}]}
+    return ask(node, "Fetch", 4, body)["Responses"][0]["Partitions"][0]
+
+
+def write(node, topic):
+    raw = Raw(node)
+    try:
+        return raw.produce(topic, b"more", acks=1)[:2]
+    finally:
+        raw.close()
+
+
+DAMAGE = {
+    "cut-tail": lambda directory: halve(segments(directory)[-1]),
+    "no-last-segment": lambda directory: segments(directory)[-1].unlink(),
+    "no-first-segment": lambda directory: segments(directory)[0].unlink(),
+    "no-directory": shutil.rmtree,
+    "no-topic-id": lambda directory: (directory / "partition.metadata").unlink(),
+    "malformed-topic-id": lambda directory: flip(directory / "partition.metadata", 2),
+    "wrong-topic-id": lambda directory: flip(directory / "partition.metadata", 30),
+}
+
+
+def test_damage_found_at_start_is_repaired(whole):
+    c = whole
+    directories = {name: fill(c, name) for name in DAMAGE}
+    c.brokers[1].stop()
+    for name, damage in DAMAGE.items():
+        damage(directories[name])
+    (c.brokers[1].data / "replication-offset-checkpoint").write_text("0\nnonsense\n")
+    start(c.brokers[1])
+    for name in DAMAGE:
+        repaired(c, name, 1)
+    assert elect(c.brokers[1], "cut-tail") == 0
+    assert produce_all(c.bootstrap, "cut-tail", [b"more"]) == [(b"more", None, len(VALUES))]
+
+
+@pytest.mark.parametrize("damage", [flip, halve])
+def test_damage_found_by_a_read_moves_the_leader(whole, topic, damage):
+    c = whole
+    damage(segments(fill(c, topic))[1])
+    assert read_all(c.bootstrap, topic, count=len(VALUES)) == RECORDS
+    repaired(c, topic, 1)
+    assert c.partition(topic)["leader"] != 1
+    steps = [kind for kind in kinds(c, topic, 1) if "repair" in kind or "damage" in kind]
+    assert steps == ["replica_damaged", "repair_started", "repair_completed"]
+
+
+def test_the_last_eligible_replica_waits_for_another_and_truncates_nobody(whole, topic):
+    c = whole
+    directory = fill(c, topic)
+    for broker in (3, 2, 1):
+        c.brokers[broker].stop()
+    halve(segments(directory)[-1])
+    left, complete = contents(directory), contents(c.brokers[3].data / directory.name)
+    start(c.brokers[1])
+    start(c.brokers[3])
+    blocked(c, topic, 1)
+    lab.eventually("broker 3 is refused", lambda: "fetch_error" in kinds(c, topic, 3), 30)
+    assert described(c.brokers[1], topic) == {"leader": 1, "isr": [1], "elr": [2], "last": []}
+    intact = read_all(c.bootstrap, topic)
+    assert 300 < len(intact) < len(VALUES) and intact == RECORDS[: len(intact)]
+    assert fetch(c.brokers[1], topic, len(VALUES))["ErrorCode"] == STORAGE_ERROR, "no offset reset"
+    assert write(c.brokers[1], topic)[0] == STORAGE_ERROR
+    assert (contents(directory), contents(c.brokers[3].data / directory.name)) == (left, complete)
+
+    def explained():
+        explanation = c.brokers[1].get(f"/v1/explain?topic={topic}&partition=0")
+        assert explanation["cause"] == "replica_offline", explanation
+        return "no other eligible replica" in " ".join(explanation["details"])
+
+    lab.eventually("explain names the damage", explained, 30)
+    start(c.brokers[2])
+    repaired(c, topic, 1)
+
+
+def test_a_sole_replica_with_an_unreadable_batch_keeps_working(whole, topic):
+    c, node = whole, whole.brokers[1]
+    directory = fill(c, topic, [1])
+    bad, after = (int(path.stem) for path in segments(directory)[1:3])
+    flip(segments(directory)[1], 100)
+    before = contents(directory)
+    assert [fetch(node, topic, offset)["ErrorCode"] for offset in (bad, 0, after)] == [STORAGE_ERROR, 0, 0]
+    blocked(c, topic, 1)
+    assert write(node, topic) == (0, len(VALUES))
+    assert contents(directory).startswith(before)
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": after}]}]
+    ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})
+    lab.eventually("the damage is gone", lambda: c.state(topic, 0, 1)["repair"] is None, 30)
+
+
+def test_a_sole_replica_is_truncated_only_when_the_operator_accepts_the_loss(whole, topic):
+    c, node = whole, whole.brokers[1]
+    directory = fill(c, topic, [1])
+    node.stop()
+    halve(segments(directory)[-1])
+    left = contents(directory)
+    for _ in range(2):
+        start(node)
+        blocked(c, topic, 1)
+        intact = read_all(c.bootstrap, topic)
+        node.stop()
+        assert contents(directory) == left
+    (directory / "accept-data-loss").touch()
+    start(node)
+    assert produce_all(c.bootstrap, topic, [b"more"]) == [(b"more", None, len(intact))]
+    assert not (directory / "accept-data-loss").exists()
+
+
+def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
+    with lab.Cluster("--controllers", "1", config={SCRUB_INTERVAL: 100, SCRUB_RATE: 200000}) as scrubbed:
+        fill(scrubbed, topic)
+        follower = scrubbed.brokers[3]
+        lab.eventually("a complete copy", lambda: scrubbed.state(topic, 0, 3)["high_watermark"] == 400, 30)
+        flip(segments(follower.data / f"{topic}-0")[1])
+        repaired(scrubbed, topic, 3)
+        metrics = Metrics(follower)
+        assert metrics("minikafka_replica_damage_found_total") == 1
+        assert metrics("minikafka_replica_repairs_total") == 1
+        assert metrics("minikafka_replicas_under_repair") == 0
+    assert c.brokers[2].get("/v1/state")["scrub_passes"] == 0, "a rate of 0 disables the scrub"
