@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use minikafka_node::{LogFormat, init_telemetry, load_config, raise_malloc_thresholds};
+use minikafka_node::{LogFormat, exit_on_panic, init_telemetry, load_config, raise_malloc_thresholds};
 
 const USAGE: &str = "usage: minikafka-broker [--config FILE] [-X KEY=VALUE]...";
 
@@ -32,6 +32,7 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, Strin
 
 fn main() -> ExitCode {
     raise_malloc_thresholds();
+    exit_on_panic();
     let arguments = match arguments(std::env::args().skip(1)) {
         Ok(arguments) => arguments,
         Err(error) => {

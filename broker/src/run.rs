@@ -51,22 +51,22 @@ pub fn run(config: Arc<Resolved>) -> Result<(), RunError> {
 /// Serves until the stop; gives back why the broker could not go on, if that is how it ends.
 async fn serve(broker: &Broker, id: i32, shutdown: &Shutdown) -> Option<String> {
     let mut announced = false;
-    loop {
+    let why = loop {
         tokio::select! {
             ready = broker.wait_ready(), if !announced => {
                 announced = true;
-                if ready.is_ok() {
-                    tracing::info!("[BrokerServer id={id}] Kafka Server started");
+                match ready {
+                    Ok(()) => tracing::info!("[BrokerServer id={id}] Kafka Server started"),
+                    Err(why) => break why,
                 }
             }
-            why = broker.failed() => {
-                tracing::error!("broker {id} cannot go on: {why}");
-                return Some(why);
-            }
+            why = broker.failed() => break why,
             () = shutdown.wait() => {
                 broker.controlled_shutdown().await;
                 return None;
             }
         }
-    }
+    };
+    tracing::error!("broker {id} cannot go on: {why}");
+    Some(why)
 }

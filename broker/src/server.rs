@@ -14,8 +14,8 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{IncarnationId, Uuid};
 use minikafka_node::{
-    Clock, DirLock, EventRing, Faults, HttpStartError, HttpThread, ReadyFile, ReadyFileError, Shutdown,
-    Surface, block_on_thread, spawn_named,
+    Clock, DirLock, EventRing, Faults, HttpStartError, HttpThread, PanicScope, ReadyFile, ReadyFileError,
+    Shutdown, Surface, block_on_thread, block_on_threads, platform,
 };
 use minikafka_proto::cluster::Listener;
 use minikafka_replication::ShutDown;
@@ -27,7 +27,7 @@ use crate::controller_link::{
 };
 use crate::event::{Event, NodeEvent, reason_of};
 use crate::fetcher::{FetcherPool, Identity};
-use crate::kafka::{BindError, BoundListener, Dispatch, Door, Doors, FetchSessions, accept_all};
+use crate::kafka::{Acceptor, BindError, BoundListener, Dispatch, Doors, FetchSessions, accept_all};
 use crate::log_dir::StoreError;
 use crate::rpc::{CONNECTIONS, ReplicaDoor, serve_grpc};
 use crate::service::Service;
@@ -105,6 +105,7 @@ pub struct Broker {
     stop_front: Shutdown,
     stop_rest: Shutdown,
     stopping: Shutdown,
+    panics: PanicScope,
 }
 
 impl Broker {
@@ -113,6 +114,9 @@ impl Broker {
     /// # Errors
     /// What does not fit, with its name.
     pub fn start(settings: BrokerSettings) -> Result<Broker, StartError> {
+        platform::raise_open_file_limit();
+        let panics = PanicScope::current_or_new();
+        let _entered = panics.enter();
         let clock = Clock::new();
         let settings = Arc::new(settings);
         let (logs, dir_lock) = crate::log_dir::open(&settings, clock.mono())?;
@@ -198,6 +202,7 @@ impl Broker {
             stop_front,
             stop_rest,
             stopping,
+            panics,
         })
     }
 
@@ -223,20 +228,23 @@ impl Broker {
     pub async fn wait_ready(&self) -> Result<(), String> {
         let mut unfenced = self.link.unfenced.clone();
         tokio::select! {
+            biased;
+            why = self.failed() => Err(why),
             ready = unfenced.wait_for(|unfenced| *unfenced) => match ready {
                 Ok(_) => Ok(()),
                 Err(_) => Err("the link to the controllers has ended".to_owned()),
             },
-            why = self.failed() => Err(why),
         }
     }
 
-    /// Completes with the reason when the broker cannot go on.
+    /// Completes with the reason when the broker cannot go on. After a panic it has already stopped serving.
     pub async fn failed(&self) -> String {
         let mut end = self.link.end.clone();
         let mut broken = self.link.broken.clone();
         let mut doors = self.doors.clone();
         tokio::select! {
+            biased;
+            panic = self.panics.wait() => panic,
             () = self.service.directory_failed.notified() => {
                 "the log directory is offline, and it is the only one".to_owned()
             }
@@ -291,10 +299,15 @@ impl Broker {
         link.stop();
         stop_rest.request();
         join("janitor", janitor);
-        match service.logs.close(&*service, epoch.get()) {
-            Ok(true) => tracing::info!("Closed all logs"),
-            Ok(false) => tracing::warn!("Not all logs are intact or recovered; the next start checks them"),
-            Err(error) => tracing::error!("Cannot close the logs cleanly: {error}"),
+        // After a panic the state in memory is not trusted: the next start recovers as after a crash.
+        if self.panics.message().is_none() {
+            match service.logs.close(&*service, epoch.get()) {
+                Ok(true) => tracing::info!("Closed all logs"),
+                Ok(false) => {
+                    tracing::warn!("Not all logs are intact or recovered; the next start checks them")
+                }
+                Err(error) => tracing::error!("Cannot close the logs cleanly: {error}"),
+            }
         }
         if let Some(http) = http {
             http.join();
@@ -323,8 +336,8 @@ fn advertised(settings: &BrokerSettings, bound: &BTreeMap<String, SocketAddr>) -
             None => {
                 let host = configured
                     .map(|it| it.bind.0.clone())
-                    .filter(|host| !host.is_empty() && host != "0.0.0.0");
-                (host.unwrap_or_else(|| "127.0.0.1".to_owned()), at.port())
+                    .filter(|host| !host.is_empty() && !at.ip().is_unspecified());
+                (host.unwrap_or_else(advertised_host), at.port())
             }
         };
         Listener {
@@ -335,6 +348,15 @@ fn advertised(settings: &BrokerSettings, bound: &BTreeMap<String, SocketAddr>) -
         }
     };
     bound.iter().map(|(name, at)| one(name, at)).collect()
+}
+
+/// The host to advertise for a listener on all interfaces: the machine's name, as in Kafka.
+fn advertised_host() -> String {
+    platform::canonical_host_name().unwrap_or_else(|| {
+        let host = platform::host_name();
+        tracing::warn!("advertising the host name {host}, which does not resolve; set advertised.listeners");
+        host
+    })
 }
 
 /// The front door's thread, where it listens, and whether it does yet.
@@ -352,15 +374,6 @@ fn start_front(
     welcome: watch::Receiver<bool>,
     stop: &Shutdown,
 ) -> Result<Front, StartError> {
-    let runtime = if settings.front_threads <= 1 {
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?
-    } else {
-        tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(settings.front_threads)
-            .thread_name("front-door")
-            .enable_all()
-            .build()?
-    };
     let mut bound = Vec::new();
     for listener in &settings.listeners {
         bound.push(BoundListener::bind(listener)?);
@@ -368,12 +381,11 @@ fn start_front(
     let listeners = bound.iter().map(|it| (it.name.clone(), it.address)).collect();
     let (sender, doors) = watch::channel(Doors::Closed);
     let (witness, settings, stop) = (witness.clone(), Arc::clone(settings), stop.clone());
-    let thread = spawn_named("front-door", move || {
-        runtime.block_on(async {
-            let service = Arc::clone(&witness.service);
-            tokio::spawn(open_doors(bound, dispatch, witness, settings, welcome, sender, stop.clone()));
-            ring_alarms(&service, &stop).await;
-        });
+    let thread = block_on_threads("front-door", settings.front_threads, move || async move {
+        let service = Arc::clone(&witness.service);
+        tokio::spawn(Arc::clone(&witness.fetchers).retry_unassigned());
+        tokio::spawn(open_doors(bound, dispatch, witness, settings, welcome, sender, stop.clone()));
+        ring_alarms(&service, &stop).await;
     })?;
     Ok(Front { thread, listeners, doors })
 }
@@ -397,16 +409,10 @@ async fn open_doors(
     tokio::spawn(serve_grpc(ReplicaDoor::new(Arc::clone(&service)), witness, connections, stop.clone()));
     for listener in bound {
         let inter_broker = listener.name == settings.inter_broker_listener;
-        let door = Arc::new(Door {
-            dispatch: Arc::clone(&dispatch),
-            limits: Door::limits(&settings),
-            grpc: inter_broker.then(|| grpc.clone()),
-            open: Arc::clone(&service.metrics.connections),
-            most: settings.max_connections,
-        });
+        let acceptor = Arc::new(Acceptor::new(Arc::clone(&dispatch), inter_broker.then(|| grpc.clone())));
         let (name, address) = (listener.name.clone(), listener.address);
         match listener.open() {
-            Ok(listener) => drop(tokio::spawn(accept_all(listener, door, stop.clone()))),
+            Ok(listener) => drop(tokio::spawn(accept_all(listener, acceptor, stop.clone()))),
             Err(error) => {
                 doors.send_replace(Doors::Failed(error.to_string()));
                 return;

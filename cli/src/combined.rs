@@ -129,8 +129,9 @@ impl Node {
             tokio::select! {
                 ready = self.broker.wait_ready(), if !announced => {
                     announced = true;
-                    if ready.is_ok() {
-                        tracing::info!("[KafkaRaftServer nodeId={id}] Kafka Server started");
+                    match ready {
+                        Ok(()) => tracing::info!("[KafkaRaftServer nodeId={id}] Kafka Server started"),
+                        Err(why) => return Some(format!("the broker cannot go on: {why}")),
                     }
                 }
                 why = self.broker.failed() => return Some(format!("the broker cannot go on: {why}")),

@@ -27,6 +27,7 @@ pub(crate) fn node(asked: &Role) -> Outcome {
 
 /// Ties the process to its supervisor, loads the configuration and says what it is.
 fn begin(asked: &Role, roles: Roles) -> Outcome<Resolved> {
+    minikafka_node::exit_on_panic();
     if let Some(supervisor) = asked.supervisor {
         minikafka_node::end_with_parent(supervisor).map_err(Failure::error)?;
     }

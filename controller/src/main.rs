@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use minikafka_node::{LogFormat, init_telemetry, load_config, raise_malloc_thresholds};
+use minikafka_node::{LogFormat, exit_on_panic, init_telemetry, load_config, raise_malloc_thresholds};
 
 const USAGE: &str = "usage: minikafka-controller --config FILE [-X key=value ...]";
 
@@ -40,6 +40,7 @@ fn run() -> Result<(), (u8, String)> {
 
 fn main() -> ExitCode {
     raise_malloc_thresholds();
+    exit_on_panic();
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err((code, text)) => {

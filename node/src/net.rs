@@ -92,6 +92,15 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// Takes over a socket that already listens. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// The runtime cannot register the socket.
+    pub fn from_std(socket: std::net::TcpListener) -> io::Result<Listener> {
+        socket.set_nonblocking(true)?;
+        Ok(Listener { address: socket.local_addr()?, socket: TcpListener::from_std(socket)? })
+    }
+
     /// The address that it listens on.
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -11,7 +10,8 @@ use std::time::Duration;
 use minikafka_broker::{Broker, BrokerSettings};
 use minikafka_client::{Client, ClientBuilder};
 use minikafka_controller::{Controller, ControllerSettings};
-use minikafka_node::{Faults, Shutdown, block_on_thread, load_config_text};
+use minikafka_node::net::ReservedPort;
+use minikafka_node::{Faults, PanicScope, Shutdown, block_on_thread, load_config_text, platform};
 use minikafka_wire::ApiKey;
 use tempfile::TempDir;
 
@@ -20,8 +20,6 @@ use crate::script::{Script, When};
 
 /// Longest wait until every broker serves.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The ports of controllers must be known beforehand, so that another process can take one in between: then others are drawn.
-const TRIES: usize = 3;
 /// The first campaign of the first controller begins at once: nobody is there to be disturbed.
 const AT_ONCE: Duration = Duration::from_millis(1);
 
@@ -47,6 +45,23 @@ pub enum StartError {
     /// No port, folder or thread was to be had.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+/// A thread or task of a node panicked, and the node stopped serving.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("minikafka node {id} stopped: {message}")]
+#[non_exhaustive]
+pub struct NodePanic {
+    /// The node's id.
+    pub id: i32,
+    /// Thread, source location and message of the panic.
+    pub message: String,
+}
+
+impl From<NodePanic> for StartError {
+    fn from(panic: NodePanic) -> StartError {
+        StartError::Node { id: panic.id, reason: panic.message }
+    }
 }
 
 /// Describes a cluster before it starts.
@@ -75,13 +90,7 @@ impl ClusterBuilder {
     /// # Errors
     /// A configuration that does not fit, or a machine that gives no ports, files or threads.
     pub async fn start(self) -> Result<TestCluster, StartError> {
-        let mut tries = 1;
-        loop {
-            match TestCluster::build(&self).await {
-                Err(StartError::Node { .. }) if tries < TRIES => tries += 1,
-                result => return result,
-            }
-        }
+        TestCluster::build(&self).await
     }
 }
 
@@ -98,6 +107,8 @@ struct Node {
     door: String,
     faults: Arc<Faults>,
     running: Option<Running>,
+    /// Shared by the broker and the controller, which fail together as in a real process.
+    panics: PanicScope,
 }
 
 /// A cluster that lives as long as this value.
@@ -107,6 +118,7 @@ pub struct TestCluster {
     script: Arc<Script>,
     close_doors: Shutdown,
     doors: Option<JoinHandle<()>>,
+    _controller_ports: Vec<ReservedPort>,
     /// Removed last.
     _directory: TempDir,
 }
@@ -126,9 +138,10 @@ impl TestCluster {
     }
 
     async fn build(asked: &ClusterBuilder) -> Result<TestCluster, StartError> {
+        platform::raise_open_file_limit();
         let directory = TempDir::with_prefix("minikafka-testing-")?;
-        let ids = 1..=asked.nodes;
-        let voters: BTreeMap<i32, u16> = ids.clone().zip(free_ports(ids.count())?).collect();
+        let ports = (0..asked.nodes).map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
+        let voters: BTreeMap<i32, u16> = (1..).zip(ports.iter().map(ReservedPort::port)).collect();
         let (script, close_doors) = (Arc::new(Script::default()), Shutdown::new());
         let mut nodes = BTreeMap::new();
         let mut doors = Vec::new();
@@ -141,6 +154,7 @@ impl TestCluster {
                 door: door.address().to_string(),
                 faults: Arc::default(),
                 running: None,
+                panics: PanicScope::current_or_new(),
             };
             nodes.insert(id, node);
             doors.push(door);
@@ -158,9 +172,16 @@ impl TestCluster {
             script,
             close_doors,
             doors: Some(doors),
+            _controller_ports: ports,
             _directory: directory,
         };
-        cluster.boot(&voters.into_keys().collect::<Vec<_>>()).await?;
+        if let Err(error) = cluster.boot(&voters.into_keys().collect::<Vec<_>>()).await {
+            // The caller gets the failure as an error, so the drop must not report it again.
+            let error = cluster.check().map_or_else(StartError::from, |()| error);
+            cluster.shut_down();
+            cluster.nodes.clear();
+            return Err(error);
+        }
         Ok(cluster)
     }
 
@@ -170,8 +191,12 @@ impl TestCluster {
         for id in ids {
             let node = self.node(*id);
             let (text, faults, set) = (node.config.clone(), Arc::clone(&node.faults), self.set.clone());
-            let id = *id;
-            starting.push((id, tokio::task::spawn_blocking(move || start_node(id, &text, faults, &set))));
+            let (id, panics) = (*id, node.panics.clone());
+            let start = move || {
+                let _entered = panics.enter();
+                start_node(id, &text, faults, &set)
+            };
+            starting.push((id, tokio::task::spawn_blocking(start)));
         }
         // All are waited for, whatever becomes of one: what has started is stopped with the cluster.
         let mut failed = None;
@@ -235,6 +260,29 @@ impl TestCluster {
         &self.node(id).faults
     }
 
+    /// Checks that no node has panicked.
+    ///
+    /// # Errors
+    /// The panic of the node with the lowest id.
+    pub fn check(&self) -> Result<(), NodePanic> {
+        self.nodes.iter().try_for_each(|(&id, node)| match node.panics.message() {
+            Some(message) => Err(NodePanic { id, message: message.to_owned() }),
+            None => Ok(()),
+        })
+    }
+
+    /// Waits for a panic that the test provoked with [`Faults::inject_panic`]. The node then counts as
+    /// crashed: it can be restarted, and dropping the cluster does not fail the test.
+    ///
+    /// # Panics
+    /// If there is no such node.
+    pub async fn expect_panic(&mut self, id: i32) -> NodePanic {
+        let message = self.node(id).panics.wait().await;
+        self.crash(id).await;
+        self.nodes.entry(id).and_modify(|node| node.panics = PanicScope::current_or_new());
+        NodePanic { id, message }
+    }
+
     /// Stops a node in order: its leaders move first.
     ///
     /// # Panics
@@ -255,12 +303,13 @@ impl TestCluster {
         self.node(id);
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(running) = node.running.take() else { return };
-        if in_order {
+        if in_order && node.panics.message().is_none() {
             running.broker.controlled_shutdown().await;
             running.controller.hand_over().await;
         }
         *node.inside.lock() = None;
-        let stopped = tokio::task::spawn_blocking(move || running.stop()).await;
+        let panics = node.panics.clone();
+        let stopped = tokio::task::spawn_blocking(move || running.stop(&panics)).await;
         if let Err(panic) = stopped {
             tracing::error!("node {id} did not stop in order: {panic}");
         }
@@ -269,20 +318,38 @@ impl TestCluster {
     /// Starts a node again that was stopped or has crashed, on its directory.
     ///
     /// # Errors
-    /// As at the first start.
+    /// As at the first start, or a node has panicked.
     ///
     /// # Panics
     /// If there is no such node.
     pub async fn restart(&mut self, id: i32) -> Result<(), StartError> {
+        self.check()?;
         if self.node(id).running.is_some() {
             return Ok(());
         }
         self.boot(&[id]).await
     }
+
+    fn shut_down(&mut self) {
+        self.close_doors.request();
+        // Stopping blocks, which the thread of the test's runtime must not do itself.
+        std::thread::scope(|scope| {
+            let running =
+                self.nodes.values_mut().filter_map(|node| Some((node.running.take()?, &node.panics)));
+            let stopping: Vec<_> = running.map(|(node, panics)| scope.spawn(|| node.stop(panics))).collect();
+            for thread in stopping {
+                let _recorded_in_its_scope = thread.join();
+            }
+        });
+        if self.doors.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("the proxy thread of the test cluster panicked");
+        }
+    }
 }
 
 impl Running {
-    fn stop(self) {
+    fn stop(self, panics: &PanicScope) {
+        let _entered = panics.enter();
         self.broker.stop();
         self.controller.stop();
     }
@@ -290,20 +357,12 @@ impl Running {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        self.close_doors.request();
-        let running: Vec<Running> = self.nodes.values_mut().filter_map(|node| node.running.take()).collect();
-        let doors = self.doors.take();
-        // Stopping blocks, which a thread of a runtime must not do by itself.
-        let ending = std::thread::spawn(move || {
-            std::thread::scope(|scope| {
-                for node in running {
-                    scope.spawn(|| node.stop());
-                }
-            });
-            doors.map(JoinHandle::join)
-        });
-        if ending.join().is_err() {
-            tracing::error!("a node of the test cluster did not stop in order");
+        self.shut_down();
+        match self.check() {
+            Ok(()) => {}
+            // A second panic would abort the process, and the test has already failed.
+            Err(panic) if std::thread::panicking() => eprintln!("{panic}"),
+            Err(panic) => panic!("{panic}"),
         }
     }
 }
@@ -342,13 +401,6 @@ fn start_node(
             Err(failed(error.to_string()))
         }
     }
-}
-
-/// Ports that were free a moment ago.
-fn free_ports(count: usize) -> io::Result<Vec<u16>> {
-    let held: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
 
 /// The configuration of one node. Clients are told the address of its door, the other nodes that behind it.

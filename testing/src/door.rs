@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use minikafka_node::Shutdown;
+use minikafka_node::net::Listener;
 use minikafka_wire::produce::ProduceRequest;
 use minikafka_wire::{ApiKey, RequestFrame};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
 use crate::refusal;
@@ -43,7 +44,6 @@ enum Expected {
 impl Door {
     pub(crate) fn bind(broker: i32) -> io::Result<Door> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
-        listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         Ok(Door { broker, listener, address, inside: Inside::default() })
     }
@@ -61,16 +61,15 @@ impl Door {
     /// Lets clients through until the stop.
     pub(crate) async fn open(self, script: Arc<Script>, stop: Shutdown) {
         let Door { broker, listener, inside, .. } = self;
-        let listener = match TcpListener::from_std(listener) {
+        let listener = match Listener::from_std(listener) {
             Ok(listener) => listener,
             Err(error) => return tracing::error!("the door of broker {broker} cannot be used: {error}"),
         };
         loop {
-            let client = tokio::select! {
+            let (client, _) = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = stop.wait() => return,
             };
-            let Ok((client, _)) = client else { continue };
             // Nobody at home: the client finds its connection closed.
             let Some(inside) = *inside.lock() else { continue };
             let (script, stop) = (Arc::clone(&script), stop.clone());
@@ -87,7 +86,6 @@ impl Door {
 
 async fn serve(client: TcpStream, broker: i32, inside: SocketAddr, script: &Script) -> io::Result<()> {
     let server = TcpStream::connect(inside).await?;
-    client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
     let (expected, queue) = mpsc::channel(MOST_WAITING);

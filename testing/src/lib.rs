@@ -19,13 +19,16 @@
 //!
 //! Each node is broker and controller in one. Timers are those of a test: a node that is gone is noticed after 1.5 s, a replica that lags
 //! after 2 s. Faults between the nodes (delayed, held or dropped replication, a slow disk) are those of the lab: [`TestCluster::faults`].
+//!
+//! A node that panics stops serving and leaves the test's process running. [`TestCluster::check`] returns the
+//! panic, and dropping the cluster fails the test with it.
 
 mod cluster;
 mod door;
 mod refusal;
 mod script;
 
-pub use cluster::{ClusterBuilder, StartError, TestCluster};
+pub use cluster::{ClusterBuilder, NodePanic, StartError, TestCluster};
 pub use minikafka_model::ErrorCode;
 pub use minikafka_node::{Action, Direction, FaultKind, FaultSpec, Faults};
 pub use minikafka_wire::ApiKey;

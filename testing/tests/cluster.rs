@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, Record};
-use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
+use minikafka_testing::{ApiKey, ErrorCode, FaultKind, TestCluster, Then};
 
 /// Longer than any time-out that is configured here.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -104,4 +104,34 @@ async fn a_deleted_topic_stays_deleted() {
     let anew = producer.send(Record::to("gone").value("v")).await.expect("taken");
     let stored = tokio::time::timeout(Duration::from_secs(10), anew).await.expect("in time").expect("stored");
     assert_eq!(stored.offset.map(|offset| offset.0), Some(0));
+}
+
+#[tokio::test]
+async fn a_panic_fails_its_own_cluster_only() {
+    let mut cluster = TestCluster::start(1).await.expect("it starts");
+    let other = TestCluster::start(1).await.expect("it starts");
+    cluster.faults(1).inject_panic(FaultKind::Heartbeats);
+    let stopped = async {
+        while cluster.check().is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, stopped).await.expect("the panic is reported");
+    let error = cluster.restart(1).await.expect_err("the panic was not expected");
+    assert!(error.to_string().ends_with("injected panic in heartbeats"), "{error}");
+    let failure = std::thread::spawn(|| drop(cluster)).join().expect_err("the drop fails the test");
+    assert!(failure.downcast_ref::<String>().is_some_and(|it| it.contains("node 1 stopped")));
+    assert_eq!(send(&producer(&other).await, "v").await.expect("stored"), 0);
+}
+
+#[tokio::test]
+async fn a_node_restarts_with_its_records_after_an_expected_panic() {
+    let mut cluster = TestCluster::start(1).await.expect("it starts");
+    let producer = producer(&cluster).await;
+    assert_eq!(send(&producer, "before").await.expect("stored"), 0);
+    cluster.faults(1).inject_panic(FaultKind::Metadata);
+    let panic = tokio::time::timeout(PATIENCE, cluster.expect_panic(1)).await.expect("it panics");
+    assert!(panic.message.ends_with("injected panic in metadata"), "{panic}");
+    cluster.restart(1).await.expect("it starts");
+    assert_eq!(send(&producer, "after").await.expect("stored"), 1);
 }

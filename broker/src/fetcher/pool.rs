@@ -1,13 +1,15 @@
 //! Which thread fetches which partition, and the life of the threads.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_model::{BrokerId, ClusterId, DirectoryId, TopicPartition};
 use minikafka_node::block_on_thread;
 use parking_lot::Mutex;
 use std::thread::JoinHandle;
+use tokio::sync::Notify;
 
 use super::spread;
 use super::thread::{Command, Fetcher, Inbox};
@@ -15,6 +17,9 @@ use crate::controller_link::BrokerEpochCell;
 use crate::metrics::FetcherTraffic;
 use crate::service::Service;
 use crate::settings::Spread;
+
+/// Pause before another attempt to start a thread.
+const START_BACKOFF: Duration = Duration::from_millis(500);
 
 /// One thread of one source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +63,8 @@ struct Running {
 struct Threads {
     running: BTreeMap<Key, Running>,
     assigned: BTreeMap<TopicPartition, Key>,
+    /// Partitions whose thread failed to start.
+    unassigned: BTreeSet<TopicPartition>,
     /// Threads that were told to stop.
     leaving: Vec<JoinHandle<()>>,
     stopped: bool,
@@ -70,6 +77,9 @@ pub(crate) struct FetcherPool {
     identity: Identity,
     spread: Spread,
     threads: Mutex<(usize, Threads)>,
+    /// Held from reading a partition's leader until it is assigned, so that an older leader never wins.
+    routing: Mutex<()>,
+    start_failed: Notify,
 }
 
 impl FetcherPool {
@@ -77,7 +87,14 @@ impl FetcherPool {
     pub(crate) fn new(service: Arc<Service>, identity: Identity) -> FetcherPool {
         let per_source = service.settings.replica_fetchers.max(1);
         let spread = service.settings.fetcher_spread;
-        FetcherPool { service, identity, spread, threads: Mutex::new((per_source, Threads::default())) }
+        FetcherPool {
+            service,
+            identity,
+            spread,
+            threads: Mutex::new((per_source, Threads::default())),
+            routing: Mutex::default(),
+            start_failed: Notify::new(),
+        }
     }
 
     /// Whom the replica of this partition has to ask, if it follows somebody.
@@ -89,6 +106,7 @@ impl FetcherPool {
 
     /// The leader of this partition, or what to ask it, has changed.
     pub(crate) fn route(&self, at: TopicPartition) {
+        let _routing = self.routing.lock();
         let source = self.source_of(at);
         let mut guard = self.threads.lock();
         let (per_source, threads) = &mut *guard;
@@ -107,6 +125,16 @@ impl FetcherPool {
                     self.give(at, Key { source, index }, threads);
                 }
             }
+        }
+    }
+
+    /// Routes partitions again whose thread could not start for lack of threads or file descriptors.
+    pub(crate) async fn retry_unassigned(self: Arc<Self>) {
+        loop {
+            self.start_failed.notified().await;
+            tokio::time::sleep(START_BACKOFF).await;
+            let unassigned = std::mem::take(&mut self.threads.lock().1.unassigned);
+            unassigned.into_iter().for_each(|at| self.route(at));
         }
     }
 
@@ -134,8 +162,11 @@ impl FetcherPool {
             Entry::Vacant(place) => match self.start(key) {
                 Ok(running) => place.insert(running),
                 Err(error) => {
-                    // Without a thread the partition is not replicated, which the leader sees; the next change tries again.
-                    tracing::error!("fetcher thread {}-{} cannot start: {error}", key.source, key.index);
+                    if threads.unassigned.is_empty() {
+                        tracing::warn!("cannot start a fetcher for broker {}, retrying: {error}", key.source);
+                    }
+                    threads.unassigned.insert(at);
+                    self.start_failed.notify_one();
                     return;
                 }
             },

@@ -1,11 +1,14 @@
 //! The follower's end of one stream to a leader.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use minikafka_node::{Direction, FaultKind};
+use minikafka_node::{Count, Direction, FaultKind, IdleTimeout, net};
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{
     FetchPartition, FetchRequest, FetchResponse, Hello, PartitionData, PartitionKey, ReplicaOffsetsRequest,
@@ -14,25 +17,32 @@ use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PartitionAsk, PeerBroker};
 use minikafka_replication::{
     Ask, Divergence, FetchLimits, Fetched, FetchedAnswer, FollowerSession, LeaderBounds, Next, SessionRequest,
 };
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
+use tower::ServiceExt;
 
 use super::thread::{Command, Fetcher};
-use crate::rpc::{CONNECTION_WINDOW, FRAME, STREAM_WINDOW};
+use crate::rpc::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
-/// How long an attempt to connect, and to open a stream, may take.
+/// How long an attempt to connect may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A silent connection is probed after this, and given up after as much again.
-const KEEPALIVE: Duration = Duration::from_secs(2);
-/// A leader that leaves a request unanswered for so long over its wait has lost it.
+/// A quiet leader is pinged after this, so that a healthy connection always carries bytes.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection without traffic for this long is dead: a paused process leaves TCP open.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request is lost if its response makes no progress for this long after the fetch wait.
 const SILENCE: Duration = Duration::from_secs(30);
+/// Bytes within [`SILENCE`] that count as progress of a response. Pings amount to far less.
+const MIN_PROGRESS: u64 = 16 << 10;
 /// Requests that wait to be sent.
 const REQUESTS: usize = 4;
-/// The largest message: one batch of `socket.request.max.bytes`, and room for what stands around it.
-const MESSAGE_LIMIT: usize = (100 << 20) + (4 << 20);
+/// gRPC's own maximum. A follower must copy whatever its leader has stored, and a batch of up to 2 GiB may
+/// have been written under an earlier configuration.
+const MESSAGE_LIMIT: usize = u32::MAX as usize;
 
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +72,10 @@ pub(super) struct LeaderStream {
     session: FollowerSession,
     /// Questions for the leader's bounds that are under way.
     bounds: FuturesUnordered<Pin<Box<dyn Future<Output = BoundsAnswer> + Send>>>,
-    heard: Instant,
+    /// Bytes read from the connection.
+    received: Arc<Count>,
+    /// When a response last made progress, and the value of `received` then.
+    progress: (Instant, u64),
     answered: u64,
 }
 
@@ -75,7 +88,7 @@ impl LeaderStream {
             .broker(fetcher.source)
             .and_then(|broker| broker.listener(&settings.inter_broker_listener))
             .ok_or(StreamEnd::Unknown(fetcher.source.0))?;
-        let address = format!("{}:{}", listener.host, listener.port);
+        let address = net::host_port(&listener.host, listener.port);
         let broker_epoch = fetcher.identity.epoch.get().ok_or(StreamEnd::Unknown(fetcher.service.id.0))?;
         let hello = Hello::from(&PeerBroker {
             cluster: fetcher.identity.cluster.clone(),
@@ -89,7 +102,8 @@ impl LeaderStream {
         // The first request opens the stream.
         pass(fetcher, Direction::Out).await?;
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
-        let channel = connect(&address).await.map_err(fail)?;
+        let received = Arc::new(Count::default());
+        let channel = connect(&address, Arc::clone(&received)).await.map_err(fail)?;
         let mut client = ReplicaClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT);
         let mut session = FollowerSession::new(FetchLimits {
             max_wait: settings.replica_fetch_wait,
@@ -109,13 +123,15 @@ impl LeaderStream {
         };
         let first = FetchRequest { hello: Some(hello.clone()), ..message(&first) };
         requests.try_send(first).map_err(|_| fail("the queue is full".to_owned()))?;
-        let opened = timeout(CONNECT_TIMEOUT, client.fetch(Request::new(ReceiverStream::new(queue)))).await;
+        let opened = tokio::select! {
+            opened = timeout(PEER_TIMEOUT, client.fetch(Request::new(ReceiverStream::new(queue)))) => opened,
+            () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
+        };
         let answers = match opened {
             Ok(Ok(answers)) => answers.into_inner(),
             Ok(Err(status)) => return Err(fail(status.message().to_owned())),
-            Err(_) => return Err(fail(format!("no answer within {CONNECT_TIMEOUT:?}"))),
+            Err(_) => return Err(fail(format!("no answer within {PEER_TIMEOUT:?}"))),
         };
-        let heard = Instant::now();
         Ok(LeaderStream {
             client,
             hello,
@@ -123,7 +139,8 @@ impl LeaderStream {
             answers,
             session,
             bounds: FuturesUnordered::new(),
-            heard,
+            progress: (Instant::now(), received.get()),
+            received,
             answered: 0,
         })
     }
@@ -152,7 +169,7 @@ impl LeaderStream {
             fetcher.traffic.requests.one();
         }
         let wake = self.session.next_wake(now).map(|at| fetcher.service.clock.instant(at));
-        let silent = self.heard + fetcher.service.settings.replica_fetch_wait + SILENCE;
+        let limit = fetcher.service.settings.replica_fetch_wait + SILENCE;
         tokio::select! {
             answer = self.answers.message() => match answer {
                 Ok(Some(answer)) => {
@@ -177,11 +194,14 @@ impl LeaderStream {
                 }
             }
             Some((at, generation, bounds)) = self.bounds.next() => self.bounds_came(fetcher, at, generation, bounds),
-            () = sleep_until(wake.unwrap_or(silent)) => {}
+            () = sleep_until(wake.unwrap_or(self.progress.0 + limit)) => {}
             () = fetcher.service.faults.changed() => {}
         }
-        if Instant::now() >= silent {
-            return Err(StreamEnd::Lost(format!("no answer for {SILENCE:?}")));
+        if self.progress.0.elapsed() >= limit {
+            if self.received.get() - self.progress.1 < MIN_PROGRESS {
+                return Err(StreamEnd::Lost(format!("no answer for {SILENCE:?}")));
+            }
+            self.progress = (Instant::now(), self.received.get());
         }
         Ok(())
     }
@@ -201,7 +221,7 @@ impl LeaderStream {
     }
 
     fn take(&mut self, fetcher: &Fetcher, answer: FetchResponse) -> Result<(), StreamEnd> {
-        self.heard = Instant::now();
+        self.progress = (Instant::now(), self.received.get());
         if answer.error_code != 0 {
             return Err(StreamEnd::Lost(format!("refused with {}: {}", answer.error_code, answer.message)));
         }
@@ -292,19 +312,23 @@ async fn pass(fetcher: &Fetcher, direction: Direction) -> Result<(), StreamEnd> 
     }
 }
 
-async fn connect(address: &str) -> Result<Channel, String> {
+async fn connect(address: &str, received: Arc<Count>) -> Result<Channel, String> {
+    let mut tcp = HttpConnector::new();
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    let connector = tcp.map_response(move |stream: TokioIo<TcpStream>| {
+        TokioIo::new(IdleTimeout::new(stream.into_inner(), IDLE_TIMEOUT).counting(received))
+    });
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("it is no address: {error}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PEER_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         // The receiver's word counts: with the default of 16 KiB a megabyte takes 64 reads.
-        .max_frame_size(FRAME)
-        .tcp_nodelay(true);
-    let connected = timeout(CONNECT_TIMEOUT, endpoint.connect()).await;
+        .max_frame_size(FRAME);
+    let connected = timeout(CONNECT_TIMEOUT, endpoint.connect_with_connector(connector)).await;
     connected.map_err(|_| format!("no connection within {CONNECT_TIMEOUT:?}"))?.map_err(|error| {
         let mut cause: &dyn std::error::Error = &error;
         while let Some(inner) = cause.source() {
@@ -369,7 +393,7 @@ async fn ask_bounds(
         partition: key.partition,
         current_leader_epoch: leader_epoch.0,
     });
-    request.set_timeout(CONNECT_TIMEOUT);
+    request.set_timeout(PEER_TIMEOUT);
     let bounds = match client.list_offsets(request).await.map(tonic::Response::into_inner) {
         Ok(answer) if answer.error_code == 0 => Ok(LeaderBounds {
             log_start: Offset(answer.log_start_offset),

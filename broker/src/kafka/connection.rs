@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use super::answer::{Answer, CloseReason};
-use super::frame_reader::{FrameEnd, FrameLimits, FrameReader};
+use super::frame_reader::{FrameEnd, FrameReader};
 use crate::metrics::Stopwatch;
 
 /// Requests of one connection that were begun and not answered yet. Beyond it nothing more is read: TCP holds the client back.
@@ -97,7 +97,7 @@ pub(crate) enum ConnectionEnd {
 pub(crate) async fn serve<S, B>(
     stream: S,
     already: &[u8],
-    limits: FrameLimits,
+    max_request_bytes: usize,
     client: &mut Client,
     door: &B,
 ) -> ConnectionEnd
@@ -108,7 +108,8 @@ where
     let room = Semaphore::new(MOST_BYTES as usize);
     let (read, write) = tokio::io::split(stream);
     let (answers, queue) = mpsc::channel(MOST_IN_FLIGHT);
-    let reading = read_requests(FrameReader::new(read, already, limits), answers, &room, client, door);
+    let reading =
+        read_requests(FrameReader::new(read, already, max_request_bytes), answers, &room, client, door);
     let writing = write_answers(write, queue, door.unsent());
     tokio::pin!(reading, writing);
     // Whichever ends first ends the connection, except that a close decided by a handler lets earlier answers out.
@@ -257,11 +258,7 @@ mod tests {
         }
     }
 
-    const LIMITS: FrameLimits = FrameLimits {
-        max_bytes: 1000,
-        idle: Duration::from_secs(600),
-        slowest_frame: Duration::from_secs(30),
-    };
+    const MAX_BYTES: usize = 1000;
 
     fn client() -> Client {
         Client { address: ([127, 0, 0, 1], 9).into(), listener: "PLAINTEXT".into(), software: None }
@@ -284,7 +281,7 @@ mod tests {
         let door = Arc::new(Door::default());
         let serving = tokio::spawn({
             let door = Arc::clone(&door);
-            async move { serve(there, b"", LIMITS, &mut client(), &*door).await }
+            async move { serve(there, b"", MAX_BYTES, &mut client(), &*door).await }
         });
         here.write_all(&[ask(b'w', 1), ask(b'0', 2), ask(b'w', 3), ask(b'n', 4)].concat())
             .await
@@ -311,7 +308,7 @@ mod tests {
         let door = Arc::new(Door::default());
         let serving = tokio::spawn({
             let door = Arc::clone(&door);
-            async move { serve(there, b"", LIMITS, &mut client(), &*door).await }
+            async move { serve(there, b"", MAX_BYTES, &mut client(), &*door).await }
         });
         let requests: Vec<u8> = (0..20).flat_map(|id| ask(b'l', id)).collect();
         here.write_all(&requests).await.expect("open");
@@ -337,7 +334,7 @@ mod tests {
         let door = Arc::new(Door::default());
         let serving = tokio::spawn({
             let door = Arc::clone(&door);
-            async move { serve(there, b"", LIMITS, &mut client(), &*door).await }
+            async move { serve(there, b"", MAX_BYTES, &mut client(), &*door).await }
         });
         for id in 0..=u8::MAX {
             here.write_all(&ask(b'w', id)).await.expect("open");

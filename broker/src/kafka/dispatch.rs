@@ -150,8 +150,8 @@ impl Dispatch {
                 asked.later(update_features::handle(read(frame)?, asked.version, forwarder))
             }
             ApiKey::DescribeQuorum => {
-                let names = settings.config.list("controller.listener.names");
-                let listener = names.first().copied().unwrap_or_default().to_owned();
+                let names = settings.config.controller_listeners();
+                let listener = names.into_iter().next().unwrap_or_default();
                 asked.later(describe_quorum::handle(read(frame)?, listener, forwarder))
             }
             // Parsing lets only served APIs through, and these are the served ones.

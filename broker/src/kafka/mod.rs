@@ -3,6 +3,7 @@
 mod answer;
 mod cluster_view;
 mod connection;
+mod connection_quota;
 mod dispatch;
 mod error_map;
 mod fetch_sessions;
@@ -15,5 +16,5 @@ mod preface;
 pub(crate) use dispatch::Dispatch;
 pub(crate) use error_map::Coded;
 pub(crate) use fetch_sessions::FetchSessions;
-pub(crate) use listener::{BindError, BoundListener, Door, Doors, accept_all};
+pub(crate) use listener::{Acceptor, BindError, BoundListener, Doors, accept_all};
 pub(crate) use preface::Rewound;

@@ -26,8 +26,11 @@ use crate::witness::BrokerWitness;
 const ANSWERS: usize = 8;
 /// gRPC connections that wait to be taken up.
 pub(crate) const CONNECTIONS: usize = 64;
-/// A silent peer is probed after this, and given up after as much again: a stopped process leaves TCP open.
-const KEEPALIVE: Duration = Duration::from_secs(2);
+/// How long a peer may be silent before it is pinged.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a peer has for a reply. A ping queues behind megabytes of records on a slow link, so this is
+/// generous. It only frees resources: the ISR does not depend on it.
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 /// HTTP/2 windows and frames: with the defaults replication loses a fifth and more.
 pub(crate) const STREAM_WINDOW: u32 = 8 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
@@ -95,7 +98,7 @@ impl Replica for ReplicaDoor {
         request: Request<Streaming<FetchRequest>>,
     ) -> Result<Response<Self::FetchStream>, Status> {
         let mut requests = request.into_inner();
-        let first = tokio::time::timeout(KEEPALIVE, requests.message())
+        let first = tokio::time::timeout(PEER_TIMEOUT, requests.message())
             .await
             .map_err(|_| Status::deadline_exceeded("the first message did not come"))??;
         let first = first.ok_or_else(|| Status::invalid_argument("the stream has no messages"))?;
@@ -160,8 +163,8 @@ pub(crate) async fn serve_grpc(
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(FRAME)
-        .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE))
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(PEER_TIMEOUT))
         .tcp_nodelay(true)
         .add_service(service)
         .add_service(WitnessServer::new(witness))

@@ -4,4 +4,6 @@ mod chunks;
 mod door;
 mod stream;
 
-pub(crate) use door::{CONNECTION_WINDOW, CONNECTIONS, FRAME, ReplicaDoor, STREAM_WINDOW, serve_grpc};
+pub(crate) use door::{
+    CONNECTION_WINDOW, CONNECTIONS, FRAME, PEER_TIMEOUT, ReplicaDoor, STREAM_WINDOW, serve_grpc,
+};

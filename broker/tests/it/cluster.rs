@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub(crate) struct Cluster {
     pub(crate) controller: Controller,
     brokers: Vec<Option<Broker>>,
-    directories: Vec<TempDir>,
+    pub(crate) directories: Vec<TempDir>,
     adjust: fn(&mut BrokerSettings),
 }
 

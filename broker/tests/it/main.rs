@@ -4,4 +4,5 @@ mod client;
 mod cluster;
 mod controller;
 mod doors;
+mod panics;
 mod replication;

@@ -11,6 +11,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
+use minikafka_node::platform::host_name;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -57,12 +58,6 @@ fn mounted(asked: Option<&Path>) -> Outcome<Option<String>> {
     std::fs::read_to_string(path)
         .map(Some)
         .map_err(|error| Failure::error(format!("configuration {}: {error}", path.display())))
-}
-
-/// The name by which other containers find this one.
-fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    Some(name.trim()).filter(|name| !name.is_empty()).unwrap_or("localhost").to_owned()
 }
 
 /// Starts the node: this very program, with its file on standard input, so that a read-only container needs no place for it.
