@@ -47,7 +47,7 @@ def test_a_broker_goes_and_returns(c, way, back):
     c(back, "kafka3")
     c.whole(topic)
     c.healthy()
-    assert [value for _, value in clients.read_all(OUTSIDE, topic)] == [b"before", b"meanwhile"]
+    assert [value for _, value in clients.read_all(OUTSIDE, topic, count=2)] == [b"before", b"meanwhile"]
 
 
 def test_an_emptied_broker_takes_nothing_along(c):
@@ -60,11 +60,11 @@ def test_an_emptied_broker_takes_nothing_along(c):
     c("start", "kafka3")
     c.healthy()
     c.whole("emptied")
-    assert [value for _, value in clients.read_all(OUTSIDE, "emptied")] == values
+    assert [value for _, value in clients.read_all(OUTSIDE, "emptied", count=len(values))] == values
     # What it has now is what it read from the others.
     c.inside("kafka1", "minikafka", "leader", "elect", "emptied", "-b", INSIDE)
     eventually("it leads again", lambda: c.partitions("emptied")[0][0] == 3, 30, every=0.2)
-    assert [value for _, value in clients.read_all(OUTSIDE, "emptied")] == values
+    assert [value for _, value in clients.read_all(OUTSIDE, "emptied", count=len(values))] == values
 
 
 def test_down_and_up_in_any_order_keep_the_data(c):
@@ -80,4 +80,4 @@ def test_down_and_up_in_any_order_keep_the_data(c):
     c("up", "-d")
     c.healthy()
     c.whole("kept")
-    assert [value for _, value in clients.read_all(OUTSIDE, "kept")] == values
+    assert [value for _, value in clients.read_all(OUTSIDE, "kept", count=len(values))] == values

@@ -45,10 +45,11 @@ def test_one_node_without_settings(node, image, user):
 
 def test_process_one_reaps(node):
     name = node(FULL)
-    docker("exec", name, "sh", "-c", "(sleep 0.2 &) ; true")
-    def states():
-        return docker("exec", name, "sh", "-c", "grep -h '^State' /proc/[0-9]*/status")
-    eventually("no zombie is left", lambda: "zombie" not in states(), 10)
+    orphan = int(docker("exec", name, "sh", "-c", "sleep 600 >/dev/null 2>&1 & echo $!"))
+    assert "PPid:\t1\n" in docker("exec", name, "cat", f"/proc/{orphan}/status"), "process 1 has adopted it"
+    docker("exec", name, "sh", "-c", f"kill -9 {orphan}")
+    # A zombie stays in /proc until its parent reaps it.
+    eventually("the orphan is reaped", lambda: str(orphan) not in docker("exec", name, "ls", "/proc").split(), 30)
 
 
 def test_defaults_stay_beside_what_is_said(node):

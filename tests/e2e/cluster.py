@@ -1,7 +1,9 @@
 """A minikafka cluster as real processes: starts it with `minikafka up --json`, kills, stops, pauses and restarts its nodes.
 
 Nothing here sleeps for a fixed time: every wait names the condition it waits for and fails with what was seen last."""
-import contextlib, json, os, pathlib, queue, random, signal, socket, subprocess, sys, tempfile, threading, time, urllib.request
+import contextlib, json, os, pathlib, queue, signal, subprocess, sys, tempfile, threading, time, urllib.request
+
+from ports import free_base, release
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = pathlib.Path(os.environ.get("MINIKAFKA_BIN", ROOT / "target" / "release" / "minikafka"))
@@ -26,30 +28,6 @@ def eventually(what, condition, within, every=0.05):
         if time.monotonic() > end:
             raise AssertionError(f"not within {within} s: {what}; last seen: {last}")
         time.sleep(every)  # the pace of asking, not a wait for luck
-
-
-# Bases of the clusters of this process: one that starts has not bound its ports yet.
-bases = set()
-
-
-def free_base():
-    """A base port whose ranges (P+2i, P+100+i, P+200+i, P+300+i) are free and below the ephemeral ports."""
-    for _ in range(200):
-        base = random.randrange(12000, 31000, 400)
-        if base in bases:
-            continue
-        bases.add(base)
-        ports = [base + 2 * i for i in range(3)] + [base + o + i for o in (100, 200, 300) for i in range(3)]
-        with contextlib.ExitStack() as stack:
-            try:
-                for port in ports:
-                    s = stack.enter_context(socket.socket())
-                    s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                    s.bind(("127.0.0.1", port))
-                return base
-            except OSError:
-                bases.discard(base)
-    raise AssertionError("no free range of ports found")
 
 
 class Node:
@@ -81,6 +59,9 @@ class Node:
 
     def pause(self):
         self.signal(signal.SIGSTOP)
+        # Threads stop one by one, after the signal call has returned.
+        tasks = pathlib.Path(f"/proc/{self.pid}/task")
+        eventually(f"{self} is paused", lambda: all(") T " in stat.read_text() for stat in tasks.glob("*/stat")), 30, every=0.005)
 
     def go_on(self):
         self.signal(signal.SIGCONT)
@@ -90,7 +71,9 @@ class Node:
             return self.child.poll() is None
         try:
             with open(f"/proc/{self.pid}/stat") as stat:
-                return stat.read().rsplit(")", 1)[1].split()[0] not in "ZX"
+                fields = stat.read().rsplit(")", 1)[1].split()
+            # The main thread is a zombie while other threads still hold the ports and the directory lock.
+            return fields[0] not in "ZX" or int(fields[17]) > 1
         except (FileNotFoundError, ProcessLookupError):  # gone before, or while it was read
             return False
 
@@ -105,18 +88,18 @@ class Node:
                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         self.pid = self.child.pid
 
-    def get(self, path, timeout=2):
+    def get(self, path, timeout=10):
         with urllib.request.urlopen(f"http://{self.http}{path}", timeout=timeout) as answer:
             return json.loads(answer.read())
 
     def post(self, path, body, method="POST"):
         request = urllib.request.Request(f"http://{self.http}{path}", json.dumps(body).encode(), {"content-type": "application/json"}, method=method)
-        with urllib.request.urlopen(request, timeout=2) as answer:
+        with urllib.request.urlopen(request, timeout=10) as answer:
             return json.loads(answer.read() or b"null")
 
     def ready(self, within=30):
         def condition():
-            with urllib.request.urlopen(f"http://{self.http}/health/ready", timeout=2) as answer:
+            with urllib.request.urlopen(f"http://{self.http}/health/ready", timeout=10) as answer:
                 return answer.status == 200
         eventually(f"{self} is ready", condition, within)
 
@@ -139,14 +122,18 @@ class Cluster:
         self.config = {**timers, **(config or {})}
         self.directory = tempfile.TemporaryDirectory(prefix="minikafka-e2e-") if data is None else None
         self.data = pathlib.Path(data or self.directory.name) / ("data" if data is None else "")
-        self.base = base or free_base()
+        self.base, self.owns_ports = base or free_base(), base is None
         self.flags, self.within = list(flags), within
         self.overrides = [word for key, value in self.config.items() for word in ("-X", f"{key}={value}")]
         self.events, self.lines = [], queue.Queue()
         self.supervisor = None
 
     def __enter__(self):
-        self.up()
+        try:
+            self.up()
+        except BaseException:
+            self.close()
+            raise
         return self
 
     def up(self):
@@ -184,7 +171,8 @@ class Cluster:
     def close(self):
         for node in getattr(self, "nodes", []):
             if node.alive():
-                node.go_on()
+                with contextlib.suppress(ProcessLookupError):
+                    node.go_on()
             if node.child and node.alive():
                 node.signal(signal.SIGKILL)
                 node.child.wait()
@@ -195,7 +183,8 @@ class Cluster:
             except subprocess.TimeoutExpired:
                 self.supervisor.kill()
                 self.supervisor.wait()
-        bases.discard(self.base)
+        if self.owns_ports:
+            release(self.base)
         if self.directory:
             keep = os.environ.get("MINIKAFKA_KEEP")
             if keep and sys.exc_info()[0]:

@@ -5,14 +5,44 @@ import pytest
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent))
 import cluster as lab  # noqa: E402
+import ports  # noqa: E402
 
 names = itertools.count(1)
+# These files keep a core busy. They share one worker, so that together they cannot starve the timers of other clusters.
+CPU_BOUND = {"test_bench", "test_chaos", "test_kafka_tools", "test_library", "test_matrix", "test_probe", "test_random_requests"}
+# This file waits for minutes, so it starts first.
+LONGEST = "test_tool_cases"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """Under `--dist loadgroup` the tests of a file stay together and in order."""
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: (item.path.stem != LONGEST, item.path.stem not in CPU_BOUND))
+        for item in items:
+            item.add_marker(pytest.mark.xdist_group("cpu" if item.path.stem in CPU_BOUND else item.path.stem))
+
+
+def pytest_terminal_summary(terminalreporter):
+    """Prints what tests passed to `record_property("summary", ...)`. The output of workers is not shown."""
+    for report in terminalreporter.getreports("passed") + terminalreporter.getreports("failed"):
+        for name, value in report.user_properties:
+            if name == "summary":
+                terminalreporter.write_line(value)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def release_ports():
+    earlier = set(ports.claimed)
+    yield
+    for base in set(ports.claimed) - earlier:
+        ports.release(base)
 
 
 @pytest.fixture(scope="module")
-def c():
-    """Three controllers and three brokers with the lab's timers."""
-    with lab.Cluster() as running:
+def c(request):
+    """Three controllers and three brokers with the lab's timers, or with the file's CLUSTER_TIMERS."""
+    with lab.Cluster(timers=getattr(request.module, "CLUSTER_TIMERS", lab.LAB)) as running:
         yield running
 
 
@@ -27,14 +57,16 @@ def heal(c):
     for node in c.nodes:
         if node.alive():
             node.go_on()
+            # Faults go first: one of them may keep the node from becoming ready.
+            if c.config.get("minikafka.lab.faults.enable"):
+                lab.eventually(f"the faults of {node} are cleared", lambda: node.post("/v1/faults", {}, "DELETE"), 30)
         else:
             node.start()
     for node in c.nodes:
         node.ready()
-    for node in c.brokers.values():
-        node.post("/v1/faults", {}, "DELETE") if c.config.get("minikafka.lab.faults.enable") else None
     # A broker that was paused believes itself ready until it hears that it was fenced.
     lab.eventually("the active controller has every broker unfenced", lambda: unfenced(c) == sorted(c.brokers), 30)
+    lab.eventually("every broker lists every broker", lambda: all(len(c.metadata(at=at)["Brokers"]) == len(c.brokers) for at in c.brokers), 30)
 
 
 def unfenced(c):

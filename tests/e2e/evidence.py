@@ -45,21 +45,20 @@ class Lab:
         rows = re.findall(r"Leader: (\w+)\s+Replicas: [\d,]+\s+Isr: ?([\d,]*)", said)
         return [(leader if leader == "none" else int(leader), sorted(int(n) for n in isr.split(",") if n)) for leader, isr in rows]
 
-    def write(self, topic, partition=0, client=KafkaPython, **settings):
+    def write(self, topic, partition=0, client=KafkaPython, timeouts=None, **settings):
         """One write without retries, as the chapter's producer makes it: `ok`, or the error's text."""
         # By the broker that is never touched: who asks a paused one first waits for it.
-        writer = client(self.outside, topic, partition, self.request, self.delivery, retries=0, **settings)
+        writer = client(self.outside, topic, partition, *(timeouts or (self.request, self.delivery)), retries=0, **settings)
         try:
             return writer(b"x")
         finally:
             writer.close()
 
     def both_hear(self, expected, topic, **settings):
-        """Writes with both clients. Their own timers may come first, where the machine is busy or a paused broker is asked for metadata, and nothing else."""
+        """One write with each client. Unless the client's own timeout is expected, it is too long to come first."""
         for client in CLIENTS:
-            end = time.monotonic() + 3 * self.latest
-            while (heard := word(self.write(topic, client=client, **settings))) != expected:
-                assert heard in OWN_TIMERS and time.monotonic() < end, f"{client.__name__}: {heard}, expected {expected}"
+            heard = word(self.write(topic, client=client, timeouts=None if expected in OWN_TIMERS else (8, 55), **settings))
+            assert heard == expected, f"{client.__name__}: {heard}, expected {expected}"
 
     def whole(self, topic):
         eventually(f"{topic} is whole", lambda: all(isr == [1, 2, 3] for _, isr in self.partitions(topic)), self.latest + 40, every=0.3)
@@ -68,8 +67,8 @@ class Lab:
 def one_to_seven(lab):
     """One broker killed, and come back: evidence 1, 2, 4, 6, 7, 5 in this order."""
     assert lab.partitions("orders-03") == [(1, [1, 2, 3]), (2, [1, 2, 3]), (3, [1, 2, 3])]
-    lab.take("kill", 3)
     killed = time.monotonic()
+    lab.take("kill", 3)
 
     # 1: the ISR keeps it until the controller fences it; then the first of the ISR in the order of the replicas leads.
     eventually("the ISR has shrunk", lambda: lab.partitions("orders-03") == [(1, [1, 2]), (2, [1, 2]), (1, [1, 2])], lab.latest, every=0.2)
@@ -82,7 +81,7 @@ def one_to_seven(lab):
 
     # 4: the same ISR is too small for a minimum of 3, and nothing else differs.
     lab.both_hear("19", "orders-04")
-    refused = lab.write("orders-04")
+    refused = lab.write("orders-04", timeouts=(8, 55))
     assert refused.startswith("NotEnoughReplicasError: [Error 19] NotEnoughReplicasError") and "[1, 2]" in refused, "the broker says who is in sync"
     lab.both_hear("ok", "orders-03")
     ends = lab.run("kafka-get-offsets.sh", "--bootstrap-server", lab.inside, "--topic", "orders-04")

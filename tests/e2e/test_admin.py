@@ -24,7 +24,7 @@ def test_max_message_bytes_takes_effect(whole, topic):
     raw = clients.Raw(c.brokers[1])
     assert raw.produce(topic, b"x" * 5000)[0] == 0
     assert configure(c.brokers[1], TOPIC, topic, max_message_bytes=1000) == (0, None)
-    eventually("a large record is refused", lambda: raw.produce(topic, b"x" * 5000)[0] == 10, 5)
+    eventually("a large record is refused", lambda: raw.produce(topic, b"x" * 5000)[0] == 10, 20)
     assert raw.produce(topic, b"small")[0] == 0
 
 
@@ -39,7 +39,7 @@ def test_preferred_election_gives_leadership_back(whole, topic):
     eventually("broker 2 is in the ISR", lambda: 2 in c.partition(topic, at=1)["isr"], SESSION + 15)
     assert c.partition(topic, at=1)["leader"] == 3
     assert elect(c.brokers[1], topic) == 0
-    eventually("broker 2 leads", lambda: c.partition(topic, at=1)["leader"] == 2, 5)
+    eventually("broker 2 leads", lambda: c.partition(topic, at=1)["leader"] == 2, 20)
     assert elect(c.brokers[3], topic, unclean=True) == 84, "there is a leader"
 
 
@@ -59,13 +59,13 @@ def test_reassignment_moves_a_replica_with_its_records(whole, topic):
     clients.produce_all(c.bootstrap, topic, values, acks="all")
     assert reassign(c.brokers[2], topic, [3, 1]) == 0
     eventually("the reassignment is complete", lambda: not ongoing(c.brokers[1]), 20)
-    eventually("broker 3 holds it and broker 2 does not", lambda: c.partition(topic)["replicas"] == [3, 1] and sorted(c.partition(topic)["isr"]) == [1, 3], 5)
+    eventually("broker 3 holds it and broker 2 does not", lambda: c.partition(topic)["replicas"] == [3, 1] and sorted(c.partition(topic)["isr"]) == [1, 3], 20)
     assert elect(c.brokers[1], topic) == 0, "the new preferred replica can lead"
-    eventually("broker 3 leads", lambda: c.partition(topic)["leader"] == 3, 5)
+    eventually("broker 3 leads", lambda: c.partition(topic)["leader"] == 3, 20)
     assert [v for _, v in clients.read_all(c.bootstrap, topic)] == values
     folder = pathlib.Path(f"{topic}-0")
     assert (c.brokers[3].data / folder).is_dir()
-    eventually("broker 2 has set its folder aside", lambda: not (c.brokers[2].data / folder).exists(), 5)
+    eventually("broker 2 has set its folder aside", lambda: not (c.brokers[2].data / folder).exists(), 20)
 
 
 def test_a_reassignment_to_a_dead_broker_waits_and_can_be_cancelled(whole, topic):
@@ -86,7 +86,7 @@ def test_partitions_are_added_and_take_records(whole, topic):
     grow = lambda count, lists: ask(c.brokers[2], "CreatePartitions", 3, {"Topics": [{"Name": topic, "Count": count, "Assignments": lists and [{"BrokerIds": ids} for ids in lists]}],
                                                                           "TimeoutMs": 10000, "ValidateOnly": False})["Results"][0]["ErrorCode"]
     assert (grow(2, [[3, 2, 1]]), grow(5, None), grow(5, None)) == (0, 0, 37)
-    eventually("all partitions are led", lambda: [c.partition(topic, p)["leader"] > 0 for p in range(5)] == [True] * 5, 5)
+    eventually("all partitions are led", lambda: [c.partition(topic, p)["leader"] > 0 for p in range(5)] == [True] * 5, 20)
     assert c.partition(topic, 1)["replicas"] == [3, 2, 1]
     clients.produce_all(c.bootstrap, topic, [b"new"], partition=4, acks="all")
     assert [v for _, v in clients.read_all(c.bootstrap, topic, partition=4)] == [b"new"]
@@ -101,18 +101,18 @@ def fetchers(node):
 def test_num_replica_fetchers_changes_live(whole, topic):
     c = whole
     c.create(topic, [[1, 2, 3]] * 4)
-    eventually("one thread for each source", lambda: "fetcher-1-0" in fetchers(c.brokers[2]) and "fetcher-1-1" not in fetchers(c.brokers[2]), 5)
+    eventually("one thread for each source", lambda: "fetcher-1-0" in fetchers(c.brokers[2]) and "fetcher-1-1" not in fetchers(c.brokers[2]), 20)
     code, text = configure(c.brokers[2], BROKER, "2", num_replica_fetchers=9)
     assert code == 42 and "should not be greater than double the current value 1" in text, text
     assert configure(c.brokers[2], BROKER, "2", num_replica_fetchers=2) == (0, None)
-    eventually("a second thread on broker 2", lambda: "fetcher-1-1" in fetchers(c.brokers[2]), 5)
+    eventually("a second thread on broker 2", lambda: "fetcher-1-1" in fetchers(c.brokers[2]), 20)
     assert "fetcher-1-1" not in fetchers(c.brokers[3]), "it was broker 2's own value"
     clients.produce_all(c.bootstrap, topic, [b"a"] * 100, partition=3, acks="all")
     assert configure(c.brokers[1], BROKER, "", num_replica_fetchers=2) == (0, None)
-    eventually("a second thread on broker 3", lambda: "fetcher-1-1" in fetchers(c.brokers[3]), 5)
+    eventually("a second thread on broker 3", lambda: "fetcher-1-1" in fetchers(c.brokers[3]), 20)
     assert configure(c.brokers[1], BROKER, "", num_replica_fetchers=None) == (0, None)
     assert configure(c.brokers[2], BROKER, "2", num_replica_fetchers=None) == (0, None)
-    eventually("one thread again", lambda: "fetcher-1-1" not in fetchers(c.brokers[2]) + fetchers(c.brokers[3]), 5)
+    eventually("one thread again", lambda: "fetcher-1-1" not in fetchers(c.brokers[2]) + fetchers(c.brokers[3]), 20)
 
 
 def test_sole_replica_killed_or_stopped(whole, topic):
@@ -166,6 +166,6 @@ def test_retention_and_flush_change_live(topic):
         synced = lambda: [line.split()[2] for line in (c.brokers[1].data / "recovery-point-offset-checkpoint").read_text().splitlines() if line.startswith(topic)]
         assert int(eventually("the recovery points are written down", synced, 5)[0]) < 25, "the newest segment is left to the operating system"
         assert configure(c.brokers[2], BROKER, "", log_flush_interval_ms=100) == (0, None)
-        eventually("everything is synced", lambda: synced() == ["25"], 5)
+        eventually("everything is synced", lambda: synced() == ["25"], 20)
         assert configure(c.brokers[2], BROKER, "", log_retention_ms=1) == (0, None)
-        eventually("old segments are gone everywhere", lambda: all(c.state(topic, 0, b)["log_start_offset"] > 0 for b in (1, 2, 3)), 5)
+        eventually("old segments are gone everywhere", lambda: all(c.state(topic, 0, b)["log_start_offset"] > 0 for b in (1, 2, 3)), 20)

@@ -12,7 +12,7 @@ def bench(*words, within=240):
 
 
 def test_what_is_written_is_read_and_counted():
-    with Cluster(config={"log.retention.check.interval.ms": 200}) as c:
+    with Cluster(timers={}, config={"log.retention.check.interval.ms": 200}) as c:
         wrote = bench("produce", "-b", c.bootstrap, "--num-records", 20000, "--record-size", 100, "--repeat", 2, "--keep")
         assert [run["records"] for run in wrote["runs"]] == [20000, 20000] and wrote["runs"][0]["bytes"] == 2000000
         cpu = wrote["runs"][0]["cpu_s_per_gb"]["broker"]

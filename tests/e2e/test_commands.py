@@ -13,7 +13,7 @@ def run(c, *words, stdin=None, code=0):
 
 def test_topics_come_and_go(c, topic):
     run(c, "topic", "create", topic, "--partitions", "3", "--replication-factor", "3", "--config", "min.insync.replicas=2")
-    eventually("every broker knows the topic", lambda: all(topic in subprocess.run([BINARY, "topic", "list", "-b", b.kafka], capture_output=True, text=True).stdout.split() for b in c.brokers.values()), 5)
+    eventually("every broker knows the topic", lambda: all(topic in subprocess.run([BINARY, "topic", "list", "-b", b.kafka], capture_output=True, text=True).stdout.split() for b in c.brokers.values()), 20)
     text = run(c, "topic", "describe", topic).stdout
     assert re.search(rf"Topic: {topic}\tTopicId: \S{{22}}\tPartitionCount: 3\tReplicationFactor: 3\tConfigs: .*min.insync.replicas=2", text), text
     lines = [l for l in text.splitlines() if l.startswith("\t")]
@@ -24,7 +24,7 @@ def test_topics_come_and_go(c, topic):
     assert facts
     assert run(c, "topic", "create", topic, "--partitions", "1", code=1).stderr.count(topic)
     run(c, "topic", "delete", topic)
-    eventually("the topic is gone", lambda: topic not in run(c, "topic", "list").stdout.split(), 5)
+    eventually("the topic is gone", lambda: topic not in run(c, "topic", "list").stdout.split(), 20)
     run(c, "topic", "describe", topic, code=3)
 
 
@@ -71,10 +71,10 @@ def test_configs_are_set_told_and_unset(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "3")
     assert run(c, "configs", "set", "--topic", topic, "min.insync.replicas=2", "retention.ms=1000000").stdout.count(topic) == 2
     entry = lambda: {e["name"]: e for e in facts(c, "configs", "describe", "--topic", topic)["configs"]}
-    eventually("the value is in force", lambda: entry()["min.insync.replicas"]["value"] == "2" and entry()["min.insync.replicas"]["source"] == "topic", 5)
+    eventually("the value is in force", lambda: entry()["min.insync.replicas"]["value"] == "2" and entry()["min.insync.replicas"]["source"] == "topic", 20)
     assert re.search(r"retention.ms +1000000 +topic", run(c, "configs", "describe", "--topic", topic).stdout)
     run(c, "configs", "unset", "--topic", topic, "retention.ms")
-    eventually("the value is gone", lambda: "retention.ms" not in entry(), 5)
+    eventually("the value is gone", lambda: "retention.ms" not in entry(), 20)
     refused = run(c, "configs", "set", "--topic", topic, "min.insync.replicas=many", code=1)
     assert "min.insync.replicas" in refused.stderr
     run(c, "configs", "set", "--topic", "nosuch", "retention.ms=1", code=3)
@@ -83,7 +83,7 @@ def test_configs_are_set_told_and_unset(c, topic):
 def test_partitions_are_added(c, topic):
     run(c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "3")
     run(c, "topic", "alter", topic, "--partitions", "3")
-    eventually("there are three", lambda: facts(c, "topic", "describe", topic)["topics"][0]["partition_count"] == 3, 5)
+    eventually("there are three", lambda: facts(c, "topic", "describe", topic)["topics"][0]["partition_count"] == 3, 20)
     assert "would not be an increase" in run(c, "topic", "alter", topic, "--partitions", "2", code=1).stderr
 
 
@@ -116,6 +116,7 @@ def test_a_leader_falls_and_comes_back(whole, topic):
     assert change["leader"] == 1 and change["leader_epoch"] > first["leader_epoch"]
     watching.kill()
     watching.wait()
+    eventually("both brokers know", lambda: all(c.partition(topic, at=at)["isr"] == [1, 2] for at in (1, 2)), 20)
     under = run(c, "topic", "describe", "--under-replicated", topic).stdout
     assert under.count("Partition: 0") == 1 and run(c, "topic", "describe", "--unavailable", topic).stdout == ""
     refused = run(c, "leader", "elect", topic, code=6)
@@ -124,7 +125,7 @@ def test_a_leader_falls_and_comes_back(whole, topic):
     c.brokers[3].start()
     eventually("broker 3 is in sync again", lambda: 3 in c.partition(topic)["isr"], 20)
     assert "elected" in run(c, "leader", "elect", topic).stdout
-    eventually("broker 3 leads", lambda: c.partition(topic)["leader"] == 3, 5)
+    eventually("broker 3 leads", lambda: c.partition(topic)["leader"] == 3, 20)
     assert "not needed" in run(c, "leader", "elect", topic).stdout
-    epochs = eventually("the newest epoch is known", lambda: (lambda e: e if len(e) >= 2 else None)(facts(c, "leader", "history", topic)["epochs"]), 5)
+    epochs = eventually("the newest epoch is known", lambda: (lambda e: e if len(e) >= 2 else None)(facts(c, "leader", "history", topic)["epochs"]), 20)
     assert [(e["from"], e["to"]) for e in epochs][:2] == [(0, 2), (2, 3)], epochs

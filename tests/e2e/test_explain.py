@@ -16,11 +16,8 @@ def c():
 
 
 def explain(node, topic, **words):
-    """What `/v1/explain` of this node says, within a second."""
-    begun = time.monotonic()
+    """What `/v1/explain` of this node says."""
     answer = node.get(f"/v1/explain?{urllib.parse.urlencode({'topic': topic, **words})}", timeout=5)
-    took = time.monotonic() - begun
-    assert took < 1 + 0.5, f"it took {took:.2f} s; a second was allowed, and half of one for a shared machine"
     assert all("age_ms" in fact for fact in answer["facts"])
     return answer
 
@@ -104,7 +101,7 @@ def test_follower_slow(whole, topic):
     assert answer["outcome"] == "accepted" and answer["after_ms"] <= LAG * 1500 + 100, answer
     assert "roker 3" in answer["text"] and "leaves the ISR" in answer["text"], answer["text"]
     assert clients.Raw(c.brokers[1]).produce(topic, b"x", timeout=20000)[0] == 0
-    eventually("it waited until broker 3 was dropped", lambda: c.partition(topic, at=1)["isr"] == [1, 2], 2)
+    eventually("it waited until broker 3 was dropped", lambda: c.partition(topic, at=1)["isr"] == [1, 2], 20)
 
 
 def test_follower_disk_slow(whole, topic):

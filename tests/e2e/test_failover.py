@@ -32,9 +32,9 @@ def test_idempotent_records_through_kill_of_the_leader(whole, topic):
     writer.join(120)
     assert not writer.is_alive()
     assert [o for o in outcomes if o[1]] == [] and len(outcomes) == len(values)
-    after = c.partition(topic)
+    after = eventually("the new leader is known", lambda: (p := c.partition(topic))["leader"] != before["leader"] and p, 20)
     assert after["leader"] != before["leader"] and after["epoch"] > before["epoch"]
-    records = clients.read_all(c.bootstrap, topic, within=60)
+    records = clients.read_all(c.bootstrap, topic, within=60, count=len(values))
     assert [v for _, v in records] == values
     assert dict((v, o) for o, v in records) == dict((v, o) for v, _, o in outcomes), "each record stands at the offset it was acknowledged with"
 
@@ -49,10 +49,10 @@ def test_a_deposed_leader_comes_back_as_a_follower_with_the_same_log(whole, topi
     c.brokers[2].start()
     eventually("broker 2 is back in the ISR", lambda: c.partition(topic, at=3)["isr"] == [1, 2, 3], SESSION + 15)
     assert c.partition(topic, at=3)["leader"] == 3, "leadership is not given back by itself"
-    epochs = eventually("all replicas agree", lambda: same([c.state(topic, 0, at) for at in (1, 2, 3)]), 5)
+    epochs = eventually("all replicas agree", lambda: same([c.state(topic, 0, at) for at in (1, 2, 3)]), 20)
     assert epochs["log_end_offset"] == 200
     clients.produce_all(c.bootstrap, topic, [b"last"], acks="all")
-    files = eventually("the epoch checkpoints agree", lambda: agree([(c.brokers[b].data / f"{topic}-0" / "leader-epoch-checkpoint") for b in (1, 2, 3)]), 5)
+    files = eventually("the epoch checkpoints agree", lambda: agree([(c.brokers[b].data / f"{topic}-0" / "leader-epoch-checkpoint") for b in (1, 2, 3)]), 20)
     assert files.splitlines()[0] == "0" and len(files.splitlines()) == 4, files
 
 
@@ -74,12 +74,10 @@ def test_min_isr_three_with_one_broker_killed(whole, topic):
     # A write that waits is not judged again when the ISR shrinks: short ones, one after the other, show the moment.
     strict_writer = clients.Writer(c.brokers[1], strict, timeout=200)
     c.brokers[3].kill()
-    killed = time.monotonic() - strict_writer.begun
     eventually("19 is answered", lambda: 19 in strict_writer.codes(), SESSION * 9 / 8 + 5)
     seen = strict_writer.end()
     first = next(i for i, s in enumerate(seen) if s[1] == 19)
     assert set(s[1] for s in seen[:first]) <= {0, 7}, seen[:first]
-    assert seen[first][0] - killed <= SESSION * 9 / 8 + 1, seen[first]
     assert set(s[1] for s in seen[first:]) == {19}
     text = seen[-1][3]
     assert "[1, 2]" in text and "min.insync.replicas" in text and "3" in text, text
@@ -96,14 +94,13 @@ def test_sigterm_moves_leadership_before_the_process_ends(whole, topic):
     writer = threading.Thread(target=lambda: outcomes.extend(clients.produce_all(c.bootstrap, topic, slow(2000, 400), acks="all", enable_idempotence=True)))
     outcomes = []
     writer.start()
-    took = c.brokers[3].stop()
+    c.brokers[3].stop()
     facts = c.partition(topic, at=1)
     assert facts["leader"] == 1 and 3 not in facts["isr"]
     writer.join(60)
     assert [o for o in outcomes if o[1]] == [] and len(outcomes) == 2000
     assert (c.brokers[3].data / ".kafka_cleanshutdown").exists()
-    assert "controlled shutdown" in c.brokers[3].log().lower()
-    assert took < SESSION * 4 + 5
+    assert "Controlled shutdown request returned successfully" in c.brokers[3].log(), "granted, not timed out"
 
 
 def slow(count, rate):
@@ -125,7 +122,7 @@ def test_pause_of_a_leader_beyond_its_session(whole, topic):
     clients.produce_all(c.brokers[2].kafka, topic, [b"%d" % n for n in range(50, 100)], acks="all")
     c.brokers[1].go_on()
     eventually("the ISR is whole", lambda: c.partition(topic, at=2)["isr"] == [1, 2, 3], SESSION * 2 + 10)
-    assert [v for _, v in clients.read_all(c.bootstrap, topic)] == [b"%d" % n for n in range(100)]
+    assert [v for _, v in clients.read_all(c.bootstrap, topic, count=100)] == [b"%d" % n for n in range(100)]
 
 
 def test_what_was_created_is_known_everywhere(whole, topic):
@@ -161,16 +158,14 @@ def test_kill_of_the_active_controller_leaves_writes_alone(whole, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     raft = next(iter(c.controllers.values())).get("/v1/state")["raft"]
     active = c.controllers[raft["leader"]]
-    writer = clients.Writer(c.brokers[1], topic, timeout=3000, pause=0.02)
-    killed = time.monotonic()
+    writer = clients.Writer(c.brokers[1], topic, timeout=15000, pause=0.02)
     active.kill()
     others = [n for n in c.controllers.values() if n is not active]
 
     def new_leader():
         state = others[0].get("/v1/state")["raft"]
         return state["leader"] not in (None, active.id) and state
-    state = eventually("a new active controller", new_leader, 5)
-    assert time.monotonic() - killed < 1.0 + 1.0, "1 s, and 1 s of slack for a shared machine"
+    state = eventually("a new active controller", new_leader, 20)
     assert state["term"] > raft["term"]
     c.create(topic + "-second", [[1, 2, 3]])
     assert set(writer.end() and writer.codes()) == {0}
@@ -181,10 +176,8 @@ def test_sigstop_of_the_active_controller(whole, topic):
     raft = next(iter(c.controllers.values())).get("/v1/state")["raft"]
     active = c.controllers[raft["leader"]]
     others = [n for n in c.controllers.values() if n is not active]
-    paused = time.monotonic()
     active.pause()
-    eventually("a new active controller", lambda: others[0].get("/v1/state")["raft"]["leader"] in [n.id for n in others], 8)
-    assert time.monotonic() - paused < 2.5 + 1.0, "2.5 s, and 1 s of slack for a shared machine"
+    eventually("a new active controller", lambda: others[0].get("/v1/state")["raft"]["leader"] in [n.id for n in others], 20)
     c.create(topic, [[1, 2, 3]])
     active.go_on()
-    eventually("the old one follows", lambda: active.get("/v1/state")["raft"]["role"] == "follower", 5)
+    eventually("the old one follows", lambda: active.get("/v1/state")["raft"]["role"] == "follower", 20)

@@ -20,7 +20,7 @@ def test_state_of_a_leader_and_of_its_followers(c, topic):
     assert leader["role"] == "leader" and leader["log_end_offset"] == 10 and leader["high_watermark"] == 10 and sorted(leader["isr"]) == [1, 2, 3]
     assert sorted(f["broker"] for f in leader["followers"]) == [2, 3]
     assert all(f["log_end_offset"] == 10 and f["caught_up_ms_ago"] >= 0 for f in leader["followers"])
-    follower = eventually("the follower knows the high watermark", lambda: (lambda s: s["high_watermark"] == 10 and s)(c.state(topic, 0, 2)), 3)
+    follower = eventually("the follower knows the high watermark", lambda: (lambda s: s["high_watermark"] == 10 and s)(c.state(topic, 0, 2)), 20)
     assert follower["role"] == "follower" and follower["leader_epoch"] == leader["leader_epoch"]
 
 
@@ -44,9 +44,12 @@ def test_no_fault_hook_without_asking(c):
 def test_faults_bite_are_listed_and_expire(topic):
     with Cluster(config={"minikafka.lab.faults.enable": "true"}) as c:
         c.create(topic, [[1, 2, 3]], min_insync_replicas=1)
-        c.brokers[2].post("/v1/faults", {"kind": "fetching", "action": "stop", "for_ms": 2500})
+        lasting = c.brokers[2].post("/v1/faults", {"kind": "fetching", "action": "stop", "for_ms": 60000})["id"]
         listed = c.brokers[2].get("/v1/faults")["faults"]
-        assert len(listed) == 1 and listed[0]["expires_in_ms"] <= 2500
+        assert len(listed) == 1 and listed[0]["expires_in_ms"] <= 60000
+        eventually("the fetcher has stopped", lambda: c.brokers[2].get("/v1/faults")["faults"][0]["bitten"], 20)
         clients.Raw(c.brokers[1]).produce(topic, b"x", acks=1)
-        eventually("it bites: broker 2 lags", lambda: c.state(topic, 0, 3)["log_end_offset"] == 1 and c.state(topic, 0, 2)["log_end_offset"] == 0, 2)
-        eventually("it expires by itself", lambda: c.brokers[2].get("/v1/faults")["faults"] == [] and c.state(topic, 0, 2)["log_end_offset"] == 1, 6)
+        eventually("it bites: broker 2 lags", lambda: c.state(topic, 0, 3)["log_end_offset"] == 1 and c.state(topic, 0, 2)["log_end_offset"] == 0, 20)
+        c.brokers[2].post("/v1/faults", {"kind": "fetching", "action": "stop", "for_ms": 500})
+        c.brokers[2].post(f"/v1/faults?id={lasting}", {}, "DELETE")
+        eventually("it expires by itself", lambda: c.brokers[2].get("/v1/faults")["faults"] == [] and c.state(topic, 0, 2)["log_end_offset"] == 1, 20)

@@ -4,6 +4,8 @@ import fcntl, json, pathlib, re, shutil, subprocess
 import pytest
 from cluster import ROOT, eventually
 
+# No test here waits for a timer, and Kafka's defaults never fence a broker that is merely busy.
+CLUSTER_TIMERS = {}
 JARS = ROOT / "target" / "kafka-tools"
 TOOLS = {"kafka-topics.sh": "org.apache.kafka.tools.TopicCommand", "kafka-verifiable-producer.sh": "org.apache.kafka.tools.VerifiableProducer",
          "kafka-producer-perf-test.sh": "org.apache.kafka.tools.ProducerPerformance", "kafka-get-offsets.sh": "org.apache.kafka.tools.GetOffsetShell",

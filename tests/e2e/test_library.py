@@ -7,6 +7,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 import cluster as lab
 
+# No test here waits for a timer, and Kafka's defaults never fence a broker that is merely busy.
+CLUSTER_TIMERS = {}
 EXAMPLES = lab.ROOT / "target" / "debug" / "examples"
 
 

@@ -43,7 +43,9 @@ def test_every_process_killed_at_once(topic):
         for partition in range(3):
             clients.produce_all(c.bootstrap, topic, values, partition=partition, acks="all")
         for node in c.nodes:
-            node.kill()
+            node.signal(9)
+        for node in c.nodes:
+            node.gone()
         for node in c.nodes:
             node.start()
         for node in c.brokers.values():
@@ -51,7 +53,7 @@ def test_every_process_killed_at_once(topic):
         whole = {"isr": [1, 2, 3], "elr": [], "last": []}
         eventually("every ISR is full", lambda: all(described(c.brokers[1], topic, p).items() >= whole.items() for p in range(3)), 30)
         for partition in range(3):
-            assert [v for _, v in clients.read_all(c.bootstrap, topic, partition)] == values
+            assert [v for _, v in clients.read_all(c.bootstrap, topic, partition, count=len(values))] == values
         elections = [e for n in c.controllers.values() for e in c.kinds(n) if e.get("kind") == "election" and e.get("topic") == topic and e.get("unclean")]
         assert {e["partition"] for e in elections} == {0, 1, 2}, elections
         told = [e for n in c.brokers.values() for e in c.kinds(n) if e.get("kind") == "election" and e.get("unclean")]
@@ -90,8 +92,8 @@ def test_the_last_of_an_isr_killed(topic):
         assert state(topic) == (-1, [], [2], [1]), "broker 3 left too early"
         two.start()
         eventually("broker 2 leads, whole again", lambda: state(topic) == (2, [1, 2, 3], [], []), SLACK)
-        assert [v for _, v in clients.read_all(c.bootstrap, topic)] == [b"by all"], "what only broker 1 had is gone; it was never committed"
-        assert [v for _, v in clients.read_all(c.bootstrap, alone)] == [b"by all there are"]
+        assert [v for _, v in clients.read_all(c.bootstrap, topic, count=1)] == [b"by all"], "what only broker 1 had is gone; it was never committed"
+        assert [v for _, v in clients.read_all(c.bootstrap, alone, count=1)] == [b"by all there are"]
 
 
 # What is heard -------------------------------------------------------------------------------------------------------------

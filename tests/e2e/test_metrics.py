@@ -27,6 +27,8 @@ def test_what_is_written_and_read_is_counted(c, topic):
     raw = clients.Raw(c.brokers[1])
     before = Metrics(c.brokers[1])
     assert [raw.produce(topic, b"x" * 100)[0] for _ in range(5)] == [0] * 5
+    # A request is timed after its response is sent, but before the next response on that connection.
+    raw.c.call("ApiVersions", 0)
     after = Metrics(c.brokers[1])
     assert after("kafka_server_brokertopicmetrics_messagesin_total", topic=topic) == 5
     assert after("kafka_server_brokertopicmetrics_bytesin_total", topic=topic) > 500
@@ -35,7 +37,7 @@ def test_what_is_written_and_read_is_counted(c, topic):
     for part in ("requestqueuetimems", "localtimems", "remotetimems", "responsesendtimems", "totaltimems"):
         assert after(times.format(part), request="Produce") - (before(times.format(part), request="Produce") or 0) >= 5, part
     assert after("kafka_server_brokertopicmetrics_replicationbytesout_total") - before("kafka_server_brokertopicmetrics_replicationbytesout_total") > 800
-    follower = eventually("followers fetched it", lambda: (lambda m: m("kafka_log_log_logendoffset", topic=topic) == 5 and m)(Metrics(c.brokers[2])), 5)
+    follower = eventually("followers fetched it", lambda: (lambda m: m("kafka_log_log_logendoffset", topic=topic) == 5 and m)(Metrics(c.brokers[2])), 20)
     assert follower("kafka_server_fetcherstats_bytes_total", source="1") > 500 and follower("kafka_server_fetcherlagmetrics_consumerlag", topic=topic) == 0
 
 
@@ -51,13 +53,13 @@ def test_a_dead_broker_in_the_numbers(whole, topic):
     def settled():
         m = Metrics(c.brokers[1])
         return m("kafka_cluster_partition_underminisr", topic=topic) == 2 and m
-    leader = eventually("the leader reports", settled, 5)
+    leader = eventually("the leader reports", settled, 20)
     assert leader("kafka_cluster_partition_underreplicated", topic=topic) == 2
     assert leader("kafka_cluster_partition_insyncreplicascount", topic=topic, partition="0") == 1
     assert leader(MANAGER + "underminisrpartitioncount") >= 2 and leader(MANAGER + "offlinereplicacount") == 0
     assert leader(MANAGER + "isrshrinks_total") == shrinks, "the controller removed it"
     for controller in c.controllers.values():
-        m = eventually("the image is applied", lambda: (lambda m: m(CONTROLLER + "fencedbrokercount") == 1 and m)(Metrics(controller)), 5)
+        m = eventually("the image is applied", lambda: (lambda m: m(CONTROLLER + "fencedbrokercount") == 1 and m)(Metrics(controller)), 20)
         assert (m(CONTROLLER + "activebrokercount"), m(CONTROLLER + "offlinepartitionscount")) == (2, 1)
         assert m(CONTROLLER + "brokerregistrationstate", broker="3") == 10
     assert sum(Metrics(node)(CONTROLLER + "activecontrollercount") for node in c.controllers.values()) == 1
@@ -70,10 +72,10 @@ def test_a_slow_follower_is_a_shrink_and_an_expansion(topic):
         assert Metrics(c.brokers[2])("minikafka_fault_active", kind="fetching") == 1
         assert clients.Raw(c.brokers[1]).produce(topic, b"x", acks=1)[0] == 0
         eventually("broker 2 is out", lambda: c.partition(topic)["isr"] == [1, 3], LAB["replica.lag.time.max.ms"] / 1000 * 1.5 + 5)
-        eventually("a shrink", lambda: Metrics(c.brokers[1])(MANAGER + "isrshrinks_total") == 1, 2)
+        eventually("a shrink", lambda: Metrics(c.brokers[1])(MANAGER + "isrshrinks_total") == 1, 20)
         c.brokers[2].post("/v1/faults", {}, "DELETE")
         eventually("broker 2 is back", lambda: c.partition(topic)["isr"] == [1, 2, 3], 10)
-        eventually("an expansion", lambda: Metrics(c.brokers[1])(MANAGER + "isrexpands_total") == 1, 2)
+        eventually("an expansion", lambda: Metrics(c.brokers[1])(MANAGER + "isrexpands_total") == 1, 20)
 
 
 def test_a_combined_node_shows_both_roles():

@@ -85,10 +85,6 @@ def verdict():
         ours, kafkas = served(c)
         brokers = probe.discover(c.bootstrap)
         answers, called = ask(brokers, list(probe.CASES))
-        # A second look at what differed: some questions race with the cluster's own news.
-        again = [n for n in answers if normal(answers[n]) != recorded(n, ours) and n not in ACCEPTED and not waiting_for(called[n], ours, kafkas)]
-        second, _ = ask(brokers, again, jobs=2)
-        answers.update(second)
         assert all(b.alive() for b in c.brokers.values()), "no broker died of a question"
     agree, differ, waiting = [], {}, collections.defaultdict(list)
     for name, answer in answers.items():
@@ -106,11 +102,10 @@ def waiting_for(keys, ours, kafkas):
     return {k for k in keys if k in kafkas and k not in ours}
 
 
-def test_every_case_agrees_or_is_listed(verdict, capsys):
+def test_every_case_agrees_or_is_listed(verdict, record_property):
     agree, differ, waiting, served_keys = verdict
     names = {key: name for name, key in probe.BY_NAME.items()}
-    with capsys.disabled():
-        print(f"\nprobe: {len(agree)} cases agree with Kafka 4.4, {len([n for n in differ if n in ACCEPTED])} differ on purpose, "
+    record_property("summary", f"probe: {len(agree)} cases agree with Kafka 4.4, {len([n for n in differ if n in ACCEPTED])} differ on purpose, "
               f"{sum(map(len, waiting.values()))} wait for their API ({', '.join(f'{names[k]} {len(v)}' for k, v in sorted(waiting.items()))})")
     report = ROOT / "target" / "probe-differences.json"
     unexplained = {n: {"ours": differ[n], "kafka": recorded(n, served_keys), "rule": RECORDED[n]["rule"]} for n in differ if n not in ACCEPTED}

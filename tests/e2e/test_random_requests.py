@@ -16,19 +16,14 @@ def calm(value):
     return value
 
 
-def test_random_requests_are_answered_as_by_kafka(capsys):
+def test_random_requests_are_answered_as_by_kafka(record_property):
     kafkas, accepted = (json.loads((RANDOM / f).read_text()) for f in ("answers-kafka-4.4.json", "accepted.json"))
     probe.load(str(RANDOM))
     with Cluster(timers={}) as c:
         ours, _ = test_probe.ask(probe.discover(c.bootstrap), list(kafkas), jobs=8)
-        differ = [name for name in kafkas if calm(test_probe.normal(ours[name])) != calm(kafkas[name])]
-        # A second look, as some questions race with the cluster's own news.
-        again, _ = test_probe.ask(probe.discover(c.bootstrap), [name for name in differ if name not in accepted], jobs=2)
         assert all(b.alive() for b in c.brokers.values()), "no broker died of a question"
-    ours.update(again)
-    differ = {name: {"ours": ours[name], "kafka": kafkas[name]} for name in differ if calm(test_probe.normal(ours[name])) != calm(kafkas[name])}
-    with capsys.disabled():
-        print(f"\nrandom requests: {sum(map(len, kafkas.values()))} asked in {len(kafkas)} cases, {len(differ)} cases differ on purpose" if differ.keys() == accepted.keys() else "")
+    differ = {name: {"ours": ours[name], "kafka": kafkas[name]} for name in kafkas if calm(test_probe.normal(ours[name])) != calm(kafkas[name])}
+    record_property("summary", f"random requests: {sum(map(len, kafkas.values()))} asked in {len(kafkas)} cases, {len(differ)} cases differ on purpose" if differ.keys() == accepted.keys() else "")
     unexplained = {name: both for name, both in differ.items() if name not in accepted}
     (ROOT / "target" / "random-differences.json").write_text(json.dumps(unexplained, indent=1))
     assert not unexplained, f"{sorted(unexplained)} differ and are not listed; both answers of each stand in target/random-differences.json"

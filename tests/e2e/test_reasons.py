@@ -22,7 +22,7 @@ def test_a_dead_follower_in_events_and_messages(whole, topic):
     c.brokers[3].kill()
     code, _, message = raw.produce(topic, b"b", timeout=300)
     assert code == 7 and "broker 3 (log end offset 1, last caught up" in message and "offset 1 is not committed" in message, message
-    late = eventually("the time-out is told", lambda: about(c, topic, "timeout", [c.brokers[1]]), 3)[0]
+    late = eventually("the time-out is told", lambda: about(c, topic, "timeout", [c.brokers[1]]), 20)[0]
     assert late["reason"] == "members_lack_it" and [b["broker"] for b in late["lacking"]] == [3] and late["needed"] == 3, late
     eventually("19 is answered", lambda: raw.produce(topic, b"c", timeout=300)[0] == 19, SESSION * 2 + 5)
     code, _, message = raw.produce(topic, b"d", timeout=300)

@@ -165,7 +165,6 @@ def cluster_b(play, folder):
         # B2, configs
         play.side(place, (200, 217))
         play.turn(place, (219, 221))
-        time.sleep(2)  # as there: the brokers have heard of it
         play.side(place, (222, 226), 109)
         play.turn(place, (228, 232))
         configs("--alter", "--entity-type", "topics", "--entity-name", "payments", "--add-config", "retention.ms=1000000", "--delete-config", "segment.bytes")
@@ -211,7 +210,7 @@ def failures(play, place, c, topics, configs):
     play.turn(place, (323, 328))
     b2.kill()
     gone(c, b2)
-    time.sleep(1)
+    heard(c)
     play.begin(place, play.pick([418, 280], "b23-dead"))
     play.side(place, (128, 137), 139, state="b23-dead")
     play.side(place, 526, 570, 140, state="b23-dead")
@@ -264,13 +263,12 @@ def played():
     return play
 
 
-def test_every_case_agrees_or_is_listed(played, capsys):
+def test_every_case_agrees_or_is_listed(played, record_property):
     verdicts = played.verdicts
     agree = [name for name, wrong in verdicts.items() if not wrong]
-    with capsys.disabled():
-        others = collections.Counter(path.read_text().split()[1] for path in CASES.glob("[0-9]*.txt"))
-        absent = ", ".join(f"{tool} {count}" for tool, count in sorted(others.items()) if tool not in TOOLS)
-        print(f"\ntools: {len(agree)} cases agree with Kafka 4.4, {len([n for n in verdicts if verdicts[n] and n in ACCEPTED])} differ on purpose; not imitated: {absent}")
+    others = collections.Counter(path.read_text().split()[1] for path in CASES.glob("[0-9]*.txt"))
+    absent = ", ".join(f"{tool} {count}" for tool, count in sorted(others.items()) if tool not in TOOLS)
+    record_property("summary", f"tools: {len(agree)} cases agree with Kafka 4.4, {len([n for n in verdicts if verdicts[n] and n in ACCEPTED])} differ on purpose; not imitated: {absent}")
     assert sorted(set(played.cases) - set(verdicts)) == [], "cases that were not played"
     unexplained = {name: wrong for name, wrong in verdicts.items() if wrong and name not in ACCEPTED}
     assert not unexplained, json.dumps(unexplained, indent=1, ensure_ascii=False)[:60000]

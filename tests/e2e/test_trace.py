@@ -5,6 +5,9 @@ import clients
 import confluent_kafka
 from cluster import BINARY, LAB, eventually
 
+# A command must start and write before a paused or killed broker leaves the ISR.
+CLUSTER_TIMERS = LAB | {"broker.session.timeout.ms": 6000, "replica.lag.time.max.ms": 30000}
+
 
 def story(node, trace):
     return node.get(f"/v1/trace?id={trace}", timeout=5)
@@ -26,7 +29,7 @@ def test_a_header_of_any_client_is_followed(whole, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     trace = secrets.token_hex(16)
     write(c, topic, trace, acks="all")
-    told = eventually("every step is there", lambda: (lambda t: t["complete"] and len(steps(t, "replicated")) == 2 and t)(story(c.controllers[102], trace)), 5)
+    told = eventually("every step is there", lambda: (lambda t: t["complete"] and len(steps(t, "replicated")) == 2 and t)(story(c.controllers[102], trace)), 20)
     names = [s["step"] for s in told["steps"]]
     assert names[:2] == ["received", "appended"] and names.count("fetched_by") == names.count("replicated") == names.count("acknowledged_by") == 2, names
     at = {(s["step"], s.get("follower")): s["after_us"] for s in told["steps"]}
@@ -44,7 +47,7 @@ def test_a_stuck_write_says_where_it_stopped(whole, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"first")[0] == 0
     c.brokers[3].pause()
     command = [BINARY, "produce", topic, "--trace", "--bootstrap-server", c.brokers[1].kafka, "--partition", "0",
-               "-X", "request.timeout.ms=300", "-X", "delivery.timeout.ms=700", "-o", "json"]
+               "-X", "request.timeout.ms=1000", "-X", "delivery.timeout.ms=2500", "-o", "json"]
     done = subprocess.run(command, input="hello\n", capture_output=True, text=True, timeout=30)
     assert done.returncode != 0, done
     told = json.loads(done.stdout.splitlines()[-1])

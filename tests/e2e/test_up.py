@@ -28,7 +28,7 @@ def test_fetcher_threads_per_source(c):
     def names():
         tasks = pathlib.Path(f"/proc/{c.brokers[1].pid}/task")
         return sorted(n for n in ((t / "comm").read_text().strip() for t in tasks.iterdir()) if n.startswith("fetcher-"))
-    eventually("a thread per source", lambda: names() == ["fetcher-2-0", "fetcher-3-0"], 5)
+    eventually("a thread per source", lambda: names() == ["fetcher-2-0", "fetcher-3-0"], 20)
 
 
 def test_a_port_in_use_is_named(tmp_path):
@@ -63,6 +63,7 @@ def test_what_describes_one_node_does_not_reach_a_cluster(tmp_path, monkeypatch)
         monkeypatch.setenv(name, value)
     with Cluster(data=tmp_path) as running:
         assert sorted(running.brokers) == [1, 2, 3]
+        eventually("the warning is read", lambda: "no effect on a cluster" in "".join(running.talk), 20)
         said = "".join(running.talk)
         assert "KAFKA_NODE_ID" in said and "no effect on a cluster" in said and "KAFKA_NUM_PARTITIONS" not in said
         for broker in running.brokers.values():
@@ -89,7 +90,7 @@ def test_ctrl_c_stops_brokers_first_and_a_restart_finds_everything(tmp_path, top
             assert (broker.data / ".kafka_cleanshutdown").exists(), f"{broker} stopped in order"
         running.events.clear()
         running.up()
-        assert [v for _, v in clients.read_all(running.bootstrap, topic)] == [b"%d" % n for n in range(100)]
+        assert [v for _, v in clients.read_all(running.bootstrap, topic, count=100)] == [b"%d" % n for n in range(100)]
 
 
 def test_two_threads_per_source_when_configured(tmp_path):
@@ -99,4 +100,4 @@ def test_two_threads_per_source_when_configured(tmp_path):
         def names():
             tasks = pathlib.Path(f"/proc/{running.brokers[1].pid}/task")
             return sorted(n for n in ((t / "comm").read_text().strip() for t in tasks.iterdir()) if n.startswith("fetcher-"))
-        eventually("two threads per source", lambda: names() == ["fetcher-2-0", "fetcher-2-1", "fetcher-3-0", "fetcher-3-1"], 5)
+        eventually("two threads per source", lambda: names() == ["fetcher-2-0", "fetcher-2-1", "fetcher-3-0", "fetcher-3-1"], 20)

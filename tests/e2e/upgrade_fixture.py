@@ -1,6 +1,6 @@
 """Writes the data directories that test_upgrade.py opens.
 
-    MINIKAFKA_BIN=<binary of the release> python tests/e2e/upgrade_fixture.py <format version>
+MINIKAFKA_BIN=<binary of the release> python tests/e2e/upgrade_fixture.py <format version>
 """
 
 import subprocess
