@@ -1,15 +1,16 @@
-//! The door for brokers: the gRPC service of `cluster.proto`. Commands go to the raft thread's desk; what is known without it is answered here.
+//! The door for brokers: the gRPC service of `cluster.proto`. Commands go to the raft thread; what is known without it is answered here.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_control::{Answer, Command};
-use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, MetadataOffset, Mono, WallMs};
+use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Term, WallMs};
 use minikafka_node::{Direction, FaultKind, Shutdown};
-use minikafka_proto::PROTOCOL_LEVEL;
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::admin_response;
 use minikafka_proto::cluster::cluster_server::Cluster;
+use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL};
+use minikafka_quorum::{CommandError, Cursor};
 use minikafka_raft::RoleName;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -17,7 +18,6 @@ use tonic::{Request, Response, Status};
 
 use crate::admin_codec;
 use crate::cluster_codec as codec;
-use crate::desk::{Asked, Undecided};
 use crate::feed_stream;
 use crate::shared::{Contact, Shared, Work, WorkQueue};
 
@@ -100,11 +100,11 @@ impl ClusterDoor {
         self.status(ErrorCode::InvalidRequest, what)
     }
 
-    /// Lets the desk answer a command.
+    /// Lets the engine answer a command.
     async fn ask(&self, command: Command, wait: Duration) -> Result<Answer, Refused> {
         let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
         let (reply, answered) = oneshot::channel();
-        let work = Work::Command(Asked { command, deadline, reply });
+        let work = Work::Command(minikafka_quorum::Request { command, deadline, reply });
         if !self.queue.put(work) {
             let text = "the controller has too much to do, or ends; nothing was done";
             return Err(self.status(ErrorCode::RequestTimedOut, text));
@@ -114,7 +114,7 @@ impl ClusterDoor {
                 Err(self.status(refusal.code, refusal.message.unwrap_or_default()))
             }
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(Undecided { code, message })) => Err(self.status(code, message)),
+            Ok(Err(CommandError { code, message })) => Err(self.status(code, message)),
             Err(_) => {
                 Err(self.status(ErrorCode::NotController, "the controller ends; the outcome is unknown"))
             }
@@ -144,7 +144,7 @@ impl ClusterDoor {
     }
 
     fn unexpected(&self, answer: &Answer) -> wire::Status {
-        tracing::error!("the desk gave an answer that does not fit its question: {answer:?}");
+        tracing::error!("the engine gave an answer that does not fit its question: {answer:?}");
         self.status(ErrorCode::UnknownServerError, "the controller gave an answer that does not fit")
     }
 
@@ -244,6 +244,10 @@ impl ClusterDoor {
             observers: contacts.iter().map(observer).collect(),
         })
     }
+}
+
+fn header<T: std::str::FromStr, M>(request: &Request<M>, name: &str) -> Option<T> {
+    request.metadata().get(name)?.to_str().ok()?.parse().ok()
 }
 
 fn wall_of(wall: WallMs, now: Mono, at: Mono) -> WallMs {
@@ -357,14 +361,19 @@ impl Cluster for ClusterDoor {
         &self,
         request: Request<wire::FollowMetadataRequest>,
     ) -> Result<Response<Self::FollowMetadataStream>, Status> {
-        let it = request.into_inner();
+        let it = request.get_ref();
         let (chunks, stream) = mpsc::channel(FEED_QUEUE);
         match self.welcome(it.caller.as_ref()) {
             Ok(caller) => {
-                let from = MetadataOffset(it.from_offset.max(0));
+                let cursor = Cursor {
+                    next: MetadataOffset(it.from_offset.max(0)),
+                    last_term: header(&request, LAST_TERM_HEADER).map(Term),
+                    last_checksum: header(&request, LAST_CHECKSUM_HEADER),
+                    opened: self.shared.clock.mono(),
+                };
                 let (shared, shutdown) = (Arc::clone(&self.shared), self.shutdown.clone());
                 tokio::spawn(async move {
-                    let feeding = feed_stream::feed(shared, caller.broker, from, chunks);
+                    let feeding = feed_stream::feed(shared, caller.broker, cursor, chunks);
                     tokio::select! { () = feeding => {} () = shutdown.wait() => {} }
                 });
             }

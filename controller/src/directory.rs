@@ -1,11 +1,10 @@
-//! The metadata directory: its lock, whose it is (`meta.properties`), and its id.
+//! The lock of the metadata directory, and the errors about its ownership.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use minikafka_model::{ClusterId, DirectoryId, Uuid};
+use minikafka_model::ClusterId;
 use minikafka_node::{DirLock, DirLockError, OsDisk};
-use minikafka_storage::{Disk, LogDirectory, LogError, MetaProperties};
+use minikafka_storage::{Disk, LogError};
 
 use crate::settings::ControllerSettings;
 
@@ -60,58 +59,9 @@ pub enum DirectoryProblem {
     },
 }
 
-/// An open metadata directory. The lock lasts as long as this value.
-#[derive(Debug)]
-pub(crate) struct MetadataDirectory {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) path: PathBuf,
-    pub(crate) meta: MetaProperties,
-    _lock: Option<DirLock>,
-}
-
-impl MetadataDirectory {
-    /// Opens the directory, making it at the first start.
-    pub(crate) fn open(settings: &ControllerSettings) -> Result<MetadataDirectory, DirectoryProblem> {
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-        let path = settings.directory.clone();
-        disk.create_dir(&path).map_err(|source| DirectoryProblem::Make { path: path.clone(), source })?;
-        let lock = settings.take_lock.then(|| DirLock::take(&path)).transpose()?;
-        let meta = match LogDirectory::read_meta(&*disk, &path)? {
-            Some(meta) => meta,
-            None => {
-                let meta = MetaProperties {
-                    cluster: cluster_for(settings)?,
-                    node: settings.id.0,
-                    directory: DirectoryId(random_uuid()),
-                };
-                LogDirectory::format(&*disk, &path, &meta)?;
-                meta
-            }
-        };
-        if let Some(configured) = settings.cluster_id.clone().filter(|id| *id != meta.cluster.0) {
-            return Err(DirectoryProblem::OtherCluster { path, found: meta.cluster, configured });
-        }
-        if meta.node != settings.id.0 {
-            let (found, configured) = (meta.node, settings.id.0);
-            return Err(DirectoryProblem::OtherNode { path, found, configured });
-        }
-        Ok(MetadataDirectory { disk, path, meta, _lock: lock })
-    }
-}
-
-/// The cluster of a new directory. A quorum of one may found a cluster with an id of its own choice; several must agree before.
-fn cluster_for(settings: &ControllerSettings) -> Result<ClusterId, DirectoryProblem> {
-    match &settings.cluster_id {
-        Some(id) => Ok(ClusterId(id.clone())),
-        None if settings.voters.len() == 1 => Ok(ClusterId(random_uuid().to_string())),
-        None => Err(DirectoryProblem::NoClusterId { path: settings.directory.clone() }),
-    }
-}
-
-fn random_uuid() -> Uuid {
-    loop {
-        if let Some(uuid) = Uuid::from_random(rand::random()) {
-            return uuid;
-        }
-    }
+/// Creates the directory and locks it, unless this process already holds the lock.
+pub(crate) fn lock(settings: &ControllerSettings) -> Result<Option<DirLock>, DirectoryProblem> {
+    let path = &settings.directory;
+    OsDisk.create_dir(path).map_err(|source| DirectoryProblem::Make { path: path.clone(), source })?;
+    Ok(settings.take_lock.then(|| DirLock::take(path)).transpose()?)
 }

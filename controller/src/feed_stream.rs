@@ -8,16 +8,16 @@ use minikafka_model::{BrokerId, ErrorCode, MetadataOffset};
 use minikafka_node::{Direction, FaultKind};
 use minikafka_proto::cluster::metadata_chunk::Body;
 use minikafka_proto::cluster::{MetadataChunk, MetadataEntry, Progress, SnapshotPiece, Status};
+use minikafka_quorum::{Cursor, FeedEntry, FeedSnapshot, Next};
 use tokio::sync::mpsc::Sender;
 
-use crate::feed::{FeedEntry, FeedSnapshot, Next};
 use crate::shared::Shared;
 
 /// Entries taken from the feed at a time, and about how many bytes of them.
 const ENTRIES: usize = 256;
 const ENTRY_BYTES: usize = 1 << 20;
 /// Bytes of a snapshot in one message.
-const PIECE: usize = 1 << 20;
+const PIECE: usize = 256 << 10;
 /// Word of what is committed comes at least this often.
 const PROGRESS: Duration = Duration::from_millis(500);
 /// A controller that has known no leader for so long sends its followers elsewhere.
@@ -26,15 +26,15 @@ const LEADERLESS: Duration = Duration::from_secs(3);
 type Chunks = Sender<Result<MetadataChunk, tonic::Status>>;
 
 /// Feeds one broker until it goes, falls away, or this controller cannot say what is committed.
-pub(crate) async fn feed(shared: Arc<Shared>, broker: BrokerId, from: MetadataOffset, chunks: Chunks) {
-    let mut stream = Stream { shared, broker, next: from, chunks, led: Instant::now() };
+pub(crate) async fn feed(shared: Arc<Shared>, broker: BrokerId, cursor: Cursor, chunks: Chunks) {
+    let mut stream = Stream { shared, broker, cursor, chunks, led: Instant::now() };
     while stream.one_round().await.is_some() {}
 }
 
 struct Stream {
     shared: Arc<Shared>,
     broker: BrokerId,
-    next: MetadataOffset,
+    cursor: Cursor,
     chunks: Chunks,
     /// When a leader was last known.
     led: Instant,
@@ -43,9 +43,9 @@ struct Stream {
 impl Stream {
     /// None ends the stream.
     async fn one_round(&mut self) -> Option<()> {
-        let mut news = self.shared.feed.news();
+        let mut news = self.shared.feed_end.subscribe();
         let mut turns = self.shared.turns.subscribe();
-        match self.shared.feed.next(self.next, ENTRIES, ENTRY_BYTES) {
+        match self.shared.feed.next(&mut self.cursor, ENTRIES, ENTRY_BYTES) {
             Next::Entries(entries) => {
                 for entry in entries {
                     self.entry(&entry).await?;
@@ -53,9 +53,23 @@ impl Stream {
                 return Some(());
             }
             Next::Snapshot(snapshot) => return self.snapshot(snapshot).await,
-            // A controller that is behind the broker catches up, or the broker is told so below.
-            Next::Ahead => {}
-            Next::Nothing { committed } => {
+            Next::Diverged(divergence) => {
+                tracing::error!(
+                    "broker {} has applied metadata that the quorum lost: {divergence}",
+                    self.broker
+                );
+                return self.refuse(ErrorCode::OffsetOutOfRange, divergence.to_string()).await;
+            }
+            // Only the leader can tell lag from loss, so a follower that stays behind redirects the broker.
+            Next::Ahead => {
+                let leader = self.shared.picture.load().quorum.leader;
+                let waited = self.shared.clock.mono().since(self.cursor.opened);
+                if waited >= PROGRESS && leader.is_some_and(|leader| leader != self.shared.id) {
+                    let text = format!("controller {} is behind this broker", self.shared.id);
+                    return self.refuse(ErrorCode::NotController, text).await;
+                }
+            }
+            Next::UpToDate { committed } => {
                 if committed > MetadataOffset::ZERO {
                     self.progress(committed).await?;
                 }
@@ -83,9 +97,7 @@ impl Stream {
             timestamp_ms: entry.time.0,
             records: entry.records.clone(),
         });
-        self.send(body).await?;
-        self.next = entry.at.offset.next();
-        Some(())
+        self.send(body).await
     }
 
     async fn snapshot(&mut self, snapshot: FeedSnapshot) -> Option<()> {
@@ -103,7 +115,6 @@ impl Stream {
             self.send(Body::Snapshot(piece)).await?;
             position += chunk.len();
         }
-        self.next = snapshot.end;
         Some(())
     }
 
@@ -129,11 +140,21 @@ impl Stream {
             return Some(());
         }
         let text = format!("controller {} has heard of no leader for {LEADERLESS:?}", self.shared.id);
+        self.refuse(ErrorCode::NotController, text).await
+    }
+
+    /// Ends the stream with an error.
+    async fn refuse(&mut self, code: ErrorCode, message: String) -> Option<()> {
+        let picture = self.shared.picture.load_full();
+        let leader = picture.quorum.leader;
         let refused = Status {
-            error_code: ErrorCode::NotController.code().into(),
-            message: text,
-            active_controller: None,
-            active_endpoint: String::new(),
+            error_code: code.code().into(),
+            message,
+            active_controller: leader.map(|id| id.0),
+            active_endpoint: leader
+                .and_then(|id| self.shared.endpoints.get(&id))
+                .cloned()
+                .unwrap_or_default(),
             term: picture.quorum.term.0,
         };
         let _gone = self.send(Body::Refused(refused)).await;

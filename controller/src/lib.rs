@@ -1,35 +1,29 @@
-//! The controller process: raft thread, metadata log, the desk of the active controller, the feed to brokers.
+//! The controller process: threads, gRPC services and HTTP handlers around [`minikafka_quorum::Engine`].
 //!
-//! [`Controller::start`] builds one from [`ControllerSettings`]; [`run()`] is a whole process. Inside, `engine` is the raft thread: it owns
-//! Raft, the log, the vote, the committed state and the desk. `peers` carries Raft's messages, `cluster_door` is the door for brokers,
-//! `feed` what they follow.
+//! [`Controller::start`] builds one from [`ControllerSettings`]; [`run()`] is a whole process. `raft_thread`
+//! drives the engine, `peers` carries Raft's messages, `cluster_door` serves the brokers' requests and
+//! `feed_stream` sends them the committed metadata.
 
 mod admin_codec;
 mod cluster_codec;
 mod cluster_door;
-mod committed;
-mod desk;
 mod directory;
-mod engine;
-mod event;
-mod feed;
 mod feed_stream;
-mod metadata_log;
 mod metrics;
 mod peers;
 mod raft_codec;
+mod raft_thread;
 mod run;
 mod server;
 mod settings;
 mod shared;
 mod surface;
-mod vote_file;
 mod witness;
 
 pub use directory::DirectoryProblem;
-pub use event::{ControllerEvent, QuorumEvent};
-pub use metadata_log::{MetadataLog, MetadataLogError, read_entries};
+pub use minikafka_quorum::{
+    ControllerEvent, MetadataLog, MetadataLogError, QuorumEvent, VOTE_FILE, VoteFile, read_entries,
+};
 pub use run::run;
 pub use server::{Controller, ControllerAddresses, ControllerHandle, StartError};
 pub use settings::ControllerSettings;
-pub use vote_file::{VOTE_FILE, VoteFile};

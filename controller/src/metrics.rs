@@ -9,7 +9,6 @@ use crate::shared::{Picture, Shared};
 /// The counters of one controller.
 #[derive(Debug, Default)]
 pub(crate) struct ControllerMetrics {
-    pub(crate) became_active: Count,
     unclean_elections: Count,
     elr_elections: Count,
 }
@@ -38,9 +37,11 @@ pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     scrape.put(&list::ACTIVE, &[], i64::from(picture.active));
     scrape.put(&list::LAST_APPLIED, &[], image.offset().map_or(-1, |at| at.0));
     scrape.put(&list::LAST_COMMITTED, &[], picture.quorum.committed.0 - 1);
-    scrape.put(&list::WAITING, &[], picture.waiting_commands);
-    scrape.put(&list::UNCOMMITTED, &[], picture.uncommitted_commands);
-    scrape.put(&list::BECAME_ACTIVE, &[], shared.metrics.became_active.get());
+    scrape.put(&list::WAITING, &[], picture.stats.waiting_commands);
+    scrape.put(&list::UNCOMMITTED, &[], picture.stats.uncommitted_commands);
+    scrape.put(&list::BECAME_ACTIVE, &[], picture.stats.activations);
+    scrape.put(&list::DAMAGE_FOUND, &[], picture.stats.damage_found);
+    scrape.put(&list::STALLED, &[], i64::from(picture.stats.stalled));
     scrape.put(&list::UNCLEAN_ELECTIONS, &[], shared.metrics.unclean_elections.get());
     scrape.put(&list::ELR_ELECTIONS, &[], shared.metrics.elr_elections.get());
 }

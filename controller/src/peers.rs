@@ -31,8 +31,6 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 /// HTTP/2 windows and frames wide enough for snapshots (measured: small ones cost a fifth and more).
 pub(crate) const WINDOW: u32 = 8 << 20;
 pub(crate) const FRAME: u32 = 256 << 10;
-/// An append message holds at most 1 MiB of entries, a single one may be larger.
-pub(crate) const MESSAGE_LIMIT: usize = 72 << 20;
 
 /// What the transport tells the raft thread.
 #[derive(Debug)]
@@ -143,7 +141,7 @@ impl Link {
             .connect()
             .await
             .map_err(|e| root_cause(&e))?;
-        let mut client = RaftClient::new(channel).max_encoding_message_size(MESSAGE_LIMIT);
+        let mut client = RaftClient::new(channel);
         let (sender, receiver) = mpsc::channel(QUEUE);
         let hello = Hello {
             cluster_id: self.identity.cluster.0.clone(),

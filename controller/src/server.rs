@@ -12,40 +12,36 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use minikafka_control::Control;
 use minikafka_metadata::Image;
 use minikafka_node::{
-    Clock, EventRing, Faults, HttpStartError, HttpThread, ReadyFile, Shutdown, Surface, block_on_thread,
-    spawn_named,
+    Clock, DirLock, EventRing, Faults, HttpStartError, HttpThread, OsDisk, PanicScope, ReadyFile, Shutdown,
+    Surface, block_on_thread, net, platform, spawn_named,
 };
 use minikafka_proto::cluster::cluster_server::ClusterServer;
 use minikafka_proto::raft::raft_server::RaftServer;
 use minikafka_proto::witness::witness_server::WitnessServer;
-use minikafka_raft::{Raft, RaftConfig, Status};
+use minikafka_quorum::{ControllerEvent, Engine, MetadataLogError, QuorumError, QuorumEvent};
+use minikafka_raft::Status;
+use minikafka_storage::Disk;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tonic::transport::server::TcpIncoming;
 
 use crate::cluster_door::ClusterDoor;
-use crate::committed::Committed;
-use crate::desk::Desk;
-use crate::directory::{DirectoryProblem, MetadataDirectory};
-use crate::engine::{Engine, SnapshotPolicy};
-use crate::event::{ControllerEvent, QuorumEvent};
-use crate::feed::Feed;
-use crate::metadata_log::{MetadataLog, MetadataLogError};
-use crate::peers::{FRAME, Identity, Inbox, MESSAGE_LIMIT, Peers, RaftDoor, WINDOW};
+use crate::directory::{self, DirectoryProblem};
+use crate::metrics::ControllerMetrics;
+use crate::peers::{FRAME, Identity, Inbox, Peers, RaftDoor, WINDOW};
+use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
-use crate::shared::{Picture, QUEUE, Shared, Work, WorkQueue};
+use crate::shared::{Picture, QUEUE, Reply, Shared, Work, WorkQueue};
 use crate::surface::ControllerSurface;
-use crate::vote_file::VoteFile;
 use crate::witness::ControllerWitness;
 
-/// A silent peer is probed after this, and given up after as much again: a stopped process leaves TCP open.
+/// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
-/// The longest a hand-over of leadership may hold up the stop.
-const HAND_OVER: Duration = Duration::from_secs(2);
+/// The response to a ping can queue behind a large snapshot on a slow link.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much longer than Raft's transfer timeout a stop waits for a new leader.
+const HAND_OVER_MARGIN: Duration = Duration::from_secs(1);
 
 /// Why a controller does not start.
 #[derive(Debug, thiserror::Error)]
@@ -94,8 +90,9 @@ pub struct Controller {
     http: Option<HttpThread>,
     stop_doors: Shutdown,
     stop_rest: Shutdown,
-    /// Holds the lock.
-    _directory: MetadataDirectory,
+    hand_over_timeout: Duration,
+    panics: PanicScope,
+    _lock: Option<DirLock>,
 }
 
 /// The name by which other parts know a running controller.
@@ -107,21 +104,13 @@ impl Controller {
     /// # Errors
     /// What does not fit, with its name.
     pub fn start(settings: &ControllerSettings) -> Result<Controller, StartError> {
+        platform::raise_open_file_limit();
+        let panics = PanicScope::current_or_new();
+        let _entered = panics.enter();
         let clock = Clock::new();
-        let directory = MetadataDirectory::open(settings)?;
-        let log = MetadataLog::open(&directory.disk, &directory.path, clock.wall())?;
-        let vote = VoteFile::new(&directory.disk, &directory.path);
-        let config = RaftConfig {
-            id: settings.id,
-            directory: directory.meta.directory,
-            voters: settings.voters.keys().copied().collect(),
-            timers: settings.timers,
-            limits: settings.limits,
-            seed: rand::random(),
-        };
-        let raft = Raft::new(config, vote.load()?, &log, clock.mono())?;
-        let committed = Committed::new(&directory.meta.cluster, &log).map_err(StartError::Metadata)?;
-        let shared = Arc::new(share(settings, &directory, clock, &raft, &committed));
+        let lock = directory::lock(settings)?;
+        let engine = open_engine(settings, &clock)?;
+        let shared = Arc::new(share(settings, clock, &engine));
         let (sender, queue) = sync_channel(QUEUE);
         let (stop_doors, stop_rest) = (Shutdown::new(), Shutdown::new());
         let work = WorkQueue(sender);
@@ -130,9 +119,7 @@ impl Controller {
             broker_listener: settings.broker_listener.clone(),
         };
         let opened = open_doors(settings, &witness, &work, &stop_doors)?;
-        let policy = SnapshotPolicy { bytes: settings.snapshot_bytes, interval: settings.snapshot_interval };
-        let desk = Desk::new(Control::new(settings.control.clone()));
-        let engine = Engine::new(Arc::clone(&shared), raft, log, vote, opened.peers, committed, desk, policy);
+        let engine = RaftThread::new(Arc::clone(&shared), engine, opened.peers);
         let raft = start_engine(engine, queue, &shared)?;
         let given = settings.given.clone();
         let surface = Arc::new(ControllerSurface { shared: Arc::clone(&shared), witness, given });
@@ -150,7 +137,9 @@ impl Controller {
             http,
             stop_doors,
             stop_rest,
-            _directory: directory,
+            hand_over_timeout: settings.timers.transfer + HAND_OVER_MARGIN,
+            panics,
+            _lock: lock,
         })
     }
 
@@ -212,8 +201,11 @@ impl Controller {
     /// Completes with the reason when the controller cannot go on.
     pub async fn failed(&self) -> String {
         let mut failed = self.shared.failed.subscribe();
-        let why = failed.wait_for(Option::is_some).await.map(|why| why.clone().unwrap_or_default());
-        why.unwrap_or_default()
+        tokio::select! {
+            biased;
+            panic = self.panics.wait() => panic,
+            why = failed.wait_for(Option::is_some) => why.ok().and_then(|why| why.clone()).unwrap_or_default(),
+        }
     }
 
     /// Hands leadership over, if this controller leads, within a bound. It goes on serving.
@@ -234,7 +226,7 @@ impl Controller {
                 }
             }
         };
-        let reason = match tokio::time::timeout(HAND_OVER, gone).await {
+        let reason = match tokio::time::timeout(self.hand_over_timeout, gone).await {
             Ok(()) => "handed leadership over",
             Err(_) => "nobody took leadership over in time",
         };
@@ -269,34 +261,38 @@ fn join(name: &str, thread: JoinHandle<()>) {
     }
 }
 
-fn share(
-    settings: &ControllerSettings,
-    directory: &MetadataDirectory,
-    clock: Clock,
-    raft: &Raft,
-    committed: &Committed,
-) -> Shared {
-    let picture = Picture {
-        quorum: raft.status(),
-        active: false,
-        waiting_commands: 0,
-        uncommitted_commands: 0,
-        image: Image::clone(&committed.image),
-        sessions: std::collections::BTreeMap::new(),
-    };
+fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+    let path = settings.directory.clone();
+    Engine::open(&disk, settings.engine(), rand::random(), clock.now()).map_err(|error| match error {
+        QuorumError::OtherCluster { found, configured } => {
+            DirectoryProblem::OtherCluster { path, found, configured }.into()
+        }
+        QuorumError::OtherNode { found } => {
+            DirectoryProblem::OtherNode { path, found, configured: settings.id.0 }.into()
+        }
+        QuorumError::NoClusterId => DirectoryProblem::NoClusterId { path }.into(),
+        QuorumError::Storage(error) => error.into(),
+        QuorumError::Config(error) => error.into(),
+        other => StartError::Metadata(other.to_string()),
+    })
+}
+
+fn share(settings: &ControllerSettings, clock: Clock, engine: &Engine<Reply>) -> Shared {
+    let picture = Picture::of(engine, clock.mono());
     Shared {
         id: settings.id,
-        cluster: directory.meta.cluster.clone(),
-        directory: directory.meta.directory,
+        cluster: engine.cluster_id().clone(),
         endpoints: settings.voters.clone(),
         clock,
         picture: ArcSwap::from_pointee(picture),
         turns: watch::Sender::new(0),
-        feed: Feed::new(),
+        feed: Arc::clone(engine.feed()),
+        feed_end: watch::Sender::new(engine.feed().end()),
         contacts: Mutex::default(),
         confirmed: watch::Sender::default(),
         events: EventRing::new(EventRing::<ControllerEvent>::CAPACITY, settings.event_order.clone()),
-        metrics: Arc::clone(&committed.metrics),
+        metrics: ControllerMetrics::default(),
         faults: Arc::clone(&settings.fault_table),
         failed: watch::Sender::new(None),
         hand_over: AtomicBool::new(false),
@@ -319,12 +315,16 @@ fn open_doors(
     stop: &Shutdown,
 ) -> Result<OpenedDoors, StartError> {
     let (shared, witness) = (Arc::clone(&witness.shared), witness.clone());
-    let identity = Identity { cluster: shared.cluster.clone(), id: shared.id, directory: shared.directory };
+    let identity = Identity {
+        cluster: shared.cluster.clone(),
+        id: shared.id,
+        directory: shared.picture.load().directory,
+    };
     let (bound, told) = sync_channel(1);
     let (listen, voters, stop) = (settings.listen.clone(), settings.voters.clone(), stop.clone());
-    let queue = queue.clone();
+    let (queue, message_limit) = (queue.clone(), settings.message_limit());
     let thread = block_on_thread("controller-io", move || async move {
-        let listener = match TcpListener::bind(&listen).await {
+        let listener = match net::bind(&listen).and_then(net::BoundSocket::listen) {
             Ok(listener) => listener,
             Err(error) => {
                 let text = format!("the controller cannot listen on {listen} (listeners): {error}");
@@ -332,13 +332,7 @@ fn open_doors(
                 return;
             }
         };
-        let address = match listener.local_addr() {
-            Ok(address) => address,
-            Err(error) => {
-                let _waits = bound.send(Err(error.to_string()));
-                return;
-            }
-        };
+        let address = listener.address();
         let to_engine = queue.clone();
         let inbox: Inbox = Arc::new(move |news| {
             // A message that finds the queue full is lost, as on any network; Raft says it again.
@@ -348,7 +342,7 @@ fn open_doors(
         let door = RaftDoor::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
         let _waits = bound.send(Ok((address, peers)));
         let cluster = ClusterDoor::new(shared, queue, stop.clone());
-        serve(listener, door, cluster, witness, &stop).await;
+        serve(listener, message_limit, door, cluster, witness, &stop).await;
     })?;
     match told.recv() {
         Ok(Ok((address, peers))) => Ok(OpenedDoors { address, peers, thread }),
@@ -358,26 +352,25 @@ fn open_doors(
 }
 
 async fn serve(
-    listener: TcpListener,
+    listener: net::Listener,
+    message_limit: usize,
     raft: RaftDoor,
     cluster: ClusterDoor,
     witness: ControllerWitness,
     stop: &Shutdown,
 ) {
-    let raft = RaftServer::new(raft).max_decoding_message_size(MESSAGE_LIMIT);
-    let cluster = ClusterServer::new(cluster)
-        .max_decoding_message_size(MESSAGE_LIMIT)
-        .max_encoding_message_size(MESSAGE_LIMIT);
+    let raft = RaftServer::new(raft).max_decoding_message_size(message_limit);
+    let cluster = ClusterServer::new(cluster).max_decoding_message_size(message_limit);
     let serving = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(2 * WINDOW)
         .max_frame_size(FRAME)
         .add_service(raft)
         .add_service(cluster)
         .add_service(WitnessServer::new(witness))
-        .serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
+        .serve_with_incoming(listener.incoming());
     // Open streams would hold up an orderly end of the server for as long as their peers like.
     tokio::select! {
         ended = serving => if let Err(error) = ended {
@@ -387,30 +380,17 @@ async fn serve(
     }
 }
 
-/// Tells the process when the raft thread ends without having been asked to, also by a panic.
-struct Watchman(Arc<Shared>, Option<String>);
-
-impl Drop for Watchman {
-    fn drop(&mut self) {
-        let why = self.1.take().or_else(|| {
-            std::thread::panicking().then(|| "the raft thread has panicked (see the log above)".to_owned())
-        });
-        if let Some(why) = why {
-            tracing::error!("controller {} cannot go on: {why}", self.0.id);
-            self.0.failed.send_replace(Some(why));
-        }
-    }
-}
-
 fn start_engine(
-    engine: Engine,
+    engine: RaftThread,
     queue: Receiver<Work>,
     shared: &Arc<Shared>,
 ) -> Result<JoinHandle<()>, StartError> {
     let shared = Arc::clone(shared);
     Ok(spawn_named("raft", move || {
-        let mut watchman = Watchman(shared, None);
-        watchman.1 = engine.run(&queue).err();
+        if let Err(error) = engine.run(&queue) {
+            tracing::error!("controller {} cannot go on: {error}", shared.id);
+            shared.failed.send_replace(Some(error.to_string()));
+        }
     })?)
 }
 

@@ -8,8 +8,13 @@ use std::time::Duration;
 use minikafka_control::ControlConfig;
 use minikafka_model::ControllerId;
 use minikafka_model::config::Resolved;
+use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
+use minikafka_quorum::EngineConfig;
 use minikafka_raft::{Limits, Span, Timers};
+
+/// The default of `socket.request.max.bytes`.
+const DEFAULT_REQUEST_BYTES: usize = 100 << 20;
 
 /// The settings of one controller.
 #[derive(Debug, Clone)]
@@ -60,15 +65,17 @@ impl ControllerSettings {
     pub fn of(config: &Arc<Resolved>) -> Result<ControllerSettings, String> {
         let id = config.node_id().ok_or_else(|| "node.id is missing".to_owned())?;
         let id = ControllerId(id);
-        let voters: BTreeMap<ControllerId, String> =
-            config.voters()?.into_iter().map(|voter| (voter.id, join(&voter.host, voter.port))).collect();
+        let voters: BTreeMap<ControllerId, String> = config
+            .voters()?
+            .into_iter()
+            .map(|voter| (voter.id, host_port(&voter.host, voter.port)))
+            .collect();
         let names = config.controller_listeners();
         let listener = config
             .listeners()?
             .into_iter()
             .find(|listener| names.contains(&listener.name))
             .ok_or_else(|| "listeners has none of controller.listener.names".to_owned())?;
-        let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
         let directory = config.metadata_log_dir();
         if directory.is_empty() {
             return Err("log.dirs (or metadata.log.dir) is missing".to_owned());
@@ -77,7 +84,7 @@ impl ControllerSettings {
             id,
             cluster_id: config.text("minikafka.cluster.id").map(str::to_owned),
             voters,
-            listen: join(host, listener.port),
+            listen: host_port(&listener.host, listener.port),
             directory: PathBuf::from(directory),
             take_lock: true,
             event_order: EventOrder::default(),
@@ -95,10 +102,30 @@ impl ControllerSettings {
             given: config.given(),
         })
     }
-}
 
-fn join(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    /// The largest gRPC message to accept: a forwarded client request or a Raft message, doubled to allow
+    /// for the encoding.
+    pub(crate) fn message_limit(&self) -> usize {
+        let request = self.given.get("socket.request.max.bytes").and_then(|bytes| bytes.parse().ok());
+        let Limits { append_bytes, snapshot_chunk_bytes, uncommitted_bytes, .. } = self.limits;
+        let raft = append_bytes.max(snapshot_chunk_bytes).max(uncommitted_bytes);
+        raft.max(request.unwrap_or(DEFAULT_REQUEST_BYTES)).saturating_mul(2)
+    }
+
+    pub(crate) fn engine(&self) -> EngineConfig {
+        EngineConfig {
+            id: self.id,
+            cluster_id: self.cluster_id.clone(),
+            voters: self.voters.keys().copied().collect(),
+            directory: self.directory.clone(),
+            shared_with_broker: !self.take_lock,
+            timers: self.timers,
+            limits: self.limits,
+            snapshot_bytes: self.snapshot_bytes,
+            snapshot_interval: self.snapshot_interval,
+            control: self.control.clone(),
+        }
+    }
 }
 
 /// Our own waiting times, but for what somebody gave in Kafka's keys.

@@ -12,26 +12,27 @@ use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, MetadataOffset, Mono, WallMs,
 };
 use minikafka_node::{Clock, EventRing, Faults};
+use minikafka_quorum::{ControllerEvent, Engine, Feed, Outcome, Request, Stats};
 use minikafka_raft::Status;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
-use crate::desk::Asked;
-use crate::event::ControllerEvent;
-use crate::feed::Feed;
 use crate::metrics::ControllerMetrics;
 use crate::peers::FromPeers;
 
 /// What waits for the raft thread. Beyond it messages of peers are lost, and commands refused.
 pub(crate) const QUEUE: usize = 8192;
 
+/// The channel for the outcome of one command.
+pub(crate) type Reply = oneshot::Sender<Outcome>;
+
 /// Something for the raft thread.
 #[derive(Debug)]
 pub(crate) enum Work {
     /// From a voter.
     Peer(FromPeers),
-    /// A command for the desk.
-    Command(Asked),
+    /// A command from a broker.
+    Command(Request<Reply>),
     /// Look at the flags.
     Wake,
 }
@@ -60,17 +61,34 @@ pub(crate) struct Contact {
     pub(crate) caught_up: Option<WallMs>,
 }
 
-/// The quorum and the desk at one moment.
+/// The state of the engine at one moment.
 #[derive(Debug)]
 pub(crate) struct Picture {
     pub(crate) quorum: Status,
     /// It leads and decides.
     pub(crate) active: bool,
-    pub(crate) waiting_commands: usize,
-    pub(crate) uncommitted_commands: usize,
+    /// Why the controller takes no part in the quorum.
+    pub(crate) blocked: Option<String>,
+    pub(crate) directory: DirectoryId,
+    pub(crate) stats: Stats,
     pub(crate) image: Image,
     /// What is left of each broker's session, while active.
     pub(crate) sessions: BTreeMap<BrokerId, Option<Duration>>,
+}
+
+impl Picture {
+    pub(crate) fn of(engine: &Engine<Reply>, now: Mono) -> Picture {
+        let brokers = engine.image().brokers().keys().filter(|_| engine.is_active());
+        Picture {
+            quorum: engine.status(),
+            active: engine.is_active(),
+            blocked: engine.blocked(),
+            directory: engine.directory_id(),
+            stats: engine.stats(),
+            image: engine.image().clone(),
+            sessions: brokers.map(|id| (*id, engine.control().session_left(*id, now))).collect(),
+        }
+    }
 }
 
 /// What doors and raft thread share.
@@ -78,19 +96,20 @@ pub(crate) struct Picture {
 pub(crate) struct Shared {
     pub(crate) id: ControllerId,
     pub(crate) cluster: ClusterId,
-    pub(crate) directory: DirectoryId,
     /// `host:port` of each voter.
     pub(crate) endpoints: BTreeMap<ControllerId, String>,
     pub(crate) clock: Clock,
     pub(crate) picture: ArcSwap<Picture>,
     /// Rises with each change of role, term, leader or activity.
     pub(crate) turns: watch::Sender<u64>,
-    pub(crate) feed: Feed,
+    pub(crate) feed: Arc<Feed>,
+    /// Wakes the brokers' streams when the feed changes.
+    pub(crate) feed_end: watch::Sender<MetadataOffset>,
     pub(crate) contacts: Mutex<BTreeMap<BrokerId, Contact>>,
     /// How far each broker has applied the metadata, by its own word to this controller.
     pub(crate) confirmed: watch::Sender<BTreeMap<BrokerId, MetadataOffset>>,
     pub(crate) events: EventRing<ControllerEvent>,
-    pub(crate) metrics: Arc<ControllerMetrics>,
+    pub(crate) metrics: ControllerMetrics,
     pub(crate) faults: Arc<Faults>,
     /// Why the raft thread has ended, if it was not asked to.
     pub(crate) failed: watch::Sender<Option<String>>,
@@ -108,11 +127,11 @@ impl Shared {
     /// Waits until every living broker shows its clients all that is committed now, for at most `within`: one that is dead or hangs, and
     /// is not fenced yet, holds nobody up for longer.
     pub(crate) async fn known_everywhere(&self, within: Duration) {
-        let committed = *self.feed.news().borrow();
+        let committed = self.feed.end();
         let known = |confirmed: &BTreeMap<BrokerId, MetadataOffset>| {
             let picture = self.picture.load();
             let mut living = picture.image.brokers().iter().filter(|(_, broker)| broker.is_active());
-            living.all(|(id, _)| confirmed.get(id).is_none_or(|applied| applied.next().0 >= committed))
+            living.all(|(id, _)| confirmed.get(id).is_none_or(|applied| applied.next() >= committed))
         };
         let mut confirmed = self.confirmed.subscribe();
         let _in_time = tokio::time::timeout(within, confirmed.wait_for(known)).await;

@@ -25,6 +25,10 @@ fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
+fn waiting_for(picture: &Picture) -> Option<String> {
+    picture.blocked.clone().or_else(|| picture.quorum.waiting.as_ref().map(ToString::to_string))
+}
+
 impl Surface for ControllerSurface {
     fn not_ready_because(&self) -> Vec<String> {
         let id = self.shared.id;
@@ -35,7 +39,7 @@ impl Surface for ControllerSurface {
             return vec![format!("controller {id} is stopping")];
         }
         let picture = self.shared.picture.load();
-        if let Some(waiting) = &picture.quorum.waiting {
+        if let Some(waiting) = waiting_for(&picture) {
             return vec![format!("controller {id}: {waiting}")];
         }
         match picture.quorum.leader {
@@ -108,7 +112,7 @@ impl ControllerSurface {
             "log_end": quorum.log_end.0,
             "durable": quorum.durable.0,
             "voters": quorum.voters.iter().map(voter).collect::<Vec<_>>(),
-            "waiting_for": quorum.waiting.as_ref().map(ToString::to_string),
+            "waiting_for": waiting_for(picture),
             "transferring_to": quorum.transferring_to.map(|id| id.0),
         })
     }
@@ -131,13 +135,13 @@ impl ControllerSurface {
         json!({
             "active": picture.active,
             "cluster_id": self.shared.cluster.0,
-            "directory": self.shared.directory.to_string(),
+            "directory": picture.directory.to_string(),
             "metadata_offset": image.offset().map(|at| at.0),
             "brokers": image.brokers().values().map(|it| broker(it)).collect::<Vec<_>>(),
             "topics": image.topics().len(),
             "partitions": image.partitions().count(),
-            "waiting_commands": picture.waiting_commands,
-            "uncommitted_commands": picture.uncommitted_commands,
+            "waiting_commands": picture.stats.waiting_commands,
+            "uncommitted_commands": picture.stats.uncommitted_commands,
         })
     }
 }

@@ -6,15 +6,16 @@ use minikafka_explain::{BrokerLife, ControllerFacts, Facts, Node, Question, Step
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::TraceId;
 use minikafka_node::Told;
+use minikafka_node::net::host_port;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
     Peer, check_asker, facts_answer, hear_steps, hear_witnesses, partition_facts, read_question, steps_answer,
 };
+use minikafka_quorum::ControllerEvent;
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use crate::event::ControllerEvent;
 use crate::shared::Shared;
 
 /// Decisions about one partition that are looked at.
@@ -48,7 +49,7 @@ impl ControllerWitness {
             // Without the right name every listener is tried; those for clients refuse.
             let named = broker.listener(&self.broker_listener).map(std::slice::from_ref);
             let listeners = named.unwrap_or(&broker.listeners);
-            let addresses = listeners.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
+            let addresses = listeners.iter().map(|it| host_port(&it.host, it.port)).collect();
             Peer { node: Node::Broker(broker.id), addresses }
         };
         let voters = self.shared.endpoints.iter().map(|(id, address)| Peer {

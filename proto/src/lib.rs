@@ -39,4 +39,9 @@ pub mod witness {
 }
 
 /// Level of the contracts, exchanged in every handshake. A peer of another level is refused by name.
-pub const PROTOCOL_LEVEL: u32 = 1;
+pub const PROTOCOL_LEVEL: u32 = 2;
+
+/// A header of `FollowMetadata`: the term of the broker's last applied entry.
+pub const LAST_TERM_HEADER: &str = "last-term";
+/// A header of `FollowMetadata`: the CRC-32 of that entry's records, unless it came in a snapshot.
+pub const LAST_CHECKSUM_HEADER: &str = "last-checksum";

@@ -120,7 +120,8 @@ where
         Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
     let connecting = endpoint.connect_timeout(FACTS_WITHIN).tcp_nodelay(true);
     let channel = connecting.connect().await.map_err(|_| format!("{address} takes no connection"))?;
-    let answer = call(WitnessClient::new(channel)).await;
+    // With the default limit of 4 MiB a node with a large trace would look silent.
+    let answer = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
     answer.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
 }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::BytesMut;
 use minikafka_log_manager::{MetadataWentBack, RegisteredImage};
 use minikafka_metadata::{Delta, Image, Position, decode_records, decode_snapshot};
-use minikafka_model::{ControllerId, MetadataOffset, Term, WallMs};
+use minikafka_model::{ControllerId, ErrorCode, MetadataOffset, Term, WallMs};
 use minikafka_node::{Direction, FaultKind};
 use minikafka_proto::cluster::metadata_chunk::Body;
 use minikafka_proto::cluster::{
     ConfirmMetadataRequest, FollowMetadataRequest, MetadataChunk, MetadataEntry, SnapshotPiece,
 };
+use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Request;
@@ -37,6 +38,8 @@ pub(crate) struct Feed {
     controllers: Arc<Controllers>,
     life: Rc<Life>,
     image: Image,
+    /// The CRC-32 of the last applied entry, unless it came in a snapshot.
+    last_checksum: Option<u32>,
     /// Replicas take roles: this process has seen its own registration.
     adopted: bool,
     /// Committed, by the controllers' last word.
@@ -60,6 +63,12 @@ pub(crate) enum FeedError {
     Snapshot(#[from] minikafka_metadata::SnapshotError),
     #[error("the controllers belong to cluster {theirs}, this broker's data to {ours}")]
     Cluster { ours: String, theirs: String },
+    #[error(
+        "the cluster metadata went backwards or diverged: this broker has applied it up to offset {applied}, \
+         but {evidence}. The broker applied none of it and deleted nothing. Restore the controllers' \
+         metadata, or see \"lost quorum\" in docs/operations.md"
+    )]
+    Diverged { applied: MetadataOffset, evidence: String },
 }
 
 enum Interrupted {
@@ -84,7 +93,17 @@ impl Feed {
     ) -> Feed {
         let image = Image::clone(&service.image.load());
         let shown = watch::Sender::new(None);
-        Feed { service, controllers, life, image, adopted: false, committed: None, caught_up, shown }
+        Feed {
+            service,
+            controllers,
+            life,
+            image,
+            last_checksum: None,
+            adopted: false,
+            committed: None,
+            caught_up,
+            shown,
+        }
     }
 
     /// What tells the active controller how far the doors show the metadata: one word at a time, always the newest.
@@ -125,8 +144,15 @@ impl Feed {
             Err(why) => return Interrupted::Retry(why),
         };
         let from = self.image.offset().map_or(0, |applied| applied.0 + 1);
-        let request = FollowMetadataRequest { caller: self.controllers.caller(), from_offset: from };
-        let opened = timeout(SILENCE, reached.client.follow_metadata(Request::new(request))).await;
+        let mut request =
+            Request::new(FollowMetadataRequest { caller: self.controllers.caller(), from_offset: from });
+        if let Some(last) = self.image.position() {
+            request.metadata_mut().insert(LAST_TERM_HEADER, last.term.0.into());
+        }
+        if let Some(checksum) = self.last_checksum {
+            request.metadata_mut().insert(LAST_CHECKSUM_HEADER, checksum.into());
+        }
+        let opened = timeout(SILENCE, reached.client.follow_metadata(request)).await;
         let mut stream = match opened {
             Ok(Ok(stream)) => stream.into_inner(),
             Ok(Err(status)) => return self.lost(&reached, status.message()),
@@ -168,6 +194,10 @@ impl Feed {
         Interrupted::Retry(format!("controller at {}: {why}", reached.voter.address))
     }
 
+    fn diverged(&self, evidence: String) -> Interrupted {
+        FeedError::Diverged { applied: self.image.offset().unwrap_or(MetadataOffset::ZERO), evidence }.into()
+    }
+
     async fn chunk(
         &mut self,
         chunk: MetadataChunk,
@@ -184,6 +214,11 @@ impl Feed {
                 }
                 self.look_caught_up();
                 Ok(())
+            }
+            Some(Body::Refused(status))
+                if status.error_code == i32::from(ErrorCode::OffsetOutOfRange.code()) =>
+            {
+                Err(self.diverged(status.message))
             }
             Some(Body::Refused(status)) => {
                 self.controllers.redirected(reached, &status);
@@ -203,6 +238,7 @@ impl Feed {
         }
         let records = decode_records(&entry.records)?;
         let delta = self.image.apply(at, &records)?;
+        self.last_checksum = Some(crc32fast::hash(&entry.records));
         self.service.metrics.metadata_applied(WallMs(entry.timestamp_ms));
         Ok(self.applied(delta).await?)
     }
@@ -232,6 +268,10 @@ impl Feed {
             let (ours, theirs) = (self.image.cluster().0.clone(), image.cluster().0.clone());
             return Err(Interrupted::Fatal(FeedError::Cluster { ours, theirs }));
         }
+        if let Some(evidence) = contradiction(&self.image, &image) {
+            return Err(self.diverged(format!("the quorum's snapshot {evidence}")));
+        }
+        self.last_checksum = None;
         let delta = Delta::between(&self.image, &image);
         self.image = image;
         Ok(self.applied(delta).await?)
@@ -277,4 +317,26 @@ impl Feed {
             self.caught_up.send_replace(true);
         }
     }
+}
+
+/// Evidence that `new` is not a later state of `old`. The controller cannot check this itself, because it
+/// sends a snapshot only when it no longer has the broker's last entry.
+fn contradiction(old: &Image, new: &Image) -> Option<String> {
+    if new.offset() < old.offset() || new.next_producer_id() < old.next_producer_id() {
+        return Some("is older".to_owned());
+    }
+    // A broker epoch is the offset of the registration, so `old` has seen every epoch up to its own offset.
+    for (id, broker) in new.brokers() {
+        let known = old
+            .broker(*id)
+            .is_some_and(|it| (it.epoch, it.incarnation) == (broker.epoch, broker.incarnation));
+        if !known && Some(broker.registered_at()) <= old.offset() {
+            return Some(format!("has another registration of broker {id}"));
+        }
+    }
+    let (at, _) = old.partitions().find(|(at, before)| match new.partition(*at) {
+        Some(after) => after.partition_epoch < before.partition_epoch,
+        None => new.topic(at.topic).is_some(),
+    })?;
+    Some(format!("has an older state of partition {}-{}", old.topic_name(at.topic)?, at.partition))
 }

@@ -1,13 +1,13 @@
 //! Controllers in this process, on free ports, and a broker's view of them.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_controller::{Controller, ControllerSettings};
 use minikafka_node::load_config_text;
+use minikafka_node::net::ReservedPort;
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL};
@@ -20,10 +20,10 @@ pub(crate) const CLUSTER: &str = "test-cluster";
 /// Nothing in these tests takes longer, or it fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Ports that were free a moment ago.
+/// Ports that stay reserved until the test process exits.
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
-    let held: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-    held.iter().map(|it| it.local_addr().expect("bound").port()).collect()
+    let held: Vec<_> = (0..count).map(|_| ReservedPort::new().expect("a port")).collect();
+    held.leak().iter().map(ReservedPort::port).collect()
 }
 
 /// The configuration of one controller as text.

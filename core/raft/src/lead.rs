@@ -169,11 +169,7 @@ impl Raft {
         let (end, view) = (self.view.end(), &self.view);
         let Role::Leader(leader) = &mut self.role else { return Ok(()) };
         let Some(progress) = leader.progress.get_mut(&from) else { return Ok(()) };
-        let wiped = progress.directory.is_some_and(|known| known != response.directory);
-        if wiped {
-            *progress = Progress::new(MetadataOffset::ZERO, now);
-        }
-        progress.directory = Some(response.directory);
+        progress.set_directory(response.directory, now);
         progress.answered(response.sequence, response.sent_at);
         match response.conflict {
             Some(Conflict { term, offset }) => {
@@ -215,7 +211,7 @@ impl Raft {
             .filter(|(id, p)| p.directory.is_some_and(|directory| self.counts(**id, directory)))
             .map(|(_, p)| p.matched)
             .collect();
-        if self.admitted() {
+        if self.is_admitted() {
             let early = self.faults.has(SeededBug::CountsBeforeSync);
             held.push(if early { self.view.end() } else { self.durable });
         }
@@ -233,6 +229,18 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             leader.uncommitted_bytes = rest;
         }
+    }
+
+    /// The latest time at which a majority still followed this leader; `None` on other nodes.
+    pub fn leadership_confirmed_at(&self, now: Mono) -> Option<Mono> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let contact = |(id, progress): (&ControllerId, &Progress)| {
+            let counts = self.counts(*id, progress.directory?);
+            progress.contact.filter(|at| counts && *at <= now)
+        };
+        let mut contacts: Vec<Mono> = leader.progress.iter().filter_map(contact).chain([now]).collect();
+        contacts.sort_unstable();
+        contacts.into_iter().nth_back(self.majority() - 1)
     }
 
     /// A leader that is cut off from a majority of the voters that count leads no more (check-quorum, KAFKA-15489).

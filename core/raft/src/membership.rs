@@ -23,9 +23,17 @@ impl Raft {
         self.config.voters.len() / 2 + 1
     }
 
-    /// Whether this node may vote and campaign.
-    pub(crate) fn admitted(&self) -> bool {
-        self.trusted().is_none_or(|set| set.voters.directory(self.config.id) == Some(self.config.directory))
+    /// Keeps this node out of the first election of a cluster. For a node whose log is empty because it was
+    /// damaged: if every voter is in that state, they must not replace the cluster by an empty one.
+    pub fn forbid_bootstrap(&mut self) {
+        self.may_bootstrap = false;
+    }
+
+    /// Whether this node may campaign.
+    pub fn is_admitted(&self) -> bool {
+        let has_own_directory =
+            |set: &VotersAt| set.voters.directory(self.config.id) == Some(self.config.directory);
+        self.trusted().map_or(self.may_bootstrap, has_own_directory)
     }
 
     /// Whether what this voter says counts.

@@ -49,6 +49,14 @@ impl Progress {
         }
     }
 
+    /// A voter with a new directory has none of the entries that it acknowledged before.
+    pub(crate) fn set_directory(&mut self, directory: DirectoryId, now: Mono) {
+        if self.directory.is_some_and(|known| known != directory) {
+            *self = Progress::new(MetadataOffset::ZERO, now);
+        }
+        self.directory = Some(directory);
+    }
+
     pub(crate) fn answered(&mut self, sequence: u64, sent_at: Mono) {
         self.contact = Some(self.contact.map_or(sent_at, |known| known.max(sent_at)));
         while self.in_flight.front().is_some_and(|first| *first <= sequence) {

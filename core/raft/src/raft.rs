@@ -68,6 +68,7 @@ pub struct Raft {
     pub(crate) random: Random,
     told: (RoleName, Term, Option<ControllerId>),
     halted: bool,
+    pub(crate) may_bootstrap: bool,
     pub(crate) faults: Faults,
 }
 
@@ -115,6 +116,7 @@ impl Raft {
             random,
             told,
             halted: false,
+            may_bootstrap: true,
             faults: Faults::default(),
         })
     }
@@ -239,7 +241,7 @@ impl Raft {
             Message::TimeoutNow { term } => {
                 if term == self.hard.term
                     && self.following.is_some_and(|f| f.leader == from)
-                    && self.admitted()
+                    && self.is_admitted()
                 {
                     return self.campaign(now, log, false, true, out);
                 }
@@ -259,7 +261,7 @@ impl Raft {
             let (leader, term) = (following.leader, self.hard.term);
             out.push(Effect::Event(RaftEvent::LeaderLost { leader, term, closed: false }));
         }
-        if self.admitted() {
+        if self.is_admitted() {
             let asks_first = !self.faults.has(SeededBug::SkipsPreVote);
             self.campaign(now, log, asks_first, false, out)
         } else {
@@ -388,7 +390,7 @@ impl Raft {
             return None;
         }
         if let Some(set) = self.trusted()
-            && !self.admitted()
+            && !self.is_admitted()
         {
             let known = set.voters.directory(self.config.id)?;
             return Some(Waiting::Admission { known, own: self.config.directory });
@@ -399,7 +401,7 @@ impl Raft {
         };
         let missing =
             self.config.voters.iter().filter(|id| **id != self.config.id && !helped(id)).copied().collect();
-        Some(if self.trusted().is_none() {
+        Some(if self.trusted().is_none() && self.may_bootstrap {
             Waiting::FirstStart { missing }
         } else {
             Waiting::Majority { missing }

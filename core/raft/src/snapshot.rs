@@ -178,7 +178,7 @@ impl Raft {
             return Ok(());
         }
         let Some(progress) = leader.progress.get_mut(&from) else { return Ok(()) };
-        progress.directory = Some(response.directory);
+        progress.set_directory(response.directory, now);
         progress.answered(response.sequence, response.sent_at);
         let Some(sending) = &mut progress.snapshot else { return Ok(()) };
         if sending.info.end != response.end {

@@ -85,7 +85,9 @@ impl Raft {
         let candidate_unknown = self.trusted().is_some() && !self.counts(from, request.directory);
         // A candidate without a log founds a cluster: only with voters that have none either.
         let founding = request.log.is_empty() && !self.view.log_end().is_empty();
-        let strange = wrong_directory || candidate_unknown || founding || !self.admitted();
+        // A node without a log may vote for a candidate whose voter set already has its directory.
+        let admitted = self.is_admitted() || (self.trusted().is_none() && request.expected.is_some());
+        let strange = wrong_directory || candidate_unknown || founding || !admitted;
         if strange && !self.faults.has(SeededBug::WipedVoterVotes) {
             return Some(VoteRefusal::NotAdmitted);
         }

@@ -22,6 +22,8 @@ metrics! {
     ELR_ELECTIONS = Counter, "kafka_controller_controllerstats_electionfromeligibleleaderreplicas" [] "Committed elections of a member of the ELR.";
     WAITING = Gauge, "minikafka_controller_waiting_commands" [] "Commands that the active controller has not decided yet.";
     UNCOMMITTED = Gauge, "minikafka_controller_uncommitted_commands" [] "Decisions whose callers wait for the commit.";
+    DAMAGE_FOUND = Counter, "minikafka_controller_metadata_damage" [] "How often this process found damaged metadata files and moved them aside.";
+    STALLED = Gauge, "minikafka_controller_storage_stalled" [] "1 while a metadata write waits for disk space, quota or file descriptors, else 0.";
 
     RAFT_STATE = Gauge, "kafka_server_raft_metrics_current_state_info" ["state"] "Always 1; the label says the role in the quorum: leader, follower, candidate or prospective.";
     RAFT_LEADER = Gauge, "kafka_server_raft_metrics_current_leader" [] "The leader of the quorum as this controller knows it; -1 for none.";

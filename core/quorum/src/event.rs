@@ -7,7 +7,7 @@ use minikafka_model::ControllerId;
 use minikafka_raft::RaftEvent;
 use serde::Serialize;
 
-/// A turn in the life of a controller, with its numbers.
+/// An event of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum ControllerEvent {
@@ -17,22 +17,36 @@ pub enum ControllerEvent {
     Quorum(QuorumEvent),
 }
 
-/// A turn in the life of the quorum as this controller sees it.
+/// An event of the quorum, or of this controller's storage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct QuorumEvent {
-    /// Its kind: `quorum_election`, `quorum_truncation`, `quorum_snapshot`, `quorum_vote`, `quorum_voters`, `quorum_leader`, `shutdown`, `refusal`.
+    /// Its kind: `quorum_election`, `quorum_truncation`, `quorum_snapshot`, `quorum_vote`, `quorum_voters`,
+    /// `quorum_leader`, `quorum_storage`, `shutdown`, `refusal`.
     pub kind: &'static str,
     /// A short word that programs may compare.
     pub reason: &'static str,
     /// This controller.
     pub controller: ControllerId,
-    /// The sentence.
+    /// The text for the log.
     #[serde(skip)]
     pub sentence: String,
 }
 
 impl QuorumEvent {
-    /// What Raft tells.
+    /// The reason when synced state was lost.
+    pub(crate) const DAMAGED: &str = "damaged";
+    /// The reason when the damage was confined to entries that a snapshot contains.
+    pub(crate) const COVERED: &str = "covered-by-snapshot";
+
+    pub(crate) fn storage(controller: ControllerId, reason: &'static str, sentence: String) -> QuorumEvent {
+        QuorumEvent { kind: "quorum_storage", reason, controller, sentence }
+    }
+
+    pub(crate) fn is_damage(&self) -> bool {
+        [QuorumEvent::DAMAGED, QuorumEvent::COVERED].contains(&self.reason)
+    }
+
+    /// Converts an event of Raft.
     pub fn of(controller: ControllerId, event: &RaftEvent) -> QuorumEvent {
         let kind = match event {
             RaftEvent::PreVoteStarted { .. }

@@ -1,0 +1,118 @@
+//! The Raft thread: passes queued inputs to the engine, delivers its outputs and publishes its state.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use minikafka_quorum::{Engine, Input, Output, QuorumError};
+
+use crate::peers::{FromPeers, Peers};
+use crate::shared::{Picture, Reply, Shared, Work};
+
+/// The most inputs that share one sync of the log.
+const MAX_INPUTS: usize = 512;
+const MAX_SLEEP: Duration = Duration::from_millis(500);
+
+pub(crate) struct RaftThread {
+    shared: Arc<Shared>,
+    engine: Engine<Reply>,
+    peers: Peers,
+    transfer_requested: bool,
+}
+
+impl RaftThread {
+    pub(crate) fn new(shared: Arc<Shared>, engine: Engine<Reply>, peers: Peers) -> RaftThread {
+        RaftThread { shared, engine, peers, transfer_requested: false }
+    }
+
+    /// Runs until the controller stops or the engine fails.
+    pub(crate) fn run(mut self, queue: &Receiver<Work>) -> Result<(), QuorumError> {
+        self.deliver();
+        if let Some(why) = self.engine.blocked() {
+            tracing::warn!("controller {}: {why}", self.shared.id);
+        }
+        while !self.shared.stop.load(Ordering::Acquire) {
+            let sleep = self.engine.next_wake().since(self.shared.clock.mono()).min(MAX_SLEEP);
+            let first = match queue.recv_timeout(sleep) {
+                Err(RecvTimeoutError::Disconnected) => break,
+                received => received.ok(),
+            };
+            let result = self.round(first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS));
+            self.deliver();
+            result?;
+        }
+        let result = self.engine.close();
+        self.deliver();
+        result
+    }
+
+    /// Inputs come before timers, so that a delay of this thread is not mistaken for a silent peer.
+    fn round(&mut self, inputs: impl Iterator<Item = Work>) -> Result<(), QuorumError> {
+        for work in inputs {
+            let input = match work {
+                Work::Peer(FromPeers::Message(from, message)) => Input::Message { from, message },
+                Work::Peer(FromPeers::Opened(peer)) => Input::PeerOpened(peer),
+                Work::Peer(FromPeers::Closed(peer)) => Input::PeerClosed(peer),
+                Work::Command(request) => Input::Command(request),
+                Work::Wake => continue,
+            };
+            self.engine.handle(self.shared.clock.now(), input)?;
+        }
+        let transfer = self.shared.hand_over.load(Ordering::Acquire) && self.engine.raft().leads();
+        if transfer && !self.transfer_requested {
+            self.engine.handle(self.shared.clock.now(), Input::TransferLeadership)?;
+        }
+        self.transfer_requested = transfer;
+        let now = self.shared.clock.now();
+        for (broker, contact) in self.shared.contacts.lock().iter() {
+            self.engine.broker_contact(contact.at, *broker, contact.epoch);
+        }
+        self.engine.poll(now)?;
+        // The followers sync their copies while the leader syncs its own.
+        self.deliver();
+        self.engine.sync(self.shared.clock.now())
+    }
+
+    /// Publishes the state first, so that a caller who receives a response can see its effect.
+    fn deliver(&mut self) {
+        self.publish();
+        for output in self.engine.take_outputs() {
+            match output {
+                Output::Send { to, message } => self.peers.send(to, &message),
+                // The caller may have stopped waiting.
+                Output::Reply { to, outcome } => drop(to.send(outcome)),
+                Output::Event(event) => self.shared.tell(event),
+                Output::Applied { delta: Some(delta), .. } => self.shared.metrics.committed(&delta),
+                Output::Applied { delta: None, .. } => {}
+            }
+        }
+    }
+
+    fn publish(&self) {
+        let (shared, id) = (&self.shared, self.shared.id);
+        let new = Arc::new(Picture::of(&self.engine, shared.clock.mono()));
+        let old = shared.picture.swap(Arc::clone(&new));
+        let role = |it: &Picture| {
+            (it.quorum.role, it.quorum.term, it.quorum.leader, it.active, it.blocked.is_some())
+        };
+        if role(&old) != role(&new) {
+            shared.turns.send_modify(|turn| *turn += 1);
+        }
+        let end = shared.feed.end();
+        shared.feed_end.send_if_modified(|known| std::mem::replace(known, end) != end);
+        if new.stats.activations > old.stats.activations {
+            tracing::info!(
+                "[QuorumController id={id}] becoming active in term {}, metadata applied up to offset {}",
+                new.quorum.term,
+                end.0 - 1
+            );
+        }
+        let start = new.quorum.log_start;
+        if start > old.quorum.log_start {
+            tracing::info!(
+                "[SnapshotGenerator id={id}] wrote the metadata snapshot that ends at offset {start}"
+            );
+        }
+    }
+}

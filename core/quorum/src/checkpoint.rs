@@ -1,0 +1,146 @@
+//! `quorum-checkpoint`: a record of what this voter has synced, against which the other files are verified.
+//!
+//! A log alone cannot show that its end is missing, nor a vote file that it is stale. The checkpoint is
+//! synced after each of them and before the acknowledgement or vote is sent.
+//!
+//! The file has two slots that normally hold the same line, `<CRC-32 in hex> <JSON>`. An update overwrites
+//! one slot, syncs, and then copies the line to the other. So a crash leaves at least one slot intact, and
+//! an update needs neither a new block nor a file descriptor.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use minikafka_model::{ClusterId, DirectoryId, MetadataOffset};
+use minikafka_raft::HardState;
+use minikafka_storage::{Disk, DiskOp, File, MetaProperties, OpenMode};
+use serde::{Deserialize, Serialize};
+
+use crate::error::{At, MetadataLogError};
+use crate::files;
+use crate::vote_file::VoteDigest;
+
+/// The name of the checkpoint file.
+pub const CHECKPOINT_FILE: &str = "quorum-checkpoint";
+const VERSION: u16 = 1;
+const SLOT_BYTES: usize = 4096;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    version: u16,
+    /// Increases with each update. Its lowest bit is the slot that the update writes first.
+    sequence: u64,
+    cluster_id: String,
+    node_id: i32,
+    directory_id: DirectoryId,
+    /// The directory id in the quorum. It can differ from `directory_id` in a broker's directory.
+    pub(crate) voter_id: DirectoryId,
+    /// Every entry below this offset is durable, in the log or in a snapshot.
+    pub(crate) synced_end: MetadataOffset,
+    pub(crate) vote: VoteDigest,
+    /// The number of the directory that received this voter's damaged files, if it ever had any.
+    pub(crate) damaged_dir: Option<u32>,
+    /// The directory is being formatted; after a crash, start-up finishes the job.
+    pub(crate) formatting: bool,
+}
+
+impl Checkpoint {
+    /// The checkpoint of a voter that has synced nothing.
+    pub(crate) fn new(meta: MetaProperties) -> Checkpoint {
+        Checkpoint {
+            version: VERSION,
+            sequence: 0,
+            cluster_id: meta.cluster.0,
+            node_id: meta.node,
+            directory_id: meta.directory,
+            voter_id: meta.directory,
+            synced_end: MetadataOffset::ZERO,
+            vote: VoteDigest::of(&HardState::default()),
+            damaged_dir: None,
+            formatting: false,
+        }
+    }
+
+    /// What `meta.properties` must contain.
+    pub(crate) fn meta(&self) -> MetaProperties {
+        let cluster = ClusterId(self.cluster_id.clone());
+        MetaProperties { cluster, node: self.node_id, directory: self.directory_id }
+    }
+
+    /// Reads the newest intact slot; `None` if there is no file.
+    pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Checkpoint>, MetadataLogError> {
+        let path = directory.join(CHECKPOINT_FILE);
+        let Some(bytes) = files::read(disk, &path)? else { return Ok(None) };
+        let mut slots = Vec::new();
+        for json in bytes.chunks(SLOT_BYTES).take(2).filter_map(verify_slot) {
+            let slot = serde_json::from_str::<Checkpoint>(json).ok().filter(|slot| slot.version == VERSION);
+            slots.push(
+                slot.ok_or_else(|| MetadataLogError::unsupported(&path, "written by a newer version"))?,
+            );
+        }
+        let newest = slots.into_iter().max_by_key(|slot| slot.sequence);
+        newest.map(Some).ok_or_else(|| MetadataLogError::damaged(&path, "no slot matches its checksum"))
+    }
+
+    fn line(&self, path: &Path) -> Result<Vec<u8>, MetadataLogError> {
+        let json = serde_json::to_string(self).map_err(|error| MetadataLogError::unsupported(path, error))?;
+        let line = format!("{:08x} {json}\n", crc32fast::hash(json.as_bytes()));
+        if line.len() > SLOT_BYTES {
+            return Err(MetadataLogError::unsupported(path, "the cluster id is too long"));
+        }
+        Ok(line.into_bytes())
+    }
+}
+
+fn verify_slot(slot: &[u8]) -> Option<&str> {
+    let line = slot.split(|byte| *byte == b'\n').next()?;
+    let (checksum, json) = str::from_utf8(line).ok()?.split_once(' ')?;
+    (u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(json.as_bytes()))).then_some(json)
+}
+
+/// The open checkpoint file.
+#[derive(Debug)]
+pub(crate) struct CheckpointFile {
+    path: PathBuf,
+    file: Arc<dyn File>,
+    current: Checkpoint,
+}
+
+impl CheckpointFile {
+    /// Creates or atomically replaces the file.
+    pub(crate) fn create(
+        disk: &dyn Disk,
+        directory: &Path,
+        current: Checkpoint,
+    ) -> Result<CheckpointFile, MetadataLogError> {
+        let path = directory.join(CHECKPOINT_FILE);
+        let mut slot = current.line(&path)?;
+        slot.resize(SLOT_BYTES, b' ');
+        files::replace(disk, &path, &slot.repeat(2))?;
+        let file = disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
+        Ok(CheckpointFile { path, file, current })
+    }
+
+    pub(crate) fn get(&self) -> &Checkpoint {
+        &self.current
+    }
+
+    /// Changes the checkpoint durably.
+    pub(crate) fn update(&mut self, change: impl FnOnce(&mut Checkpoint)) -> Result<(), MetadataLogError> {
+        let mut next = self.current.clone();
+        change(&mut next);
+        if next == self.current {
+            return Ok(());
+        }
+        next.sequence += 1;
+        let (line, first) = (next.line(&self.path)?, next.sequence % 2);
+        self.file.write_at(&line, first * SLOT_BYTES as u64).at(DiskOp::Write, &self.path)?;
+        self.file.sync().at(DiskOp::Sync, &self.path)?;
+        self.current = next;
+        self.file.write_at(&line, (1 - first) * SLOT_BYTES as u64).at(DiskOp::Write, &self.path)
+    }
+
+    /// Makes the second copy of the last update durable too.
+    pub(crate) fn sync(&self) -> Result<(), MetadataLogError> {
+        self.file.sync().at(DiskOp::Sync, &self.path)
+    }
+}

@@ -1,0 +1,100 @@
+//! The committed metadata: entries applied in order to an image.
+
+use std::collections::VecDeque;
+
+use minikafka_metadata::{Delta, Image, Position, decode_records, decode_snapshot};
+use minikafka_model::{ClusterId, MetadataOffset};
+use minikafka_raft::{Entry, Payload, RaftLog};
+
+use crate::error::QuorumError;
+use crate::metadata_log::MetadataLog;
+
+/// Bytes read from the log at a time while replaying it.
+const READ_BYTES: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Committed {
+    pub(crate) image: Image,
+    /// The offset after the last applied entry.
+    pub(crate) applied: MetadataOffset,
+    /// Entries that this process appended and has not applied, so that applying them reads no file.
+    tail: VecDeque<Entry>,
+    pub(crate) bytes_since_snapshot: u64,
+}
+
+impl Committed {
+    /// Starts from the log's snapshot. Later entries are applied once they are known to be committed.
+    pub(crate) fn new(cluster: &ClusterId, log: &MetadataLog) -> Result<Committed, QuorumError> {
+        let image = match log.snapshot_image() {
+            Some((_, bytes)) => decode_snapshot(&bytes)?,
+            None => Image::empty(cluster.clone()),
+        };
+        Committed::at(cluster, image, log.start())
+    }
+
+    /// Starts from the image of the entries before `applied`.
+    pub(crate) fn at(
+        cluster: &ClusterId,
+        image: Image,
+        applied: MetadataOffset,
+    ) -> Result<Committed, QuorumError> {
+        if image.cluster() != cluster {
+            let (found, configured) = (image.cluster().clone(), cluster.0.clone());
+            return Err(QuorumError::OtherCluster { found, configured });
+        }
+        Ok(Committed { image, applied, tail: VecDeque::new(), bytes_since_snapshot: 0 })
+    }
+
+    pub(crate) fn appended(&mut self, entries: &[Entry]) {
+        self.tail.extend(entries.iter().cloned());
+    }
+
+    pub(crate) fn truncated(&mut self, to: MetadataOffset) {
+        self.tail.retain(|entry| entry.offset < to);
+    }
+
+    pub(crate) fn has_uncommitted_commands(&self) -> bool {
+        self.tail.iter().any(|entry| matches!(entry.payload, Payload::Command(_)))
+    }
+
+    /// Applies the entries before `end` and reports each. Entries replayed from disk have no delta.
+    pub(crate) fn apply(
+        &mut self,
+        end: MetadataOffset,
+        log: &MetadataLog,
+        mut report: impl FnMut(Entry, Option<Delta>),
+    ) -> Result<(), QuorumError> {
+        let replay_end = self.tail.front().map_or(end, |entry| entry.offset.min(end));
+        assert!(end <= log.end(), "offset {end} is committed, but the log ends at {}", log.end());
+        while self.applied < replay_end {
+            let entries = log.entries(self.applied, READ_BYTES)?;
+            for entry in entries.into_iter().take_while(|entry| entry.offset < replay_end) {
+                self.apply_one(&entry)?;
+                report(entry, None);
+            }
+        }
+        while let Some(entry) = self.tail.pop_front_if(|entry| entry.offset < end) {
+            let delta = self.apply_one(&entry)?;
+            report(entry, delta);
+        }
+        Ok(())
+    }
+
+    fn apply_one(&mut self, entry: &Entry) -> Result<Option<Delta>, QuorumError> {
+        self.bytes_since_snapshot += entry.payload.len() as u64 + 1;
+        self.applied = entry.offset.next();
+        apply_entry(&mut self.image, entry)
+    }
+}
+
+/// Applies an entry. Raft's own entries only advance the position.
+pub(crate) fn apply_entry(image: &mut Image, entry: &Entry) -> Result<Option<Delta>, QuorumError> {
+    let at = Position { offset: entry.offset, term: entry.term };
+    let Payload::Command(bytes) = &entry.payload else {
+        image.advance(at);
+        return Ok(None);
+    };
+    let records =
+        decode_records(bytes).map_err(|source| QuorumError::Decode { offset: at.offset, source })?;
+    Ok(Some(image.apply(at, &records)?))
+}

@@ -1,0 +1,184 @@
+//! The metadata that brokers follow: the newest snapshot and the committed entries after it, in memory.
+//! `metadata.log.max.record.bytes.between.snapshots` bounds its size.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use minikafka_metadata::Position;
+use minikafka_model::{MetadataOffset, Mono, Term, WallMs};
+use minikafka_raft::{Entry, Payload};
+
+use crate::metadata_log::MetadataLog;
+
+/// One committed entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedEntry {
+    /// Its offset and term.
+    pub at: Position,
+    /// When this controller applied it.
+    pub time: WallMs,
+    /// The encoded records; empty for Raft's own entries.
+    pub records: Bytes,
+}
+
+/// The state before an offset.
+#[derive(Debug, Clone)]
+pub struct FeedSnapshot {
+    /// The offset after the last entry that it contains.
+    pub end: MetadataOffset,
+    /// The term of that entry.
+    pub term: Term,
+    /// The encoded image.
+    pub image: Bytes,
+}
+
+/// A broker's position in the feed.
+#[derive(Debug, Clone, Copy)]
+pub struct Cursor {
+    /// The next offset that the broker needs.
+    pub next: MetadataOffset,
+    /// The term of the entry before it, if known.
+    pub last_term: Option<Term>,
+    /// The CRC-32 of that entry's records, if known. A quorum that was wiped uses the same terms again.
+    pub last_checksum: Option<u32>,
+    /// When the broker's request arrived.
+    pub opened: Mono,
+}
+
+impl Cursor {
+    /// The cursor of a broker whose last applied entry is at `last`.
+    pub fn after(last: Option<Position>, opened: Mono) -> Cursor {
+        let next = last.map_or(MetadataOffset::ZERO, |last| last.offset.next());
+        Cursor { next, last_term: last.map(|last| last.term), last_checksum: None, opened }
+    }
+}
+
+/// Proof that the quorum has lost an entry that a broker applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Divergence {
+    /// The active controller's log is shorter. The value is its committed end.
+    #[error("the quorum's metadata ends before offset {0}")]
+    Shorter(MetadataOffset),
+    /// This committed entry contradicts the broker's last one.
+    #[error("the quorum has another entry at offset {}, of term {}", .0.offset, .0.term)]
+    Different(Position),
+}
+
+/// What to send to a broker next.
+#[derive(Debug)]
+pub enum Next {
+    /// The next entries.
+    Entries(Vec<Arc<FeedEntry>>),
+    /// A snapshot, because the next entry is no longer kept.
+    Snapshot(FeedSnapshot),
+    /// The broker has everything.
+    UpToDate {
+        /// The offset after the last committed entry.
+        committed: MetadataOffset,
+    },
+    /// The broker is ahead of this controller, which may only be lagging.
+    Ahead,
+    /// The broker must not apply anything from this quorum.
+    Diverged(Divergence),
+}
+
+#[derive(Debug, Default)]
+struct State {
+    snapshot: Option<FeedSnapshot>,
+    entries: VecDeque<Arc<FeedEntry>>,
+    /// The feed has every entry that any controller committed before this time.
+    complete_at: Option<Mono>,
+}
+
+impl State {
+    fn start(&self) -> MetadataOffset {
+        self.snapshot.as_ref().map_or(MetadataOffset::ZERO, |snapshot| snapshot.end)
+    }
+
+    fn end(&self) -> MetadataOffset {
+        self.entries.back().map_or(self.start(), |entry| entry.at.offset.next())
+    }
+
+    /// The entry that contradicts a cursor at or before the end.
+    fn conflict(&self, cursor: &Cursor) -> Option<Position> {
+        let term = cursor.last_term?;
+        if cursor.next > self.start() {
+            let last = &self.entries[(cursor.next.0 - self.start().0 - 1) as usize];
+            let altered = cursor.last_checksum.is_some_and(|sum| sum != crc32fast::hash(&last.records));
+            return (last.at.term != term || altered).then_some(last.at);
+        }
+        let snapshot = self.snapshot.as_ref()?;
+        (snapshot.term < term || (cursor.next == snapshot.end && snapshot.term != term))
+            .then_some(Position { offset: MetadataOffset(snapshot.end.0 - 1), term: snapshot.term })
+    }
+}
+
+/// Written by the engine and read by the stream of each broker.
+#[derive(Debug, Default)]
+pub struct Feed {
+    state: Mutex<State>,
+}
+
+impl Feed {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn publish(&self, entry: &Entry, time: WallMs) {
+        let records = match &entry.payload {
+            Payload::Command(records) => records.clone(),
+            Payload::NoOp | Payload::Voters(_) => Bytes::new(),
+        };
+        let at = Position { offset: entry.offset, term: entry.term };
+        self.state().entries.push_back(Arc::new(FeedEntry { at, time, records }));
+    }
+
+    /// Replaces the content by the log's snapshot.
+    pub(crate) fn reset(&self, log: &MetadataLog) {
+        let snapshot = log.snapshot_image().map(|(info, image)| FeedSnapshot {
+            end: info.end,
+            term: info.last_term,
+            image,
+        });
+        *self.state() = State { snapshot, ..State::default() };
+    }
+
+    pub(crate) fn set_complete_at(&self, at: Option<Mono>) {
+        self.state().complete_at = at;
+    }
+
+    /// The offset after the last committed entry.
+    pub fn end(&self) -> MetadataOffset {
+        self.state().end()
+    }
+
+    /// Returns what follows the cursor and moves the cursor past it. The last entry may exceed `max_bytes`.
+    pub fn next(&self, cursor: &mut Cursor, max_entries: usize, max_bytes: usize) -> Next {
+        let state = self.state();
+        let committed = state.end();
+        if cursor.next > committed {
+            let proven = state.complete_at > Some(cursor.opened);
+            return if proven { Next::Diverged(Divergence::Shorter(committed)) } else { Next::Ahead };
+        }
+        if let Some(at) = state.conflict(cursor) {
+            return Next::Diverged(Divergence::Different(at));
+        }
+        cursor.last_checksum = None;
+        if let Some(snapshot) = state.snapshot.as_ref().filter(|snapshot| cursor.next < snapshot.end) {
+            (cursor.next, cursor.last_term) = (snapshot.end, Some(snapshot.term));
+            return Next::Snapshot(snapshot.clone());
+        }
+        let mut size = 0;
+        let fits = |entry: &&Arc<FeedEntry>| {
+            let fits = size <= max_bytes;
+            size += entry.records.len();
+            fits
+        };
+        let rest = state.entries.iter().skip((cursor.next.0 - state.start().0) as usize);
+        let entries: Vec<_> = rest.take(max_entries).take_while(fits).cloned().collect();
+        let Some(last) = entries.last() else { return Next::UpToDate { committed } };
+        *cursor = Cursor::after(Some(last.at), cursor.opened);
+        Next::Entries(entries)
+    }
+}

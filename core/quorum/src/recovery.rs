@@ -1,0 +1,141 @@
+//! Forced recovery: an operator restarts a lost quorum from what one controller still has.
+//!
+//! That controller stays out of Raft until every other voter has reported an empty log, which shows that
+//! no other quorum is running. It does not respond to such probes itself, so two recoveries block each
+//! other. It then writes its intact metadata as a snapshot whose voter set has the reported directory ids,
+//! and an ordinary election follows.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use minikafka_metadata::{
+    ConfigResource, Image, PartitionState, Position, Record, decode_snapshot, encode_snapshot,
+};
+use minikafka_model::{
+    BrokerEpoch, BrokerId, ControllerId, DirectoryId, MetadataOffset, Mono, ProducerId, Term, TopicPartition,
+    WallMs,
+};
+use minikafka_raft::{HardState, LogEnd, Message, VoteRequest, VoterSet, VotersAt};
+use minikafka_storage::Disk;
+
+use crate::committed::apply_entry;
+use crate::directory::Directory;
+use crate::error::{MetadataLogError, QuorumError, catch_damage};
+use crate::event::QuorumEvent;
+use crate::files::{self, FORCE_RECOVERY_FILE, LOG_DIR};
+use crate::scan::Scan;
+use crate::snapshot::Snapshot;
+use crate::store::Store;
+
+/// Brokers may have seen terms and epochs from the lost entries. This many are skipped to avoid reusing one.
+const SKIPPED_EPOCHS: i32 = 100_000;
+/// The same for producer ids.
+const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Recovery {
+    /// The voters that reported an empty log.
+    empty: BTreeMap<ControllerId, DirectoryId>,
+    pub(crate) next_probe: Mono,
+}
+
+impl Recovery {
+    /// A pre-vote that changes nothing. The refusal tells the voter's directory and whether it has a log.
+    pub(crate) fn probe(directory: DirectoryId) -> Message {
+        let (term, log) = (Term(0), LogEnd { last_term: Term(0), end: MetadataOffset::ZERO });
+        Message::VoteRequest(VoteRequest {
+            term,
+            pre_vote: true,
+            log,
+            directory,
+            expected: None,
+            transfer: false,
+        })
+    }
+
+    pub(crate) fn receive(&mut self, from: ControllerId, message: &Message) {
+        match message {
+            Message::VoteResponse(it) if it.log_is_empty => self.empty.insert(from, it.directory),
+            Message::VoteRequest(it) if it.log.is_empty() && it.term > Term(0) => None,
+            _ => self.empty.remove(&from),
+        };
+    }
+
+    /// The other voters that have not reported an empty log.
+    pub(crate) fn missing(&self, directory: &Directory) -> Vec<ControllerId> {
+        let config = &directory.config;
+        config.voters.iter().copied().filter(|id| *id != config.id && !self.empty.contains_key(id)).collect()
+    }
+
+    /// Replaces the log by the recovered snapshot. The request is removed last, so a crash repeats this.
+    pub(crate) fn finish(
+        &self,
+        directory: &Directory,
+        store: &mut Store,
+        now: WallMs,
+    ) -> Result<QuorumEvent, QuorumError> {
+        let (disk, config) = (&*directory.disk, &directory.config);
+        let mut best = salvage(disk, &config.directory)?;
+        for number in files::damaged_dirs(disk, &config.directory)? {
+            let scan = salvage(disk, &files::damaged_dir(&config.directory, number))?;
+            if (scan.last_term(), scan.end()) > (best.last_term(), best.end()) {
+                best = scan;
+            }
+        }
+        let checkpoint = store.checkpoint.get();
+        let mut image = match &best.snapshot {
+            Some(snapshot) => decode_snapshot(&snapshot.image)?,
+            None => Image::empty(checkpoint.meta().cluster),
+        };
+        for entry in &best.entries {
+            apply_entry(&mut image, entry)?;
+        }
+        let term = Term(checkpoint.vote.term.max(best.last_term()).0.saturating_add(SKIPPED_EPOCHS));
+        let offset = best.end();
+        image.apply(Position { offset, term }, &skip_epochs(&image))?;
+        let mut voters = VotersAt { offset, voters: VoterSet(self.empty.clone()) };
+        voters.voters.0.insert(config.id, checkpoint.voter_id);
+
+        // Until the snapshot is installed the vote keeps its old voter set.
+        store.save_vote(&HardState { term, voted_for: None, ..store.vote.load()? })?;
+        store.install(Snapshot::new(offset.next(), term, &voters, &encode_snapshot(&image)), now)?;
+        store.save_vote(&HardState { term, voted_for: Some(config.id), voters: Some(voters) })?;
+        files::remove(disk, &directory.path(FORCE_RECOVERY_FILE))?;
+        files::sync_dir(disk, &config.directory)?;
+        let text = format!(
+            "forced recovery kept the metadata below offset {offset} from {} ({} topics); any later change is \
+             lost. A broker that applied later metadata stops until minikafka-metadata-checkpoint is deleted \
+             from its log directory",
+            best.dir.display(),
+            image.topics().len()
+        );
+        Ok(QuorumEvent::storage(config.id, "forced-recovery", text))
+    }
+}
+
+/// The intact part of the log in a directory. A log that starts at zero makes up for a damaged snapshot.
+fn salvage(disk: &dyn Disk, directory: &Path) -> Result<Scan, MetadataLogError> {
+    let dir = directory.join(LOG_DIR);
+    Scan::after(disk, &dir, catch_damage(Snapshot::newest(disk, &dir))?.unwrap_or_default())
+}
+
+/// Records that raise all epochs and the next producer id. A change record adds only one to an epoch, so
+/// each topic is created again under its id. Brokers receive only the resulting snapshot.
+fn skip_epochs(image: &Image) -> Vec<Record> {
+    let next = ProducerId(image.next_producer_id().0.saturating_add(SKIPPED_PRODUCER_IDS));
+    let mut records = vec![Record::ProducerIds { broker: BrokerId(0), epoch: BrokerEpoch(0), next }];
+    for (&id, topic) in image.topics() {
+        records.extend([Record::RemoveTopic { id }, Record::Topic { id, name: topic.name.to_string() }]);
+        for (&partition, state) in &topic.partitions {
+            let mut state = PartitionState::clone(state);
+            state.leader_epoch.0 = state.leader_epoch.0.saturating_add(SKIPPED_EPOCHS);
+            state.partition_epoch.0 = state.partition_epoch.0.saturating_add(SKIPPED_EPOCHS);
+            records.push(Record::Partition { at: TopicPartition { topic: id, partition }, state });
+        }
+        let resource = ConfigResource::Topic(id);
+        for (key, value) in image.configs(resource).into_iter().flat_map(|configs| configs.iter()) {
+            records.push(Record::Config { resource, key: key.clone(), value: Some(value.clone()) });
+        }
+    }
+    records
+}

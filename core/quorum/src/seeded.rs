@@ -1,0 +1,18 @@
+//! Bugs that can be planted with the feature `seeded-bugs`, to show that the simulator catches them.
+
+/// A bug that can be planted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SeededBug {
+    /// Damage in the synced part of the log is truncated like a torn tail, and the voter keeps its vote.
+    DamageCutAsTornTail,
+}
+
+impl SeededBug {
+    /// Every bug.
+    pub const ALL: &[SeededBug] = &[SeededBug::DamageCutAsTornTail];
+
+    /// Whether this is the planted bug. Without the feature this is the constant `false`.
+    pub(crate) fn is(self, planted: Option<SeededBug>) -> bool {
+        cfg!(feature = "seeded-bugs") && planted == Some(self)
+    }
+}

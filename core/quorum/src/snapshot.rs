@@ -1,0 +1,104 @@
+//! Snapshot files, `<end offset>-<term>.checkpoint`: magic, voter set, encoded image, CRC-32.
+
+use std::path::Path;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use minikafka_metadata::{Image, Position, decode_snapshot};
+use minikafka_model::{MetadataOffset, Term};
+use minikafka_raft::{SnapshotInfo, VoterSet, VotersAt};
+use minikafka_storage::Disk;
+
+use crate::error::MetadataLogError;
+use crate::files;
+
+/// The last byte is the format version.
+const MAGIC: &[u8; 8] = b"mkquor\n\x01";
+
+#[derive(Debug, Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) info: SnapshotInfo,
+    /// The whole file.
+    pub(crate) bytes: Bytes,
+    /// The part of the file that is the encoded image.
+    pub(crate) image: Bytes,
+}
+
+impl Snapshot {
+    pub(crate) fn new(end: MetadataOffset, last_term: Term, voters: &VotersAt, image: &[u8]) -> Snapshot {
+        let set = voters.voters.encode();
+        let mut out = BytesMut::from(&MAGIC[..]);
+        out.put_i64(voters.offset.0);
+        out.put_u32(set.len() as u32);
+        out.put_slice(&set);
+        let range = out.len()..out.len() + image.len();
+        out.put_slice(image);
+        let checksum = crc32fast::hash(&out);
+        out.put_u32(checksum);
+        let bytes = out.freeze();
+        let info = SnapshotInfo { end, last_term, size: bytes.len() as u64, voters: voters.clone() };
+        Snapshot { info, image: bytes.slice(range), bytes }
+    }
+
+    /// Verifies the bytes of the snapshot file in `dir` that ends at `end`, and decodes its image.
+    pub(crate) fn parse(
+        dir: &Path,
+        end: MetadataOffset,
+        last_term: Term,
+        bytes: Bytes,
+    ) -> Result<(Snapshot, Image), MetadataLogError> {
+        let path = dir.join(file_name(end, last_term));
+        let damaged =
+            |what| MetadataLogError::damaged(&path, format!("the snapshot up to offset {end} {what}"));
+        let (covered, checksum) = bytes
+            .split_last_chunk()
+            .filter(|(covered, _)| covered.len() >= MAGIC.len() + 12)
+            .ok_or_else(|| damaged("is truncated"))?;
+        if crc32fast::hash(covered) != u32::from_be_bytes(*checksum) {
+            return Err(damaged("does not match its checksum"));
+        }
+        let mut rest = covered.strip_prefix(MAGIC).ok_or_else(|| {
+            MetadataLogError::unsupported(&path, "it is not a metadata snapshot that this version reads")
+        })?;
+        let (offset, length) = (MetadataOffset(rest.get_i64()), rest.get_u32() as usize);
+        let (set, image) = rest.split_at_checked(length).ok_or_else(|| damaged("is truncated"))?;
+        let voters = VoterSet::decode(set).map_err(|error| MetadataLogError::unsupported(&path, error))?;
+        let image = bytes.slice_ref(image);
+        let decoded = decode_snapshot(&image).map_err(|error| MetadataLogError::unsupported(&path, error))?;
+        let last = Position { offset: MetadataOffset(end.0.saturating_sub(1)), term: last_term };
+        if decoded.position().is_some_and(|position| position != last) {
+            return Err(damaged("does not match its name"));
+        }
+        let info =
+            SnapshotInfo { end, last_term, size: bytes.len() as u64, voters: VotersAt { offset, voters } };
+        Ok((Snapshot { info, bytes, image }, decoded))
+    }
+
+    /// Reads and verifies the newest snapshot in a directory.
+    pub(crate) fn newest(disk: &dyn Disk, dir: &Path) -> Result<Option<Snapshot>, MetadataLogError> {
+        let newest = files::list(disk, dir)?.iter().filter_map(|name| parse_name(name)).max();
+        let Some((term, end)) = newest else { return Ok(None) };
+        let bytes = files::read(disk, &dir.join(file_name(end, term)))?.unwrap_or_default();
+        Ok(Some(Snapshot::parse(dir, end, term, bytes)?.0))
+    }
+
+    /// Writes the file durably and removes the snapshots before it.
+    pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), MetadataLogError> {
+        let own = file_name(self.info.end, self.info.last_term);
+        files::replace(disk, &dir.join(&own), &self.bytes)?;
+        for name in files::list(disk, dir)? {
+            if name != own && (parse_name(&name).is_some() || name.ends_with(files::STAGED)) {
+                files::remove(disk, &dir.join(name))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn file_name(end: MetadataOffset, term: Term) -> String {
+    format!("{:020}-{:010}.checkpoint", end.0, term.0)
+}
+
+fn parse_name(name: &str) -> Option<(Term, MetadataOffset)> {
+    let (end, term) = name.strip_suffix(".checkpoint")?.split_once('-')?;
+    Some((Term(term.parse().ok()?), MetadataOffset(end.parse().ok()?)))
+}
