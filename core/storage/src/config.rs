@@ -17,7 +17,7 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// Whether `cleanup.policy` names `delete`: only then retention by time and size applies.
     pub delete: bool,
-    /// Whether `cleanup.policy` names `compact`: only then offsets may be missing between segments.
+    /// Whether `cleanup.policy` names `compact`: then a log that is opened for the first time may have gaps.
     pub compact: bool,
     /// `file.delete.delay.ms`: how long a deleted file stays with the suffix `.deleted`.
     pub file_delete_delay_ms: u64,

@@ -88,15 +88,20 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Makes the names in a directory durable.
     ///
     /// # Errors
-    /// As the operating system says. A failure must never be retried.
+    /// As the operating system says. Only resource exhaustion may be retried.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Wall-clock time of the last change of a file in milliseconds since 1970, where it is known. Only retention asks, for segments
-    /// whose records carry no timestamp.
+    /// Wall-clock time of the last change of a file in milliseconds since 1970, where it is known.
     ///
     /// # Errors
     /// As the operating system says.
     fn modified(&self, path: &Path) -> io::Result<Option<minikafka_model::WallMs>>;
+
+    /// A seeded bug: logs on this disk restore only the last batch of each producer from a snapshot.
+    #[cfg(feature = "seeded-bugs")]
+    fn restores_last_batch_only(&self) -> bool {
+        false
+    }
 }
 
 /// An open file. All positions are bytes from its start; several threads may use it at once.

@@ -1,5 +1,8 @@
 //! Which leader epoch began at which offset (Kafka semantics 4.1).
 
+use std::sync::Arc;
+
+use minikafka_model::batch::BatchHeader;
 use minikafka_model::{LeaderEpoch, Offset};
 
 /// One epoch and the offset at which it began: of its first record, or the log end at which its leader took over.
@@ -15,13 +18,14 @@ pub struct EpochEntry {
 /// yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EpochHistory {
-    entries: Vec<EpochEntry>,
+    /// Shared, because every reader takes a copy.
+    entries: Arc<Vec<EpochEntry>>,
 }
 
 impl EpochHistory {
     /// Of entries that rise.
     pub(crate) fn from_entries(entries: Vec<EpochEntry>) -> EpochHistory {
-        EpochHistory { entries }
+        EpochHistory { entries: Arc::new(entries) }
     }
 
     /// Oldest first.
@@ -51,9 +55,9 @@ impl EpochHistory {
             return false;
         }
         while self.entries.last().is_some_and(|last| last.epoch >= epoch || last.start >= start) {
-            self.entries.pop();
+            Arc::make_mut(&mut self.entries).pop();
         }
-        self.entries.push(EpochEntry { epoch, start });
+        Arc::make_mut(&mut self.entries).push(EpochEntry { epoch, start });
         true
     }
 
@@ -74,19 +78,25 @@ impl EpochHistory {
         after.checked_sub(1).map(|at| self.entries[at].epoch)
     }
 
-    /// Whether a batch of `epoch` at `base` is what the history says; what lies before its first entry was cut off at the log start.
-    pub(crate) fn knows(&self, epoch: LeaderEpoch, base: Offset) -> bool {
-        match self.entries.first() {
-            Some(first) if base < first.start => epoch <= first.epoch,
-            _ => self.epoch_at(base) == Some(epoch),
-        }
+    /// Whether a batch has the epoch recorded for its offsets. Nothing is known below the first entry.
+    pub(crate) fn matches(&self, batch: &BatchHeader) -> bool {
+        [batch.base_offset, batch.last_offset()]
+            .into_iter()
+            .filter_map(|offset| self.epoch_at(offset))
+            .all(|epoch| batch.leader_epoch == Some(epoch))
+    }
+
+    /// Whether the epoch changes in the middle of a batch, which no correct history does.
+    pub(crate) fn changes_within(&self, batch: &BatchHeader) -> bool {
+        self.epoch_at(batch.base_offset)
+            .is_some_and(|first| Some(first) != self.epoch_at(batch.last_offset()))
     }
 
     /// The log now ends at `end`: drops entries that begin there or later. Returns whether anything changed.
     pub fn truncate_end(&mut self, end: Offset) -> bool {
         let keep = self.entries.partition_point(|entry| entry.start < end);
         let changed = keep < self.entries.len();
-        self.entries.truncate(keep);
+        Arc::make_mut(&mut self.entries).truncate(keep);
         changed
     }
 
@@ -96,15 +106,15 @@ impl EpochHistory {
         let before = self.entries.partition_point(|entry| entry.start <= start);
         let Some(last) = before.checked_sub(1) else { return false };
         let changed = last > 0 || self.entries[last].start != start;
-        self.entries.drain(..last);
-        self.entries[0].start = start;
+        Arc::make_mut(&mut self.entries).drain(..last);
+        Arc::make_mut(&mut self.entries)[0].start = start;
         changed
     }
 
     /// Drops everything. Returns whether anything changed.
     pub fn clear(&mut self) -> bool {
         let changed = !self.entries.is_empty();
-        self.entries.clear();
+        Arc::make_mut(&mut self.entries).clear();
         changed
     }
 }

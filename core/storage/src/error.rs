@@ -204,6 +204,22 @@ impl LogError {
     }
 }
 
+/// Turns resource exhaustion into `None`, for work that can be skipped or done later.
+pub(crate) fn best_effort<T>(outcome: Result<T, LogError>) -> Result<Option<T>, LogError> {
+    match outcome {
+        Err(error) if error.is_resource_exhaustion() => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// Turns [`LogError::Unreadable`] into `None`.
+pub(crate) fn unless_damaged<T>(outcome: Result<T, LogError>) -> Result<Option<T>, LogError> {
+    match outcome {
+        Err(LogError::Unreadable(_)) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
 /// Gives an error of the disk its place.
 pub(crate) trait At<T> {
     fn at(self, op: DiskOp, path: &Path) -> Result<T, LogError>;

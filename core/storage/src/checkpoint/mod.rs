@@ -47,11 +47,19 @@ impl FileWrite {
     /// # Errors
     /// The disk refuses.
     pub fn stage(&self, disk: &dyn Disk) -> Result<(), LogError> {
+        self.write_temporary(disk, true)
+    }
+
+    pub(crate) fn write_temporary(&self, disk: &dyn Disk, sync: bool) -> Result<(), LogError> {
         let path = self.temporary();
         let file = disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
-        file.write_at(&self.bytes, 0).at(DiskOp::Write, &path)?;
-        // A retry writes the whole file again, so a failure here is no worse than a failed write.
-        file.sync().at(DiskOp::Write, &path)
+        // A retry writes the whole file again, so a failed sync is no worse than a failed write.
+        let written = file.write_at(&self.bytes, 0).and_then(|()| if sync { file.sync() } else { Ok(()) });
+        if written.is_err() {
+            // Gives the space back. If this fails too, the next start removes the file.
+            let _ = disk.remove_file(&path);
+        }
+        written.at(DiskOp::Write, &path)
     }
 
     /// Puts the staged file in its place. [`Disk::sync_dir`] of the directory makes it durable.
@@ -90,6 +98,14 @@ pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>
         return Err(malformed(path, 1, format!("{size} bytes are more than such a file can have")));
     }
     file.read_bytes_at(0, size as usize).at(DiskOp::Read, path).map(|bytes| Some(bytes.to_vec()))
+}
+
+/// As [`read_small`], for a file that can be derived from the log: an oversized one counts as missing.
+pub(crate) fn read_derived(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, LogError> {
+    match read_small(disk, path) {
+        Err(LogError::Malformed { .. }) => Ok(None),
+        outcome => outcome,
+    }
 }
 
 /// The content of a small text file.

@@ -175,7 +175,7 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
                 .map_err(|error| DumpError::Snapshot { path: path.to_owned(), error })?;
             Ok(Facts::Snapshot { producers: entries.iter().map(ProducerFacts::of).collect() })
         }
-        SegmentFile::Log => Err(DumpError::UnknownFile { path: path.to_owned() }),
+        SegmentFile::Log | SegmentFile::Window => Err(DumpError::UnknownFile { path: path.to_owned() }),
     }
 }
 

@@ -7,11 +7,10 @@ use std::sync::atomic::Ordering;
 use minikafka_model::batch::{Batch, BatchHeader, Stored};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
-use super::{EpochCheckpoint, Log};
-use crate::error::{At, DiskOp, LogError, is_resource_exhaustion};
-use crate::producer::snapshot_to_bytes;
-use crate::segment::names::SegmentFile;
-use crate::segment::tail::Tail;
+use super::removal::Removal;
+use super::{EpochCheckpoint, Extent, Log};
+use crate::error::{DiskOp, LogError, best_effort, is_resource_exhaustion};
+use crate::segment::tail::{Tail, create_segment};
 
 /// Largest size of a segment: positions in the index are 31 bits.
 const MOST_SEGMENT_BYTES: u64 = i32::MAX as u64;
@@ -44,36 +43,41 @@ impl Log {
     /// `Ok(None)` if there is no batch.
     ///
     /// # Errors
-    /// [`LogError::OutOfSpace`]: the file was cut back, batches of the call that went into an earlier segment stay (see
-    /// [`Log::end_offset`]). [`LogError::Io`]: the directory is to be taken offline. [`LogError::NotBehindEnd`] and
-    /// [`LogError::BadBatch`]: nothing was written.
+    /// After resource exhaustion, batches of the call that went into an earlier segment stay (see
+    /// [`Log::end_offset`]) and the rest can be retried. After [`LogError::NotBehindEnd`] and
+    /// [`LogError::BadBatch`] nothing was written. Otherwise see [`LogError::reach`].
     pub fn append<S: Stored>(
         &mut self,
         batches: &[Batch<S>],
         now: WallMs,
     ) -> Result<Option<Appended>, LogError> {
-        self.check_online()?;
+        let outcome = self.modify(|log| log.append_batches(batches, now));
+        if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion) {
+            batches.iter().for_each(|batch| self.batch_refused(batch.header()));
+        }
+        outcome
+    }
+
+    fn append_batches<S: Stored>(
+        &mut self,
+        batches: &[Batch<S>],
+        now: WallMs,
+    ) -> Result<Option<Appended>, LogError> {
         let Some(first) = batches.first() else { return Ok(None) };
         let base_offset = first.header().base_offset;
         if base_offset < self.end && self.is_empty() && first.header().last_offset() >= self.end {
             check(batches, base_offset)?;
-            self.begin_anew(base_offset, now)?;
+            self.truncate_fully_at(base_offset, now)?.removal.run(&*self.disk)?;
         } else {
             check(batches, self.end)?;
         }
-        let mut outcome = Appended {
-            base_offset,
-            last_offset: base_offset,
-            bytes: 0,
-            rolled: false,
-            epochs_changed: false,
-            sync_due: false,
-        };
+        self.discard_partial_write()?;
+        self.record_gaps(batches)?;
         let mut rest = batches;
         while let Some(first) = rest.first() {
             if self.must_roll(first.header(), 0, now) {
                 self.roll(first.header().base_offset, now)?;
-                outcome.rolled = true;
+                self.rolled = true;
             }
             let mut bytes = first.header().size as u64;
             let mut count = 1;
@@ -85,13 +89,37 @@ impl Log {
             }
             let (run, later) = rest.split_at(count);
             self.write(run, bytes)?;
-            outcome.epochs_changed |= self.take_note(run)?;
-            outcome.bytes += bytes;
+            self.record_written(run, now)?;
             rest = later;
         }
-        outcome.last_offset = Offset(self.end.0 - 1);
-        outcome.sync_due = self.config.flush_messages.is_some_and(|most| self.unsynced_records >= most);
-        Ok(Some(outcome))
+        Ok(Some(Appended {
+            base_offset,
+            last_offset: Offset(self.end.0 - 1),
+            bytes: batches.iter().map(|batch| batch.header().size as u64).sum(),
+            rolled: std::mem::take(&mut self.rolled),
+            epochs_changed: std::mem::take(&mut self.epochs_changed),
+            sync_due: self.config.flush_messages.is_some_and(|most| self.unsynced_records >= most),
+        }))
+    }
+
+    /// Records the gaps that the batches leave, which would otherwise count as damage.
+    fn record_gaps<S: Stored>(&mut self, batches: &[Batch<S>]) -> Result<(), LogError> {
+        let mut expected = self.end;
+        for header in batches.iter().map(Batch::header) {
+            if header.base_offset > expected.max(self.dir.contiguous_from()) {
+                self.save_extent(Extent {
+                    first: self.first_segment(),
+                    contiguous_from: header.base_offset,
+                })?;
+                self.dir.set_contiguous_from(header.base_offset);
+            }
+            expected = header.next_offset();
+        }
+        Ok(())
+    }
+
+    pub(super) fn discard_partial_write(&mut self) -> Result<(), LogError> {
+        self.tail.discard_partial_write(&self.segments[self.segments.len() - 1])
     }
 
     /// Whether a batch must not go into the newest segment, into which `before` bytes go first (Kafka semantics 10.2).
@@ -128,80 +156,55 @@ impl Log {
         };
         let Err(source) = written else { return Ok(()) };
         let path = newest.path.clone();
-        // What was written of it must not be found by a recovery. If even that fails the log is lost to this process.
-        let cut = newest.log.set_len(at);
-        if is_resource_exhaustion(&source) && cut.is_ok() {
-            return Err(LogError::OutOfSpace { path, wanted: bytes });
+        self.tail.partial_write = true;
+        let discarded = best_effort(self.discard_partial_write());
+        if !is_resource_exhaustion(&source) {
+            return Err(LogError::Io { op: DiskOp::Write, path, source });
         }
-        self.fail();
-        Err(LogError::Io { op: DiskOp::Write, path, source })
+        discarded.and(Err(LogError::OutOfSpace { path, wanted: bytes }))
     }
 
-    /// Brings memory up to what was just written. Whether the epoch history changed.
-    fn take_note<S: Stored>(&mut self, run: &[Batch<S>]) -> Result<bool, LogError> {
+    /// Updates the state in memory after a write.
+    fn record_written<S: Stored>(&mut self, run: &[Batch<S>], now: WallMs) -> Result<(), LogError> {
         let newest = Arc::clone(self.newest());
-        let mut epochs_changed = false;
         for batch in run {
             let header = batch.header();
-            if let Some(epoch) = header.leader_epoch {
-                epochs_changed |= self.epochs.assign(epoch, header.base_offset);
+            if header.leader_epoch.is_some_and(|epoch| self.epochs.assign(epoch, header.base_offset)) {
+                self.epochs_changed = true;
+                self.epoch_file.changed();
             }
-            self.producers.appended(header, batch.bytes());
+            self.producers.appended_at(header, batch.bytes(), now);
             self.end = header.next_offset();
             self.unsynced_records += header.count.max(0) as u64;
         }
-        if epochs_changed {
-            self.epoch_file.changed();
-        }
-        let headers = run.iter().map(Batch::header);
-        let noted = self.tail.appended(&newest, &self.config, newest.size(), headers);
-        noted.inspect_err(|_| self.fail())?;
-        Ok(epochs_changed)
+        self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))
     }
 
-    /// Begins a new segment for a batch with that base offset. What is done with the old one: the index files are completed and
-    /// trimmed, a producer snapshot is written; the syncs are left to [`Log::sync_plan`].
+    /// Starts a new segment for a batch at offset `next`. Syncing the old one is left to [`Log::sync_plan`].
     pub(super) fn roll(&mut self, next: Offset, now: WallMs) -> Result<(), LogError> {
-        self.try_roll(next.max(self.end), now).inspect_err(|_| self.fail())
-    }
-
-    fn try_roll(&mut self, base: Offset, now: WallMs) -> Result<(), LogError> {
-        let old = Arc::clone(self.newest());
-        self.tail.seal(&old)?;
-        let prepared = self.prepared.take();
-        let (segment, tail) = Tail::create(&self.disk, &self.dir, base, &self.config, prepared, now)?;
+        self.discard_partial_write()?;
+        let (old, base) = (Arc::clone(self.newest()), next.max(self.end));
+        let segment = create_segment(&self.disk, &self.dir, base, &self.config, self.prepared.take())?;
+        Arc::make_mut(&mut self.segments).push(segment);
+        self.activate(Tail::new(now))?;
+        old.seal()?;
         if old.size() == 0 {
-            // An empty segment whose base is too far away: it is replaced, not kept.
-            Arc::make_mut(&mut self.segments).pop();
-            for kind in [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex] {
-                let path = kind.path(&self.dir, old.base);
-                self.disk.remove_file(&path).at(DiskOp::Remove, &path)?;
-            }
+            // Its base was too far from the batch.
+            let mut removal = Removal::default();
+            removal.take_segment(&old)?;
+            Arc::make_mut(&mut self.segments).retain(|segment| segment.base != old.base);
+            removal.run(&*self.disk)?;
         }
-        self.tail = tail;
-        Arc::make_mut(&mut self.segments).push(Arc::new(segment));
-        self.names_changed += 1;
+        self.save_pending_snapshot()?;
         self.write_snapshot(base)
     }
 
-    /// Writes the producer snapshot of the log end, named by `offset`, and removes those that are neither of a segment nor the
-    /// newest.
-    pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
-        let path = SegmentFile::Snapshot.path(&self.dir, offset);
-        let bytes = snapshot_to_bytes(&self.producers.to_snapshot());
-        let file = self.disk.open(&path, crate::OpenMode::Create).at(DiskOp::Create, &path)?;
-        file.write_at(&bytes, 0).at(DiskOp::Write, &path)?;
+    /// Directs appends to the last segment.
+    pub(super) fn activate(&mut self, tail: Tail) -> Result<(), LogError> {
+        self.tail = tail;
         self.names_changed += 1;
-        for entry in self.disk.list(&self.dir).at(DiskOp::List, &self.dir)? {
-            if let Some((at, SegmentFile::Snapshot)) = SegmentFile::parse(&entry.name)
-                && at < offset
-                && !self.segments.iter().any(|segment| segment.base == at)
-            {
-                let path = self.dir.join(&entry.name);
-                self.disk.remove_file(&path).at(DiskOp::Remove, &path)?;
-            }
-        }
-        Ok(())
+        self.newest().save_indexes(self.config.segment_index_bytes)?;
+        self.save_first_segment(self.first_segment())
     }
 
     /// Records the start of an epoch in memory: a new leader at its log end before any record exists, a follower before the first
@@ -244,6 +247,7 @@ impl Log {
             segments: Arc::clone(&self.segments),
             start: self.start,
             end: self.end,
+            epochs: self.epochs.clone(),
             generation: self.generation.load(Ordering::Acquire),
             current: Arc::clone(&self.generation),
         }

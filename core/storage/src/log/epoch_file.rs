@@ -47,7 +47,7 @@ impl EpochCheckpoint {
     /// Writes, syncs, renames, and syncs the folder; nothing if a newer one was written meanwhile, or the log deleted.
     ///
     /// # Errors
-    /// The disk refuses. The directory is to be taken offline.
+    /// A disk operation fails. After resource exhaustion it can be run again.
     pub fn run(&self) -> Result<(), LogError> {
         match self.dir.within(|| self.run_within()) {
             Err(LogError::Deleted { .. }) => Ok(()),
@@ -61,7 +61,8 @@ impl EpochCheckpoint {
         if *written >= self.version {
             return Ok(());
         }
-        let outcome = self.write.run(&*self.disk);
+        let outcome = if self.dir.is_read_only() { Ok(()) } else { self.write.run(&*self.disk) };
+        let outcome = outcome.map_err(|error| self.dir.classify(&*self.disk, error));
         match &outcome {
             Ok(()) => *written = self.version,
             Err(error) if error.reach() == Reach::Directory => self.failed.store(true, Ordering::Release),

@@ -1,13 +1,17 @@
 //! A partition's log (Kafka semantics 10): segments, epoch history, producer state; append, roll, truncation, retention, sync.
 
 mod append;
+mod damaged;
 mod epoch_file;
+mod epoch_recovery;
+mod extent;
 mod folder;
 mod open;
 mod read;
 mod recovery;
 mod removal;
 mod retention;
+mod snapshots;
 mod swap;
 mod sync;
 mod time;
@@ -28,22 +32,27 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use minikafka_model::batch::BatchHeader;
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epoch_history::EpochHistory;
-use crate::error::LogError;
+use crate::error::{LogError, Reach};
 use crate::producer::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::tail::{PreparedSegment, SegmentPreparation, Tail};
 use epoch_file::EpochFile;
+use extent::Extent;
 pub(crate) use folder::LogFolder;
 
 /// The log of one replica.
 ///
 /// It is used behind the lock of its replica. Nothing here syncs a file but [`SyncPlan::run`], [`EpochCheckpoint::run`],
-/// [`Log::close`] and a truncation that removes whole segments or goes below the recovery point.
+/// [`Log::close`], a truncation that removes whole segments or goes below the recovery point, and retention
+/// that must save producer state first.
+///
+/// An operation that fails with [`LogError::is_resource_exhaustion`] leaves the log usable and can be retried.
 #[derive(Debug)]
 pub struct Log {
     disk: Arc<dyn Disk>,
@@ -69,6 +78,13 @@ pub struct Log {
     unsynced_records: u64,
     /// Whether a note of a truncation below the checkpointed recovery point lies on the disk.
     truncation_noted: bool,
+    /// The extent recorded in the directory.
+    extent: Option<Extent>,
+    /// Producer state of deleted segments that could not be saved yet, and its offset.
+    pending_snapshot: Option<(Offset, ProducerStates)>,
+    /// What the next successful append reports, including the work of failed ones before it.
+    rolled: bool,
+    epochs_changed: bool,
 }
 
 impl Log {
@@ -130,6 +146,12 @@ impl Log {
         &self.producers
     }
 
+    /// Records that a client's batch was refused with a retriable error. An unknown producer may start at any
+    /// sequence, so its next pipelined batch would otherwise be accepted, and the retry be out of order.
+    pub fn batch_refused(&mut self, batch: &BatchHeader) {
+        self.producers.batch_refused(batch);
+    }
+
     /// Forgets producers that expired; how many. Kafka's interval is ten minutes.
     pub fn expire_producers(&mut self, now: WallMs) -> usize {
         self.producers.expire(now, self.config.producer_expiration_ms)
@@ -167,7 +189,9 @@ impl Log {
 
     /// Whether the files of the next segment should be made by now, so that the roll finds them.
     pub fn needs_next_segment(&self) -> bool {
-        self.prepared.is_none() && self.newest().size() >= u64::from(self.config.segment_bytes) / 2
+        self.prepared.is_none()
+            && !self.dir.is_read_only()
+            && self.newest().size() >= u64::from(self.config.segment_bytes) / 2
     }
 
     /// The making of the next segment's files: run it without the lock, then [`Log::install_next`].
@@ -190,6 +214,20 @@ impl Log {
             return Err(LogError::Offline { dir: self.dir.to_path_buf() });
         }
         Ok(())
+    }
+
+    /// Runs an operation that changes files. Only a failure of the disk stops later ones.
+    fn modify<T>(&mut self, work: impl FnOnce(&mut Log) -> Result<T, LogError>) -> Result<T, LogError> {
+        self.check_online()?;
+        if self.dir.is_read_only() {
+            let newest = self.newest();
+            return Err(newest.unreadable(newest.start(), "the log is damaged and open for reading only"));
+        }
+        let outcome = work(self).map_err(|error| self.dir.classify(&*self.disk, error));
+        if outcome.as_ref().is_err_and(|error| error.reach() == Reach::Directory) {
+            self.fail();
+        }
+        outcome
     }
 
     fn newest(&self) -> &Arc<Segment> {

@@ -7,21 +7,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use minikafka_model::{Offset, WallMs};
 
-use super::recovery::{RecoveryReport, Scanned, TornTail, read_epochs, scan};
-use super::removal::{Removal, remove};
-use super::truncate::{cut_segment, read_truncation_note};
-use super::{EpochFile, Log, LogFolder};
+use super::epoch_recovery::recover_epochs;
+use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
+use super::removal::remove;
+use super::truncate::{note_path, synced_upto};
+use super::{Extent, Log, LogFolder};
 use crate::checkpoint::sync_parent;
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
 use crate::epoch_history::EpochHistory;
-use crate::error::{At, Damage, DiskOp, LogError};
+use crate::error::{At, Damage, DiskOp, LogError, unless_damaged};
 use crate::producer::ProducerStates;
 use crate::segment::Segment;
-use crate::segment::index::Indexes;
 use crate::segment::names::{DELETED, SegmentFile};
-use crate::segment::tail::{Tail, is_prepared};
-use crate::segment::walk::{Place, WalkError};
+use crate::segment::tail::{Tail, create_segment, is_prepared};
+use crate::segment::walk::{NEVER, Place};
+
+/// Kafka's log cleaner keeps this file in every log directory.
+const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
 /// What the checkpoints and the last stop say of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +46,7 @@ impl Log {
     ///
     /// # Errors
     /// [`LogError::Damaged`] if bytes below the recovery point are not what was written: the replica is offline, nothing was changed.
-    /// [`LogError::NewerFormat`] for files of a newer version. The disk's.
+    /// Otherwise a disk operation fails. An existing log opens on a full disk.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -52,17 +55,42 @@ impl Log {
     ) -> Result<(Log, RecoveryReport), LogError> {
         if !disk.exists(dir).at(DiskOp::List, dir)? {
             disk.create_dir(dir).at(DiskOp::CreateDir, dir)?;
-            sync_parent(&**disk, dir)?;
+            // A retry must not find the directory and skip the sync.
+            sync_parent(&**disk, dir).inspect_err(|_| drop(disk.remove_dir(dir)))?;
         }
+        let recovery_point = synced_upto(&**disk, dir, &opening)?;
         let dir = Arc::new(LogFolder::new(dir));
+        Log::recover(disk, &dir, config, opening, recovery_point).map_err(|error| match error {
+            LogError::Unreadable(damage) => LogError::Damaged { recovery_point, damage },
+            error => error,
+        })
+    }
+
+    fn recover(
+        disk: &Arc<dyn Disk>,
+        dir: &Arc<LogFolder>,
+        config: LogConfig,
+        opening: Opening,
+        recovery_point: Offset,
+    ) -> Result<(Log, RecoveryReport), LogError> {
         let mut report = RecoveryReport { clean: opening.clean, ..RecoveryReport::default() };
-        let found = Found { segments: open_segments(disk, &dir, &config)? };
-        let note = read_truncation_note(&**disk, &dir)?;
-        let claimed = opening.recovery_point.unwrap_or(Offset::ZERO);
-        let recovery_point = note.map_or(claimed, |note| note.min(claimed));
-        let checked = found.check(&config, &opening, recovery_point, &mut report)?;
-        let mut log = Log::assemble(disk, &dir, config, checked, &opening)?;
-        log.truncation_noted = note.is_some();
+        remove_leftovers(&**disk, dir)?;
+        let found = Found::list(disk, dir, &config)?;
+        let extent = found.extent;
+        let Checked { mut segments, end, epochs, epochs_changed } =
+            found.check(dir, &config, &opening, recovery_point, &mut report)?;
+        dir.set_contiguous_from(dir.contiguous_from().min(end));
+        if segments.is_empty() {
+            segments.push(create_segment(disk, dir, end, &config, None)?);
+        }
+        let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
+        let mut log = Log::assemble(config, segments, end, epochs, opening.now);
+        log.extent = extent;
+        log.activate(tail)?;
+        if epochs_changed {
+            log.epoch_file.changed();
+        }
+        log.truncation_noted = disk.exists(&note_path(dir)).at(DiskOp::List, dir)?;
         if opening.clean {
             log.drop_truncation_note()?;
         }
@@ -76,77 +104,37 @@ impl Log {
         Ok((log, report))
     }
 
-    /// Opens a log for which [`Log::open`] reported damage, to read what is intact. No log data is changed.
-    ///
-    /// # Errors
-    /// A disk operation fails.
-    pub fn open_damaged(
-        disk: &Arc<dyn Disk>,
-        dir: &Path,
+    pub(super) fn assemble(
         config: LogConfig,
-        opening: Opening,
-    ) -> Result<Log, LogError> {
-        let dir = Arc::new(LogFolder::new(dir));
-        let segments = open_segments(disk, &dir, &config)?;
-        let (mut end, mut epochs) = (Offset::ZERO, EpochHistory::default());
-        for segment in &segments {
-            let scanned = scan(segment, config.index_interval_bytes, end, None, Offset::ZERO)?;
-            end = scanned.end.offset;
-            segment.set_size(scanned.end.position);
-            segment.set_indexes(scanned.indexes);
-            for (epoch, start) in scanned.epochs {
-                epochs.assign(epoch, start);
-            }
-        }
-        let checked = Checked { segments, end, epochs, epochs_changed: false };
-        let mut log = Log::assemble(disk, &dir, config, checked, &opening)?;
-        log.start = opening.start_offset.unwrap_or(Offset::ZERO).clamp(log.start, log.end);
-        log.recovery_point = opening.recovery_point.unwrap_or(Offset::ZERO);
-        Ok(log)
-    }
-
-    fn assemble(
-        disk: &Arc<dyn Disk>,
-        dir: &Arc<LogFolder>,
-        config: LogConfig,
-        checked: Checked,
-        opening: &Opening,
-    ) -> Result<Log, LogError> {
-        let Checked { mut segments, end, epochs, epochs_changed } = checked;
-        let (tail, end, made) = match segments.last() {
-            Some(newest) => (Tail::reopen(newest, &config, opening.now)?, end, false),
-            None => {
-                let base = opening.start_offset.unwrap_or(Offset::ZERO);
-                let (segment, tail) = Tail::create(disk, dir, base, &config, None, opening.now)?;
-                segments.push(Arc::new(segment));
-                (tail, base, true)
-            }
-        };
-        let epoch_file = EpochFile::default();
-        if epochs_changed {
-            epoch_file.changed();
-        }
-        Ok(Log {
-            disk: Arc::clone(disk),
-            dir: Arc::clone(dir),
+        segments: Vec<Arc<Segment>>,
+        end: Offset,
+        epochs: EpochHistory,
+        now: WallMs,
+    ) -> Log {
+        Log {
+            disk: Arc::clone(&segments[0].disk),
+            dir: Arc::clone(&segments[0].dir),
             config,
             start: segments[0].base,
             segments: Arc::new(segments),
-            tail,
+            tail: Tail::new(now),
             prepared: None,
             end,
             recovery_point: Offset::ZERO,
             epochs,
-            epoch_file: Arc::new(epoch_file),
+            epoch_file: Arc::default(),
             producers: ProducerStates::default(),
             generation: Arc::new(AtomicU64::new(0)),
             failed: Arc::new(AtomicBool::new(false)),
-            // What the dead process did to the names may not be durable.
-            names_changed: u64::from(made || !opening.clean),
+            names_changed: 0,
             names_durable: 0,
             unsynced_records: 0,
             truncation_noted: false,
-        })
+            extent: None,
+            pending_snapshot: None,
+            rolled: false,
+            epochs_changed: false,
+        }
     }
 
     /// The log start: as checkpointed, but within the log. A log that ends below it begins anew there.
@@ -171,16 +159,15 @@ impl Log {
     /// Producer state. After a scan the snapshots behind the first scanned segment's base are not trusted, and one of the log end is
     /// written.
     fn take_up_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
-        if report.scanned_segments > 0 {
-            let first = self.segments[self.segments.len().saturating_sub(report.scanned_segments)].base;
-            for entry in self.disk.list(&self.dir).at(DiskOp::List, &self.dir)? {
-                if matches!(SegmentFile::parse(&entry.name), Some((at, SegmentFile::Snapshot)) if at > first)
-                {
-                    remove(&*self.disk, &self.dir.join(&entry.name))?;
-                }
-            }
+        let first_scanned = self.segments.get(self.segments.len().saturating_sub(report.scanned_segments));
+        let trusted = first_scanned.map_or(self.end, |segment| segment.base);
+        self.remove_snapshots(|at| at > trusted)?;
+        let (producers, unusable) = self.restore_producers(&self.segments, self.end, opening.now)?;
+        self.producers = producers;
+        report.bad_snapshots = unusable.len();
+        if !unusable.is_empty() {
+            self.remove_snapshots(|at| unusable.contains(&at))?;
         }
-        report.bad_snapshots = self.rebuild_producers(opening.now)?;
         if report.scanned_segments > 0 && self.end > self.newest().base {
             self.write_snapshot(self.end)?;
         }
@@ -188,8 +175,10 @@ impl Log {
     }
 }
 
-struct Found {
-    segments: Vec<Arc<Segment>>,
+/// The contents of a partition directory, not yet checked.
+pub(super) struct Found {
+    pub(super) segments: Vec<Arc<Segment>>,
+    pub(super) extent: Option<Extent>,
 }
 
 struct Checked {
@@ -200,17 +189,65 @@ struct Checked {
 }
 
 impl Found {
+    /// Opens the segment files and determines where gaps are allowed. Writes nothing.
+    pub(super) fn list(
+        disk: &Arc<dyn Disk>,
+        dir: &Arc<LogFolder>,
+        config: &LogConfig,
+    ) -> Result<Found, LogError> {
+        let mode = if dir.is_read_only() { OpenMode::Read } else { OpenMode::ReadWrite };
+        let (mut segments, mut extents) = (Vec::new(), Vec::new());
+        for entry in disk.list(dir).at(DiskOp::List, dir)? {
+            extents.extend(Extent::parse(&entry.name));
+            if let (Some((base, SegmentFile::Log)), EntryKind::File) =
+                (SegmentFile::parse(&entry.name), entry.kind)
+            {
+                let path = dir.join(&entry.name);
+                let file = disk.open(&path, mode).at(DiskOp::Open, &path)?;
+                let size = file.size().at(DiskOp::Read, &path)?;
+                segments.push(Arc::new(Segment::new(
+                    disk,
+                    dir,
+                    base,
+                    file,
+                    size,
+                    config.index_interval_bytes,
+                    None,
+                )));
+            }
+        }
+        let extent = extents.into_iter().max_by_key(|extent| extent.first);
+        let cleaner = dir.with_file_name(CLEANER_CHECKPOINT);
+        dir.set_contiguous_from(match extent {
+            Some(extent) => extent.contiguous_from,
+            None if config.compact || disk.exists(&cleaner).at(DiskOp::List, &cleaner)? => NEVER,
+            None => Offset::ZERO,
+        });
+        Ok(Found { segments, extent })
+    }
+
+    /// Checks that nothing is missing between the log start and the base of segment `last`.
+    fn check_closed(&self, last: usize, start: Offset) -> Result<(), LogError> {
+        if let Some(extent) = self.extent {
+            let first = &self.segments[0];
+            first.check_gap(Place { position: 0, offset: extent.first.max(start) }, first.base)?;
+        }
+        let mut pairs = self.segments.windows(2).take(last).filter(|pair| pair[1].base > start);
+        pairs.try_for_each(|pair| pair[0].check_reaches(pair[1].base))
+    }
+
     /// Finds the log end and the epoch history, verifying what is not trusted. Only after everything was verified anything is
     /// changed on the disk.
     fn check(
         mut self,
+        dir: &Path,
         config: &LogConfig,
         opening: &Opening,
         recovery_point: Offset,
         report: &mut RecoveryReport,
     ) -> Result<Checked, LogError> {
         let Some(newest) = self.segments.last() else {
-            return self.nothing_found(opening, recovery_point);
+            return Found::nothing_found(dir, opening, recovery_point);
         };
         let trusted = opening.clean && trust(newest)?;
         let mut first = match trusted {
@@ -228,12 +265,12 @@ impl Found {
             // It may have been cut where the recovery point is, by a process that died before it could sync.
             self.segments[below].cuts.fetch_add(1, Ordering::AcqRel);
         }
+        self.check_closed(first, opening.start_offset.unwrap_or(Offset::ZERO))?;
         let mut scans: Vec<Scanned> = Vec::new();
         let mut end = Offset::ZERO;
         for (at, segment) in self.segments.iter().enumerate().skip(first) {
             if let Some(last) = scans.last_mut()
-                && segment.base > end
-                && !config.compact
+                && segment.base > end.max(segment.dir.contiguous_from())
             {
                 gap(last, &self.segments[at - 1], segment.base, recovery_point)?;
                 break;
@@ -263,17 +300,24 @@ impl Found {
             };
             return Err(LogError::Damaged { recovery_point, damage });
         }
-        let torn = self.repair(first, &scans, report)?;
-        report.torn = torn;
-        let (epochs, epochs_changed) = self.epochs(first, &scans, report)?;
+        let dropped = self.segments.split_off(first + scans.len());
+        let mut changes = Vec::new();
+        for (segment, scanned) in self.segments[first..].iter().zip(&mut scans) {
+            segment.set_size(scanned.end.position);
+            segment.set_indexes(std::mem::take(&mut scanned.indexes));
+            changes.append(&mut scanned.epochs);
+        }
+        let synced = if opening.clean { end } else { recovery_point };
+        let (epochs, epochs_changed) = recover_epochs(&self.segments, synced, first, &changes, report)?;
+        self.repair(first, &scans, &dropped, report)?;
         Ok(Checked { segments: self.segments, end, epochs, epochs_changed })
     }
 
-    fn nothing_found(self, opening: &Opening, recovery_point: Offset) -> Result<Checked, LogError> {
+    fn nothing_found(dir: &Path, opening: &Opening, recovery_point: Offset) -> Result<Checked, LogError> {
         let end = opening.start_offset.unwrap_or(Offset::ZERO);
         if end < recovery_point {
             let damage = Damage {
-                path: SegmentFile::Log.path(Path::new(""), end),
+                path: SegmentFile::Log.path(dir, end),
                 position: 0,
                 offset: end,
                 why: "the folder holds no segment".to_owned(),
@@ -283,100 +327,31 @@ impl Found {
         Ok(Checked { segments: Vec::new(), end, epochs: EpochHistory::default(), epochs_changed: false })
     }
 
-    /// Cuts what is torn and replaces the indexes of what was scanned.
+    /// Removes the torn tail from the disk and rewrites the indexes of the closed segments that were scanned.
     fn repair(
-        &mut self,
+        &self,
         first: usize,
         scans: &[Scanned],
+        dropped: &[Arc<Segment>],
         report: &mut RecoveryReport,
-    ) -> Result<Option<TornTail>, LogError> {
-        let mut found = None;
-        for (segment, scanned) in self.segments[first..].iter().zip(scans) {
-            segment.set_indexes(scanned.indexes.clone());
-            if scanned.stale > 0 {
-                report.stale_bytes += scanned.stale;
-                cut_segment(segment, scanned.end.position, scanned.end.offset)?;
-                segment.change_indexes(Indexes::close_times);
-            }
-            if let Some(torn) = &scanned.torn {
-                found = Some(torn.clone());
-            }
-        }
-        if let Some(torn) = &mut found {
-            let keep = first + scans.len();
-            for segment in self.segments.drain(keep..).rev() {
-                torn.later_segments.push((segment.base, segment.size()));
-                let mut removal = Removal::default();
-                removal.take_segment(&*segment.disk, &segment.dir, segment.base)?;
-                report.removal.join(removal);
-            }
-            torn.later_segments.reverse();
-            let newest = &self.segments[keep - 1];
+    ) -> Result<(), LogError> {
+        let newest = &self.segments[self.segments.len() - 1];
+        report.torn = scans.last().and_then(|last| last.torn.clone());
+        if let Some(torn) = &mut report.torn {
+            torn.later_segments = dropped.iter().map(|segment| (segment.base, segment.size())).collect();
+            dropped.iter().rev().try_for_each(|segment| report.removal.take_segment(segment))?;
             newest.disk.sync_dir(&newest.dir).at(DiskOp::SyncDir, &newest.dir)?;
-            cut_segment(newest, torn.position, torn.offset)?;
-            newest.change_indexes(Indexes::close_times);
         }
-        // Those of the newest one are written when it is taken up.
-        for segment in
-            &self.segments[first.min(self.segments.len())..self.segments.len().saturating_sub(1).max(first)]
-        {
-            let indexes = segment.with_indexes(Clone::clone)?;
-            segment.write_indexes(&indexes)?;
-        }
-        Ok(found)
-    }
-
-    /// The history of the file, completed by what was scanned; from all batches if the file cannot be used or contradicts them.
-    fn epochs(
-        &self,
-        first: usize,
-        scans: &[Scanned],
-        report: &mut RecoveryReport,
-    ) -> Result<(EpochHistory, bool), LogError> {
-        let empty = self.segments.iter().all(|segment| segment.size() == 0);
-        let some = &self.segments[0];
-        let why = match read_epochs(&*some.disk, &some.dir)? {
-            Ok(mut history) => match self.complete(&mut history, first, scans)? {
-                Ok(changed) => return Ok((history, changed)),
-                Err(why) => why,
-            },
-            Err(_) if empty => return Ok((EpochHistory::default(), false)),
-            Err(why) => why,
-        };
-        report.epochs_rebuilt = Some(why);
-        Ok((Log::epochs_of_batches(&self.segments)?, true))
-    }
-
-    fn complete(
-        &self,
-        history: &mut EpochHistory,
-        first: usize,
-        scans: &[Scanned],
-    ) -> Result<Result<bool, String>, LogError> {
-        let mut changed = false;
-        if first == self.segments.len() {
-            // Nothing was scanned: at least the newest batch must agree.
-            let newest = &self.segments[first - 1];
-            let largest = newest.place_at(newest.size()).map_err(WalkError::unreadable)?;
-            if let Some((_, header)) = newest.locate(Offset(largest.offset.0 - 1))?
-                && header.leader_epoch.is_some_and(|epoch| !history.knows(epoch, header.base_offset))
-            {
-                return Ok(Err("it does not know the epoch of the newest batch".to_owned()));
+        for (segment, scanned) in self.segments[first..].iter().zip(scans) {
+            report.stale_bytes += scanned.stale;
+            if scanned.stale > 0 || scanned.torn.is_some() {
+                segment.cut_file()?;
+            }
+            if segment.base < newest.base {
+                segment.save_indexes(0)?;
             }
         }
-        if let Some(first) = self.segments.get(first) {
-            // Of what was scanned the batches alone tell: the file may be of a time before or after a cut.
-            let before = history.clone();
-            history.truncate_end(first.base);
-            for (epoch, base) in scans.iter().flat_map(|scanned| &scanned.epochs) {
-                if history.last_epoch().is_some_and(|last| last > *epoch) {
-                    return Ok(Err(format!("it contradicts the batch of epoch {epoch} at offset {base}")));
-                }
-                history.assign(*epoch, *base);
-            }
-            changed = *history != before;
-        }
-        Ok(Ok(changed))
+        Ok(())
     }
 }
 
@@ -409,57 +384,36 @@ fn gap(
 /// Whether a segment that need not be scanned reaches beyond the base of the next one: it was cut there, and the cut was not durable.
 /// One that cannot be read is scanned too, to say where.
 fn overlaps(segment: &Segment, next: Offset) -> Result<bool, LogError> {
-    match segment.place_at(segment.size()) {
-        Ok(place) => Ok(place.offset > next),
-        Err(WalkError::Invalid(_)) | Err(WalkError::Disk(LogError::Unreadable(_))) => Ok(true),
-        Err(WalkError::Disk(error)) => Err(error),
-    }
+    Ok(unless_damaged(segment.offset_at(segment.size()))?.is_none_or(|end| end > next))
 }
 
 /// Whether the indexes and the batches behind the last index entry of the newest segment hold together.
 fn trust(newest: &Segment) -> Result<bool, LogError> {
     let Some(indexes) = newest.load()? else { return Ok(false) };
     newest.set_indexes(indexes);
-    match newest.place_at(newest.size()) {
-        Ok(_) => newest.find_largest().map(|()| true),
-        Err(WalkError::Invalid(_)) => Ok(false),
-        Err(WalkError::Disk(error)) => Err(error),
-    }
+    // The log end is taken from the last batch, so that one is verified.
+    let checked = newest.offset_at(newest.size()).and_then(|end| {
+        if let Some((position, last)) = newest.locate(Offset(end.0 - 1))? {
+            newest.batches_from(Place::of(position, &last)).next()?;
+        }
+        newest.largest()
+    });
+    Ok(unless_damaged(checked)?.is_some())
 }
 
-/// Tidies the folder and opens its segments.
-fn open_segments(
-    disk: &Arc<dyn Disk>,
-    dir: &Arc<LogFolder>,
-    config: &LogConfig,
-) -> Result<Vec<Arc<Segment>>, LogError> {
-    let mut bases = BTreeSet::new();
-    let mut others = Vec::new();
-    super::swap::resolve(&**disk, dir)?;
-    for entry in disk.list(dir).at(DiskOp::List, dir)? {
-        let leftover =
-            entry.name.ends_with(DELETED) || entry.name.ends_with(".tmp") || is_prepared(&entry.name);
-        match SegmentFile::parse(&entry.name) {
-            _ if entry.kind == EntryKind::Directory => {}
-            _ if leftover => remove(&**disk, &dir.join(&entry.name))?,
-            Some((base, SegmentFile::Log)) => {
-                bases.insert(base);
-            }
-            Some((_, SegmentFile::Snapshot)) | None => {}
-            Some((base, kind)) => others.push((base, kind)),
+/// Removes temporary files, files of deleted segments, and indexes without a segment.
+fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
+    super::swap::resolve(disk, dir)?;
+    let entries = disk.list(dir).at(DiskOp::List, dir)?;
+    let names = || entries.iter().filter(|entry| entry.kind == EntryKind::File).map(|entry| &entry.name);
+    let files: BTreeSet<_> = names().filter_map(|name| SegmentFile::parse(name)).collect();
+    for name in names() {
+        let orphan = SegmentFile::parse(name).is_some_and(|(base, kind)| {
+            !SegmentFile::PRODUCER_STATE.contains(&kind) && !files.contains(&(base, SegmentFile::Log))
+        });
+        if orphan || name.ends_with(DELETED) || name.ends_with(".tmp") || is_prepared(name) {
+            remove(disk, &dir.join(name))?;
         }
     }
-    for (base, kind) in &others {
-        if !bases.contains(base) {
-            remove(&**disk, &kind.path(dir, *base))?;
-        }
-    }
-    let mut segments = Vec::with_capacity(bases.len());
-    for base in bases {
-        let path = SegmentFile::Log.path(dir, base);
-        let file = disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
-        let size = file.size().at(DiskOp::Read, &path)?;
-        segments.push(Arc::new(Segment::new(disk, dir, base, file, size, config.index_interval_bytes, None)));
-    }
-    Ok(segments)
+    Ok(())
 }

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{LeaderEpoch, Offset};
 
-use crate::error::{At, Damage, DiskOp, LogError};
+use crate::epoch_history::EpochHistory;
+use crate::error::{At, DiskOp, LogError};
 use crate::segment::Segment;
-use crate::segment::walk::{HeaderWalk, Place, WalkError};
+use crate::segment::walk::{BatchScan, Place, check_large};
 
 /// How much to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +49,7 @@ pub struct LogReader {
     pub(super) segments: Arc<Vec<Arc<Segment>>>,
     pub(super) start: Offset,
     pub(super) end: Offset,
+    pub(super) epochs: EpochHistory,
     pub(super) generation: u64,
     pub(super) current: Arc<AtomicU64>,
 }
@@ -69,6 +71,9 @@ impl LogReader {
     }
 
     /// Reads batches from the one that holds `from`, or the first after it. Of one segment at a time; nothing at the log end.
+    ///
+    /// Every batch is checked: its CRC, its offsets and its leader epoch. A read stops before a damaged batch,
+    /// and fails only if that is its first.
     ///
     /// # Errors
     /// [`LogError::OutOfRange`], [`LogError::Unreadable`], the disk's, and [`LogError::Truncated`] if the log was truncated meanwhile.
@@ -92,7 +97,11 @@ impl LogReader {
     pub fn verify(&self, from: Offset, max_bytes: usize) -> Result<Verified, LogError> {
         let from = from.clamp(self.start, self.end);
         let read = self.read(from, ReadLimit { max_bytes, upto: self.end, at_least_one: true })?;
-        Ok(Verified { next: read.end.unwrap_or(self.end), bytes: read.records.len() as u64 })
+        let next = read.end.unwrap_or(self.end);
+        let mut visited =
+            segments_from(&self.segments, from).iter().take_while(|segment| segment.base <= next);
+        self.fresh(visited.try_for_each(|segment| segment.check_linked()))?;
+        Ok(Verified { next, bytes: read.records.len() as u64 })
     }
 
     /// An answer that was found in a log that was truncated meanwhile is none.
@@ -100,58 +109,77 @@ impl LogReader {
         if self.is_stale() { Err(LogError::Truncated) } else { outcome }
     }
 
-    fn read_segments(&self, from: Offset, limit: ReadLimit) -> Result<ReadRecords, LogError> {
-        let after = self.segments.partition_point(|segment| segment.base <= from);
-        for segment in &self.segments[after.saturating_sub(1)..] {
-            if segment.base >= limit.upto {
-                break;
+    fn read_segments(&self, mut from: Offset, limit: ReadLimit) -> Result<ReadRecords, LogError> {
+        let segments = segments_from(&self.segments, from);
+        segments[0].check_gap(Place { position: 0, offset: from }, segments[0].base)?;
+        for (at, segment) in segments.iter().enumerate().take_while(|(_, it)| it.base < limit.upto) {
+            let next = segments.get(at + 1).map_or(self.end, |next| next.base);
+            if let Some((position, first)) = segment.locate(from)? {
+                return self.read_segment(segment, position, &first, limit);
             }
-            if let Some((position, header)) = segment.locate(from)? {
-                return read_segment(segment, position, &header, limit);
-            }
+            segment.check_gap(Place { position: segment.size(), offset: from }, next)?;
+            from = next;
         }
         Ok(ReadRecords::default())
     }
+
+    fn read_segment(
+        &self,
+        segment: &Segment,
+        position: u64,
+        first: &BatchHeader,
+        limit: ReadLimit,
+    ) -> Result<ReadRecords, LogError> {
+        let mut read = ReadRecords::default();
+        // A batch that seems to straddle `upto` is read all the same, because its header may be damaged.
+        if first.base_offset >= limit.upto || (first.size > limit.max_bytes && !limit.at_least_one) {
+            return Ok(read);
+        }
+        let place = Place::of(position, first);
+        check_large(&*segment.log, &segment.path, place, first, limit.max_bytes)?;
+        let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
+        let wanted = left.min(limit.max_bytes.max(first.size));
+        let bytes = segment.log.read_bytes_at(position, wanted).at(DiskOp::Read, &segment.path)?;
+        if bytes.len() < first.size {
+            return Err(segment.unreadable(place, "the file ends"));
+        }
+        let (contiguous_from, end) = (segment.dir.contiguous_from(), position + bytes.len() as u64);
+        let mut scan =
+            BatchScan::new(&*segment.log, &segment.path, segment.base, contiguous_from, end, place)
+                .with_buffer(bytes.clone());
+        let mut len = 0;
+        while scan.place().offset < limit.upto {
+            match self.next_batch(segment, &mut scan) {
+                Ok(Some((_, header, _))) if header.last_offset() < limit.upto => {
+                    len += header.size;
+                    (read.end, read.last_epoch) = (Some(header.next_offset()), header.leader_epoch);
+                }
+                Err(error) if len == 0 => return Err(error),
+                // The limit cut the batch, or it is damaged and the next read reports that.
+                _ => break,
+            }
+        }
+        Ok(ReadRecords { records: bytes.slice(..len), ..read })
+    }
+
+    /// The next batch of a scan, with its leader epoch checked. Only for batches below the log end.
+    pub(super) fn next_batch(
+        &self,
+        segment: &Segment,
+        scan: &mut BatchScan<'_>,
+    ) -> Result<Option<(u64, BatchHeader, Bytes)>, LogError> {
+        match scan.next()? {
+            Some((position, header, _)) if !self.epochs.matches(&header) => {
+                Err(segment.wrong_epoch(position, &header))
+            }
+            batch => Ok(batch),
+        }
+    }
 }
 
-fn read_segment(
-    segment: &Segment,
-    position: u64,
-    first: &BatchHeader,
-    limit: ReadLimit,
-) -> Result<ReadRecords, LogError> {
-    if first.last_offset() >= limit.upto || (first.size > limit.max_bytes && !limit.at_least_one) {
-        return Ok(ReadRecords::default());
-    }
-    let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
-    let wanted = left.min(limit.max_bytes.max(first.size));
-    let mut records = segment.log.read_bytes_at(position, wanted).at(DiskOp::Read, &segment.path)?;
-    let (mut end, mut last_epoch) = (None, None);
-    let mut at = 0;
-    let mut expected = first.base_offset;
-    while at < records.len() {
-        let rest = &records[at..];
-        let header = match BatchHeader::parse(rest).and_then(|header| header.verify(rest).map(|()| header)) {
-            Ok(header) => header,
-            Err(_) if at > 0 => break,
-            Err(error) => return Err(damaged(segment, position + at as u64, expected, &error.to_string())),
-        };
-        if header.base_offset < expected || header.last_offset_delta < 0 {
-            return Err(damaged(segment, position + at as u64, expected, "its offset is too low"));
-        }
-        if header.last_offset() >= limit.upto {
-            break;
-        }
-        at += header.size;
-        expected = header.next_offset();
-        (end, last_epoch) = (Some(expected), header.leader_epoch);
-    }
-    records.truncate(at);
-    Ok(ReadRecords { records, end, last_epoch })
-}
-
-fn damaged(segment: &Segment, position: u64, offset: Offset, why: &str) -> LogError {
-    LogError::Unreadable(Damage { path: segment.path.clone(), position, offset, why: why.to_owned() })
+/// The segment that holds `from`, or the first one, and all later ones.
+fn segments_from(segments: &[Arc<Segment>], from: Offset) -> &[Arc<Segment>] {
+    &segments[segments.partition_point(|segment| segment.base <= from).saturating_sub(1)..]
 }
 
 /// The headers of all batches of a log from an offset on, until `each` says no.
@@ -160,14 +188,15 @@ pub(super) fn each_header(
     from: Offset,
     mut each: impl FnMut(&Arc<Segment>, u64, &BatchHeader) -> Result<bool, LogError>,
 ) -> Result<(), LogError> {
-    let after = segments.partition_point(|segment| segment.base <= from);
-    for segment in &segments[after.saturating_sub(1)..] {
-        let place = match segment.locate(from)? {
-            Some((position, header)) => Place { position, offset: header.base_offset },
-            None => continue,
+    for segment in segments_from(segments, from) {
+        let place = if from <= segment.base {
+            segment.start()
+        } else {
+            let Some((position, header)) = segment.locate(from)? else { continue };
+            Place::of(position, &header)
         };
-        let mut walk: HeaderWalk<'_> = segment.headers_from(place);
-        while let Some((position, header)) = walk.next().map_err(WalkError::unreadable)? {
+        let mut walk = segment.headers_from(place);
+        while let Some((position, header)) = walk.next()? {
             if !each(segment, position, &header)? {
                 return Ok(());
             }

@@ -2,22 +2,17 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use minikafka_model::{LeaderEpoch, Offset, WallMs};
+use minikafka_model::{LeaderEpoch, Offset};
 
+use super::Log;
 use super::read::each_header;
-use super::removal::{Removal, remove};
-use super::{Log, epoch_file};
-use crate::checkpoint::{epochs_from_text, read_small, read_text};
-use crate::disk::Disk;
+use super::removal::Removal;
 use crate::epoch_history::EpochHistory;
-use crate::error::{At, DiskOp, LogError};
-use crate::producer::{ProducerStates, snapshot_from_bytes};
+use crate::error::LogError;
 use crate::segment::Segment;
 use crate::segment::index::Indexes;
-use crate::segment::names::SegmentFile;
-use crate::segment::walk::{BatchScan, Place, WalkError};
+use crate::segment::walk::Place;
 
 /// The end of a log that was cut off because it holds no whole batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +97,7 @@ pub(super) fn scan(
     recovery_point: Offset,
 ) -> Result<Scanned, LogError> {
     let start = Place { position: 0, offset: segment.base.max(from) };
-    let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, segment.size(), start);
+    let mut scan = segment.batches_from(start);
     let mut indexes = Indexes::default();
     let mut epochs: Vec<(LeaderEpoch, Offset)> = Vec::new();
     let mut since = 0;
@@ -121,22 +116,22 @@ pub(super) fn scan(
                 }
             }
             Ok(None) => break,
-            Err(WalkError::Disk(error)) => return Err(error),
-            Err(WalkError::Invalid(damage)) if damage.offset < recovery_point => {
+            Err(LogError::Unreadable(damage)) if damage.offset < recovery_point => {
                 return Err(LogError::Damaged { recovery_point, damage });
             }
-            Err(WalkError::Invalid(damage)) => {
+            Err(LogError::Unreadable(damage)) => {
                 torn = Some(TornTail {
                     path: damage.path,
                     position: damage.position,
                     offset: damage.offset,
                     bytes: segment.size() - damage.position,
                     why: damage.why,
-                    batches_follow: scan.a_batch_follows(),
+                    batches_follow: segment.next_intact(scan.place(), &[])?.is_some(),
                     later_segments: Vec::new(),
                 });
                 break;
             }
+            Err(error) => return Err(error),
         }
     }
     indexes.close_times();
@@ -144,38 +139,7 @@ pub(super) fn scan(
     Ok(Scanned { end, indexes, epochs, torn, stale })
 }
 
-/// The history in the file; why it cannot be used, if it cannot.
-pub(super) fn read_epochs(
-    disk: &dyn Disk,
-    dir: &std::path::Path,
-) -> Result<Result<EpochHistory, String>, LogError> {
-    let path = epoch_file::epoch_path(dir);
-    let text = match read_text(disk, &path) {
-        Ok(Some(text)) => text,
-        Ok(None) => return Ok(Err("the file is missing".to_owned())),
-        Err(error @ LogError::Malformed { .. }) => return Ok(Err(error.to_string())),
-        Err(error) => return Err(error),
-    };
-    match epochs_from_text(&path, &text) {
-        Ok(history) => Ok(Ok(history)),
-        Err(error @ LogError::Malformed { .. }) => Ok(Err(error.to_string())),
-        Err(error) => Err(error),
-    }
-}
-
 impl Log {
-    /// The history that the batches tell.
-    pub(super) fn epochs_of_batches(segments: &[Arc<Segment>]) -> Result<EpochHistory, LogError> {
-        let mut history = EpochHistory::default();
-        each_header(segments, Offset::ZERO, |_, _, header| {
-            if let Some(epoch) = header.leader_epoch {
-                history.assign(epoch, header.base_offset);
-            }
-            Ok(true)
-        })?;
-        Ok(history)
-    }
-
     /// A history that begins behind the log start (or is empty) was cut at a log start that was lost in a crash: the epochs of the
     /// batches before are put in front. Whether anything changed.
     pub(super) fn fill_history(&mut self) -> Result<bool, LogError> {
@@ -198,52 +162,5 @@ impl Log {
         let changed = history != self.epochs;
         self.epochs = history;
         Ok(changed)
-    }
-
-    /// Producer state as of the log end: the newest usable snapshot, and the batches since. Snapshots behind the log end are removed.
-    /// Returns how many were unusable.
-    pub(super) fn rebuild_producers(&mut self, now: WallMs) -> Result<usize, LogError> {
-        let mut snapshots = Vec::new();
-        for entry in self.disk.list(&self.dir).at(DiskOp::List, &self.dir)? {
-            match SegmentFile::parse(&entry.name) {
-                Some((offset, SegmentFile::Snapshot)) if offset > self.end => {
-                    remove(&*self.disk, &self.dir.join(&entry.name))?;
-                }
-                Some((offset, SegmentFile::Snapshot)) => snapshots.push(offset),
-                _ => {}
-            }
-        }
-        let mut unusable = 0;
-        let mut from = Offset::ZERO;
-        self.producers.clear();
-        while let Some(offset) = snapshots.pop() {
-            let path = SegmentFile::Snapshot.path(&self.dir, offset);
-            let bytes = read_small(&*self.disk, &path)?.unwrap_or_default();
-            match snapshot_from_bytes(&bytes) {
-                Ok(entries) => {
-                    self.producers = ProducerStates::from_snapshot(entries);
-                    self.producers.expire(now, self.config.producer_expiration_ms);
-                    from = offset;
-                    break;
-                }
-                Err(_) => {
-                    remove(&*self.disk, &path)?;
-                    unusable += 1;
-                }
-            }
-        }
-        if from < self.end {
-            let producers = &mut self.producers;
-            each_header(&self.segments, from, |segment, position, header| {
-                let bytes = if header.is_control() {
-                    segment.log.read_bytes_at(position, header.size).at(DiskOp::Read, &segment.path)?
-                } else {
-                    bytes::Bytes::new()
-                };
-                producers.appended(header, &bytes);
-                Ok(true)
-            })?;
-        }
-        Ok(unusable)
     }
 }

@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk::Disk;
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::segment::Segment;
 use crate::segment::names::{SegmentFile, deleted};
 
 /// Files, already renamed, for a janitor to remove after `file.delete.delay.ms`. A start removes what is left of them.
@@ -34,25 +35,35 @@ impl Removal {
         self.paths.iter().try_for_each(|path| remove(disk, path))
     }
 
-    /// Renames the files of a segment: the batches last, so that no index is found without them.
-    pub(super) fn take_segment(
-        &mut self,
-        disk: &dyn Disk,
-        dir: &Path,
-        base: minikafka_model::Offset,
-    ) -> Result<(), LogError> {
-        for kind in
-            [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log]
-        {
-            let path = kind.path(dir, base);
-            let to = deleted(&path);
-            match disk.rename(&path, &to) {
-                Ok(()) => self.paths.push(to),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(LogError::Io { op: DiskOp::Rename, path, source }),
-            }
+    /// Renames a file for later removal, or removes it at once if there is no space for the longer name.
+    pub(super) fn take(&mut self, disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
+        match best_effort(mark_deleted(disk, path))? {
+            Some(renamed) => self.paths.extend(renamed),
+            None => remove(disk, path)?,
         }
         Ok(())
+    }
+
+    /// Takes the files of a segment. After an error its batches are still in place.
+    pub(super) fn take_segment(&mut self, segment: &Segment) -> Result<(), LogError> {
+        segment.set_retired(true);
+        let taken = segment_files(segment).iter().try_for_each(|path| self.take(&*segment.disk, path));
+        taken.inspect_err(|_| segment.set_retired(false))
+    }
+}
+
+/// The files of a segment in the order of their removal: the batches last, so that no index outlives them.
+pub(super) fn segment_files(segment: &Segment) -> [PathBuf; 4] {
+    [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log]
+        .map(|kind| kind.path(&segment.dir, segment.base))
+}
+
+/// Renames a file for later removal. Returns its new path, or `None` if it does not exist.
+pub(super) fn mark_deleted(disk: &dyn Disk, path: &Path) -> Result<Option<PathBuf>, LogError> {
+    let to = deleted(path);
+    match disk.rename(path, &to) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        renamed => renamed.at(DiskOp::Rename, path).map(|()| Some(to)),
     }
 }
 

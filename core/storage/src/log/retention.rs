@@ -6,9 +6,8 @@ use minikafka_model::{Offset, WallMs};
 
 use super::removal::Removal;
 use super::{EpochCheckpoint, Log};
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
-use crate::segment::names::SegmentFile;
 
 /// Why a segment went.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,14 +53,14 @@ impl Log {
     /// expired and not empty, after a roll.
     ///
     /// # Errors
-    /// The disk refuses; the directory is to be taken offline.
+    /// A disk operation fails, or a segment is damaged. A full disk prevents at most the deletion of the
+    /// newest segment.
     pub fn retain(&mut self, now: WallMs, high_watermark: Offset) -> Result<Retained, LogError> {
-        self.check_online()?;
-        let due = self.due(now, high_watermark)?;
-        if due.is_empty() {
-            return Ok(Retained::default());
-        }
-        self.delete(due, now).inspect_err(|_| self.fail())
+        self.modify(|log| {
+            log.save_pending_snapshot()?;
+            let due = log.due(now, high_watermark)?;
+            if due.is_empty() { Ok(Retained::default()) } else { log.delete(due, now) }
+        })
     }
 
     fn due(&self, now: WallMs, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
@@ -102,33 +101,31 @@ impl Log {
         Ok(largest.filter(|largest| now.0.saturating_sub(largest.0) > keep))
     }
 
-    fn delete(&mut self, due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
+    fn delete(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
         if due.len() == self.segments.len() {
-            self.roll(self.end, now)?;
-        }
-        let mut removal = Removal::default();
-        for segment in &due {
-            removal.take_segment(&*self.disk, &self.dir, segment.base)?;
-        }
-        Arc::make_mut(&mut self.segments).drain(..due.len());
-        self.names_changed += 1;
-        let first = self.first_segment();
-        self.take_snapshots_below(first, &mut removal)?;
-        let epochs = if first > self.start { self.advance_start(first)? } else { None };
-        Ok(Retained { deleted: due, removal, epochs })
-    }
-
-    fn take_snapshots_below(&self, first: Offset, removal: &mut Removal) -> Result<(), LogError> {
-        for entry in self.disk.list(&self.dir).at(DiskOp::List, &self.dir)? {
-            if let Some((at, SegmentFile::Snapshot)) = SegmentFile::parse(&entry.name)
-                && at < first
-            {
-                let path = self.dir.join(&entry.name);
-                let to = crate::segment::names::deleted(&path);
-                self.disk.rename(&path, &to).at(DiskOp::Rename, &path)?;
-                removal.paths.push(to);
+            match self.roll(self.end, now) {
+                Err(error) if error.is_resource_exhaustion() && due.len() > 1 => due.truncate(due.len() - 1),
+                rolled => rolled?,
             }
         }
-        Ok(())
+        let first = self.segments[due.len()].base;
+        let snapshots = self.snapshot_files(|at| at < first)?;
+        self.preserve_producers(due.len(), now)?;
+        self.save_first_segment(first)?;
+
+        let mut removal = Removal::default();
+        let mut taken = 0;
+        while taken < due.len() && best_effort(removal.take_segment(&self.segments[taken]))?.is_some() {
+            taken += 1;
+        }
+        due.truncate(taken);
+        Arc::make_mut(&mut self.segments).drain(..taken);
+        self.names_changed += 1;
+        let first = self.first_segment();
+        let epochs = self.advance_start(first)?;
+        for (_, path) in snapshots.iter().filter(|(at, _)| *at < first) {
+            best_effort(removal.take(&*self.disk, path))?;
+        }
+        Ok(Retained { deleted: due, removal, epochs })
     }
 }

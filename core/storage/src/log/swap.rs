@@ -6,11 +6,12 @@ use std::path::Path;
 
 use minikafka_model::Offset;
 
+use super::Extent;
 use super::removal::remove;
 use crate::disk::{Disk, OpenMode};
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, unless_damaged};
 use crate::segment::names::SegmentFile;
-use crate::segment::walk::{HeaderWalk, Place};
+use crate::segment::walk::{HeaderWalk, NEVER, Place};
 
 const CLEANED: &str = ".cleaned";
 const SWAP: &str = ".swap";
@@ -36,7 +37,8 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
         let of_finished =
             |name: &str| SegmentFile::parse(name).is_some_and(|(base, _)| finished.contains(&base));
         let keep = entry.name.strip_suffix(SWAP).is_some_and(of_finished);
-        if (entry.name.ends_with(CLEANED) || entry.name.ends_with(SWAP)) && !keep {
+        let outdated = !finished.is_empty() && Extent::parse(&entry.name).is_some();
+        if outdated || ((entry.name.ends_with(CLEANED) || entry.name.ends_with(SWAP)) && !keep) {
             remove(disk, &dir.join(&entry.name))?;
         }
     }
@@ -44,7 +46,7 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
         let last = last_offset(disk, dir, *base)?;
         for entry in &entries {
             if let Some((old, kind)) = SegmentFile::parse(&entry.name)
-                && kind != SegmentFile::Snapshot
+                && !SegmentFile::PRODUCER_STATE.contains(&kind)
                 && old >= *base
                 && last.is_some_and(|last| old <= last)
             {
@@ -65,9 +67,9 @@ fn last_offset(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<Option<Offse
     let path = dir.join(format!("{:020}.{}{SWAP}", base.0, SegmentFile::Log.suffix()));
     let file = disk.open(&path, OpenMode::Read).at(DiskOp::Open, &path)?;
     let size = file.size().at(DiskOp::Read, &path)?;
-    let mut walk = HeaderWalk::new(&*file, &path, base, size, Place { position: 0, offset: base });
+    let mut walk = HeaderWalk::new(&*file, &path, base, NEVER, size, Place { position: 0, offset: base });
     let mut last = None;
-    while let Ok(Some((_, header))) = walk.next() {
+    while let Some(Some((_, header))) = unless_damaged(walk.next())? {
         last = Some(header.last_offset());
     }
     Ok(last)

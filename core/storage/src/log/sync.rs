@@ -1,4 +1,4 @@
-//! Syncing, and the orderly end. A failed sync is final: it is never retried.
+//! Syncing, and the orderly end. A failed sync of log data is final: it is never retried.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use minikafka_model::Offset;
 
 use super::{EpochCheckpoint, Log, LogFolder};
 use crate::disk::{Disk, OpenMode};
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, Reach};
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 
@@ -62,10 +62,17 @@ impl SyncPlan {
     /// Does it.
     ///
     /// # Errors
-    /// [`LogError::Deleted`]: nothing is left to be synced. Or the disk refuses: the log takes no more appends then, and the directory is
-    /// to be taken offline, for what a failed sync was about may be gone from memory, and the next sync would report success.
+    /// [`LogError::Deleted`] if nothing is left to sync. After resource exhaustion the plan can be run again.
+    /// Any other disk error is final: the dirty pages may be gone, and the next sync would report success.
     pub fn run(&self) -> Result<Synced, LogError> {
-        self.sync().inspect_err(|_| self.failed.store(true, Ordering::Release))
+        if self.failed.load(Ordering::Acquire) {
+            return Err(LogError::Offline { dir: self.dir.to_path_buf() });
+        }
+        self.sync().map_err(|error| self.dir.classify(&*self.disk, error)).inspect_err(|error| {
+            if error.reach() == Reach::Directory {
+                self.failed.store(true, Ordering::Release);
+            }
+        })
     }
 
     fn sync(&self) -> Result<Synced, LogError> {
@@ -73,6 +80,7 @@ impl SyncPlan {
             segment.log.sync().at(DiskOp::Sync, &segment.path)?;
             segment.cuts_synced.fetch_max(*cuts, Ordering::AcqRel);
         }
+        self.sealed.iter().try_for_each(|segment| segment.save_indexes(0))?;
         self.dir.within(|| self.sync_names())?;
         for segment in &self.sealed {
             segment.indexes_synced.store(true, Ordering::Release);
@@ -84,7 +92,8 @@ impl SyncPlan {
     fn sync_names(&self) -> Result<(), LogError> {
         for path in &self.paths {
             match self.disk.open(path, OpenMode::ReadWrite) {
-                Ok(file) => file.sync().at(DiskOp::Sync, path)?,
+                // These files are checked when they are read, so lost pages are no worse than a failed write.
+                Ok(file) => file.sync().at(DiskOp::Write, path)?,
                 // Retention was faster.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(source) => return Err(LogError::Io { op: DiskOp::Open, path: path.clone(), source }),
@@ -123,17 +132,14 @@ impl Log {
             segment.base < newest && !segment.indexes_synced.load(Ordering::Acquire)
         };
         let sealed: Vec<Arc<Segment>> = self.segments.iter().filter(stale).map(Arc::clone).collect();
-        if upto <= self.recovery_point && sealed.is_empty() {
+        if self.dir.is_read_only() || (upto <= self.recovery_point && sealed.is_empty()) {
             return None;
         }
         let mut paths: Vec<PathBuf> = Vec::new();
         for segment in &sealed {
-            paths.extend(
-                [SegmentFile::Index, SegmentFile::TimeIndex].map(|kind| kind.path(&self.dir, segment.base)),
-            );
-        }
-        if !sealed.is_empty() {
-            paths.push(SegmentFile::Snapshot.path(&self.dir, newest));
+            let next = self.segments[self.segments.partition_point(|it| it.base <= segment.base)].base;
+            paths.extend(SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, segment.base)));
+            paths.extend(SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, next)));
         }
         Some(SyncPlan {
             disk: Arc::clone(&self.disk),
@@ -180,15 +186,14 @@ impl Log {
     /// # Errors
     /// The disk refuses: the directory must not be marked as cleanly stopped.
     pub fn close(mut self) -> Result<Offset, LogError> {
-        self.check_online()?;
-        let newest = Arc::clone(self.newest());
-        self.tail.seal(&newest)?;
-        if self.end > self.start {
-            self.write_snapshot(self.end)?;
-        }
-        let indexes =
-            [SegmentFile::Index, SegmentFile::TimeIndex].map(|kind| kind.path(&self.dir, newest.base));
-        let snapshot = SegmentFile::Snapshot.path(&self.dir, self.end);
+        self.modify(|log| {
+            log.discard_partial_write()?;
+            log.newest().seal()?;
+            log.save_pending_snapshot()?;
+            if log.end > log.first_segment() { log.write_snapshot(log.end) } else { Ok(()) }
+        })?;
+        let indexes = SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, self.newest().base));
+        let snapshot = SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, self.end));
         let mut plan = self.sync_plan(SyncUpto::End).unwrap_or_else(|| SyncPlan {
             disk: Arc::clone(&self.disk),
             dir: Arc::clone(&self.dir),
@@ -203,7 +208,12 @@ impl Log {
             records: 0,
             generation: self.generation.load(Ordering::Acquire),
         });
-        plan.paths.extend(indexes.into_iter().chain([snapshot]));
+        plan.paths.extend(indexes.into_iter().chain(snapshot));
+        // A clean start trusts the file sizes, so a truncation at the recovery point must be durable too.
+        if plan.segments.is_empty() {
+            let cut = self.segments.iter().filter(|segment| segment.cut_pending());
+            plan.segments.extend(cut.map(|segment| (Arc::clone(segment), 0)));
+        }
         plan.names_due = true;
         // A note of a truncation stays until the recovery point is known to be checkpointed: the next clean start drops it.
         plan.run().map(|synced| synced.upto)

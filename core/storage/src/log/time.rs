@@ -1,12 +1,12 @@
 //! Finding records by their time (ListOffsets).
 
-use minikafka_model::batch::{BatchHeader, Records};
+use minikafka_model::batch::Records;
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use super::LogReader;
-use crate::error::{At, Damage, DiskOp, LogError};
+use crate::error::{LogError, unless_damaged};
 use crate::segment::Segment;
-use crate::segment::walk::{Place, WalkError};
+use crate::segment::walk::Place;
 
 /// A record found by its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,13 +39,18 @@ impl LogReader {
     fn find_time(&self, time: WallMs) -> Result<Option<TimeHit>, LogError> {
         for (at, segment) in self.segments.iter().enumerate() {
             let next = self.segments.get(at + 1).map_or(self.end, |next| next.base);
-            if next <= self.start || segment.largest()?.is_none_or(|largest| largest.timestamp < time.0) {
+            if next <= self.start {
                 continue;
             }
-            let from = match segment.before_time(time.0)? {
-                Some(entry) => Offset(segment.base.0 + i64::from(entry.relative)).max(self.start),
-                None => segment.base.max(self.start),
-            };
+            // A damaged segment is searched, because the record may precede the damage.
+            let largest = unless_damaged(segment.largest())?;
+            if largest.is_some_and(|largest| largest.is_none_or(|largest| largest.timestamp < time.0)) {
+                if segment.dir.is_read_only() {
+                    segment.check_reaches(next)?;
+                }
+                continue;
+            }
+            let from = segment.before_time(time.0)?.max(self.start);
             let found = self.search(segment, from, |timestamp| timestamp >= time.0)?;
             if found.is_some() {
                 return Ok(found);
@@ -67,9 +72,7 @@ impl LogReader {
         }
         let Some((timestamp, at)) = best else { return Ok(None) };
         let segment = &self.segments[at];
-        let from = segment
-            .largest()?
-            .map_or(segment.base, |entry| Offset(segment.base.0 + i64::from(entry.relative)));
+        let from = segment.largest()?.map_or(segment.base, |entry| segment.absolute(entry.relative));
         self.search(segment, from.max(self.start), |record| record >= timestamp)
     }
 
@@ -82,37 +85,20 @@ impl LogReader {
         wanted: impl Fn(i64) -> bool,
     ) -> Result<Option<TimeHit>, LogError> {
         let Some((position, first)) = segment.locate(from)? else { return Ok(None) };
-        let mut walk = segment.headers_from(Place { position, offset: first.base_offset });
-        while let Some((position, header)) = walk.next().map_err(WalkError::unreadable)? {
-            if header.base_offset >= self.end {
-                break;
+        let mut scan = segment.batches_from(Place::of(position, &first));
+        while scan.place().offset < self.end
+            && let Some((position, header, bytes)) = self.next_batch(segment, &mut scan)?
+        {
+            if !wanted(header.max_timestamp) {
+                continue;
             }
-            if wanted(header.max_timestamp)
-                && let Some(hit) = self.search_batch(segment, position, &header, &wanted)?
-            {
-                return Ok(Some(hit));
-            }
-        }
-        Ok(None)
-    }
-
-    fn search_batch(
-        &self,
-        segment: &Segment,
-        position: u64,
-        header: &BatchHeader,
-        wanted: &impl Fn(i64) -> bool,
-    ) -> Result<Option<TimeHit>, LogError> {
-        let damaged = |why: String| {
-            let path = segment.path.clone();
-            LogError::Unreadable(Damage { path, position, offset: header.base_offset, why })
-        };
-        let bytes = segment.log.read_bytes_at(position, header.size).at(DiskOp::Read, &segment.path)?;
-        for record in Records::of(&bytes).map_err(|error| damaged(error.to_string()))? {
-            let record = record.map_err(|error| damaged(error.to_string()))?;
-            if record.offset >= self.start && wanted(record.timestamp) {
-                let (timestamp, offset) = (WallMs(record.timestamp), record.offset);
-                return Ok(Some(TimeHit { timestamp, offset, leader_epoch: header.leader_epoch }));
+            let damaged = |why: String| segment.unreadable(Place::of(position, &header), why);
+            for record in Records::of(&bytes).map_err(|error| damaged(error.to_string()))? {
+                let record = record.map_err(|error| damaged(error.to_string()))?;
+                if record.offset >= self.start && wanted(record.timestamp) {
+                    let (timestamp, offset) = (WallMs(record.timestamp), record.offset);
+                    return Ok(Some(TimeHit { timestamp, offset, leader_epoch: header.leader_epoch }));
+                }
             }
         }
         Ok(None)

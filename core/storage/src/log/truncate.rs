@@ -6,14 +6,15 @@ use std::sync::atomic::Ordering;
 
 use minikafka_model::{Offset, WallMs};
 
-use super::removal::{Removal, remove};
-use super::{EpochCheckpoint, Log};
+use super::removal::{Removal, mark_deleted, remove, segment_files};
+use super::{EpochCheckpoint, Log, Opening};
 use crate::checkpoint::{FileWrite, entries, malformed, numbered, read_text};
-use crate::disk::{Disk, OpenMode};
-use crate::error::{At, DiskOp, LogError};
+use crate::disk::{Disk, File, OpenMode};
+use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
-use crate::segment::tail::Tail;
+use crate::segment::tail::{Tail, create_log_file};
+use crate::segment::walk::Place;
 
 /// What a truncation did.
 #[derive(Debug)]
@@ -35,19 +36,31 @@ pub struct Truncated {
 /// the log shorter than it claims to be durable, which else means loss.
 pub(super) const TRUNCATION_NOTE: &str = "minikafka-truncation-checkpoint";
 
-fn note_path(dir: &Path) -> PathBuf {
+pub(super) fn note_path(dir: &Path) -> PathBuf {
     dir.join(TRUNCATION_NOTE)
 }
 
-/// The offset of the note, if there is one.
-pub(super) fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, LogError> {
+/// The offset in the truncation checkpoint. An unreadable one is ignored, which errs on the safe side: a log
+/// that ends below its recovery point then counts as damaged.
+fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, LogError> {
     let path = note_path(dir);
-    let Some(text) = read_text(disk, &path)? else { return Ok(None) };
-    let offsets = entries(&path, &text, |line, fields| match fields {
-        [offset] => numbered(&path, line, offset, "offset").map(Offset),
-        _ => Err(malformed(&path, line, "an entry is an offset")),
-    })?;
-    offsets.first().copied().map(Some).ok_or_else(|| malformed(&path, 2, "an offset is wanted"))
+    let offsets = read_text(disk, &path).and_then(|text| {
+        entries(&path, &text.unwrap_or_default(), |line, fields| match fields {
+            [offset] => numbered(&path, line, offset, "offset").map(Offset),
+            _ => Err(malformed(&path, line, "an entry is an offset")),
+        })
+    });
+    match offsets {
+        Err(LogError::Malformed { .. } | LogError::NewerFormat { .. }) => Ok(None),
+        offsets => Ok(offsets?.first().copied().filter(|offset| offset.0 >= 0)),
+    }
+}
+
+/// The offset below which the log must be complete: the checkpointed recovery point, or a later truncation.
+pub(super) fn synced_upto(disk: &dyn Disk, dir: &Path, opening: &Opening) -> Result<Offset, LogError> {
+    let claimed = opening.recovery_point.unwrap_or(Offset::ZERO).max(Offset::ZERO);
+    let note = if opening.clean { None } else { read_truncation_note(disk, dir)? };
+    Ok(note.map_or(claimed, |note| note.min(claimed)))
 }
 
 impl Log {
@@ -55,7 +68,7 @@ impl Log {
     /// the epochs that began there do (KAFKA-10706); below the oldest segment the log begins anew at `to`. The recovery point falls with the log end.
     ///
     /// # Errors
-    /// The disk refuses; the directory is to be taken offline.
+    /// A disk operation fails or the log is damaged. After resource exhaustion no record was removed.
     pub fn truncate_to(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
         self.check_online()?;
         if to >= self.end {
@@ -66,7 +79,7 @@ impl Log {
         if to < self.first_segment() {
             return self.truncate_fully_at(to, now);
         }
-        self.cut(to, now).inspect_err(|_| self.fail())
+        self.modify(|log| log.cut(to, now))
     }
 
     /// Drops epochs that began at the log end and have no record: of a leader that wrote nothing, or of a first batch that was not
@@ -85,16 +98,33 @@ impl Log {
         let segment = Arc::clone(&self.segments[keep - 1]);
         let position = segment.locate(to)?.map_or(segment.size(), |(position, _)| position);
         let end = segment.offset_at(position)?;
+        let shortened = Arc::new(segment.prefix(Place { position, offset: end })?);
+        let tail = Tail::resume(&shortened, now)?;
+        let segments = [&self.segments[..keep - 1], &[Arc::clone(&shortened)]].concat();
+        let (producers, _) = self.restore_producers(&segments, end, now)?;
+        let transactions = self.transaction_index_cut(segment.base, end)?;
+        let mut files: Vec<PathBuf> =
+            self.snapshot_files(|at| at > end)?.into_iter().map(|(_, path)| path).collect();
+        files.extend(self.segments[keep..].iter().rev().flat_map(|segment| segment_files(segment)));
+
         self.note_truncation(end)?;
-        self.generation.fetch_add(1, Ordering::AcqRel);
-        let removal = self.drop_segments(keep)?;
-        cut_segment(&segment, position, end)?;
-        self.tail = Tail::reopen(&segment, &self.config, now)?;
+        self.recovery_point = self.recovery_point.min(end);
+        let removal = self.replace_segments(keep - 1, &files, || {
+            // Outdated entries must not survive if the index files cannot be rewritten.
+            for kind in SegmentFile::INDEXES {
+                remove(&*segment.disk, &kind.path(&segment.dir, segment.base))?;
+            }
+            shortened.cut_file()
+        })?;
+        self.segments = Arc::new(segments);
+        self.producers = producers;
+        self.pending_snapshot.take_if(|(at, _)| *at > end);
         self.start = self.start.min(end);
         self.end = end;
-        self.recovery_point = self.recovery_point.min(end);
-        self.cut_transaction_index(segment.base, end)?;
-        self.rebuild_producers(now)?;
+        self.activate(tail)?;
+        if let Some(FileCut { file, path, len }) = transactions {
+            best_effort(file.set_len(len).at(DiskOp::SetLen, &path))?;
+        }
         let changed = self.epochs.truncate_end(end);
         if changed {
             self.epoch_file.changed();
@@ -106,38 +136,41 @@ impl Log {
     /// Drops everything and begins anew at `at`: a follower whose position the leader does not have.
     ///
     /// # Errors
-    /// The disk refuses; the directory is to be taken offline.
+    /// A disk operation fails or the log is damaged. After resource exhaustion no record was removed.
     pub fn truncate_fully_at(&mut self, at: Offset, now: WallMs) -> Result<Truncated, LogError> {
-        self.check_online()?;
-        self.drop_all(at, now).inspect_err(|_| self.fail())
+        self.modify(|log| log.drop_all(at, now))
     }
 
     fn drop_all(&mut self, at: Offset, now: WallMs) -> Result<Truncated, LogError> {
         let (from, bytes) = (self.end, self.size());
-        // Until the new segment exists the folder may be found empty: a log from 0 on.
+        let mut files: Vec<PathBuf> = self.extent.iter().map(|extent| extent.path(&self.dir)).collect();
+        let snapshots = self.snapshot_files(|_| true)?;
+        files.extend(self.segments.iter().rev().flat_map(|segment| segment_files(segment)));
+        files.extend(snapshots.into_iter().map(|(_, path)| path));
+        let temporary = self.dir.join("segment.tmp");
+        let file = create_log_file(&*self.disk, &temporary, &self.config)?;
+        let interval = self.config.index_interval_bytes;
+        let segment = Segment::new(&self.disk, &self.dir, at, file, 0, interval, Some(Default::default()));
+
+        // Until the new segment has its name, a crash leaves an empty directory: a log that ends at 0.
         self.note_truncation(Offset::ZERO)?;
-        self.generation.fetch_add(1, Ordering::AcqRel);
-        let removal = self.drop_segments(0)?;
-        let (segment, tail) =
-            Tail::create(&self.disk, &self.dir, at, &self.config, self.prepared.take(), now)?;
+        self.recovery_point = Offset::ZERO;
+        let removal = self.replace_segments(0, &files, || {
+            segment.disk.rename(&temporary, &segment.path).at(DiskOp::Rename, &segment.path)
+        })?;
         self.segments = Arc::new(vec![Arc::new(segment)]);
-        self.tail = tail;
-        self.names_changed += 1;
         (self.start, self.end) = (at, at);
-        self.recovery_point = self.recovery_point.min(at);
-        self.rebuild_producers(now)?;
+        // The old state would reject the next batch of every producer that wrote between `from` and `at`.
+        self.producers.clear();
+        (self.extent, self.pending_snapshot) = (None, None);
+        self.dir.set_contiguous_from(Offset::ZERO);
+        self.activate(Tail::new(now))?;
         let changed = self.epochs.clear();
         if changed {
             self.epoch_file.changed();
         }
         let epochs = changed.then(|| self.epoch_checkpoint());
         Ok(Truncated { from, end: at, bytes, removal, epochs })
-    }
-
-    /// An empty log begins anew with a batch that starts before its end.
-    pub(super) fn begin_anew(&mut self, base: Offset, now: WallMs) -> Result<(), LogError> {
-        let truncated = self.truncate_fully_at(base, now)?;
-        truncated.removal.run(&*self.disk).inspect_err(|_| self.fail())
     }
 
     /// Moves the log start up; segments below go with the next [`Log::retain`]. The caller has made sure that `to` is not above the
@@ -160,19 +193,35 @@ impl Log {
         Ok(Some(self.epoch_checkpoint()))
     }
 
-    /// Renames the files of all segments from the `keep`th on, the newest first, and makes that durable: what is cut afterwards must
-    /// not be found with later segments behind it.
-    fn drop_segments(&mut self, keep: usize) -> Result<Removal, LogError> {
-        let mut removal = Removal::default();
-        if keep == self.segments.len() {
-            return Ok(removal);
+    /// Retires the segments from index `from` on, durably renames `files` for removal, and then runs `commit`,
+    /// the step that cannot be undone. If resources are lacking, the files get their names back.
+    fn replace_segments(
+        &mut self,
+        from: usize,
+        files: &[PathBuf],
+        commit: impl FnOnce() -> Result<(), LogError>,
+    ) -> Result<Removal, LogError> {
+        self.names_changed += 1;
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.segments[from..].iter().for_each(|segment| segment.set_retired(true));
+        let mut renamed = Vec::new();
+        let mut outcome = files.iter().try_for_each(|path| {
+            renamed.extend(mark_deleted(&*self.disk, path)?.map(|to| (path, to)));
+            Ok(())
+        });
+        if !renamed.is_empty() {
+            outcome = outcome.and_then(|()| self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir));
         }
-        for segment in self.segments[keep..].iter().rev() {
-            removal.take_segment(&*self.disk, &self.dir, segment.base)?;
+        let Err(error) = outcome.and_then(|()| commit()) else {
+            return Ok(Removal { paths: renamed.into_iter().map(|(_, to)| to).collect() });
+        };
+        if error.is_resource_exhaustion() {
+            if renamed.iter().rev().any(|(path, to)| self.disk.rename(to, path).is_err()) {
+                return Err(LogError::Offline { dir: self.dir.to_path_buf() });
+            }
+            self.segments[from..].iter().for_each(|segment| segment.set_retired(false));
         }
-        Arc::make_mut(&mut self.segments).truncate(keep);
-        self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
-        Ok(removal)
+        Err(error)
     }
 
     /// Leaves the note, if the cut goes below the recovery point.
@@ -182,7 +231,8 @@ impl Log {
         }
         let known = if self.truncation_noted { read_truncation_note(&*self.disk, &self.dir)? } else { None };
         if known.is_some_and(|known| known <= end) {
-            return Ok(());
+            // The attempt that wrote it may have failed before this step.
+            return self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir);
         }
         self.truncation_noted = true;
         FileWrite { path: note_path(&self.dir), bytes: format!("0\n1\n{end}\n").into_bytes() }
@@ -209,31 +259,23 @@ impl Log {
         Ok(())
     }
 
-    /// Drops the entries of transactions whose marker was cut off. The file is Kafka's; we do not add to it yet.
-    fn cut_transaction_index(&self, base: Offset, end: Offset) -> Result<(), LogError> {
+    /// Where to cut a transaction index written by Kafka, to drop the entries whose marker is truncated.
+    fn transaction_index_cut(&self, base: Offset, end: Offset) -> Result<Option<FileCut>, LogError> {
         /// Version i16, producer, first and last offset, last stable offset.
         const ENTRY: usize = 34;
         let path = SegmentFile::TransactionIndex.path(&self.dir, base);
-        let Some(mut bytes) = crate::checkpoint::read_small(&*self.disk, &path)? else { return Ok(()) };
+        let Some(bytes) = crate::checkpoint::read_small(&*self.disk, &path)? else { return Ok(None) };
         let last =
             |entry: &[u8]| entry[18..26].iter().fold(0i64, |value, byte| (value << 8) | i64::from(*byte));
         let keep = bytes.chunks_exact(ENTRY).take_while(|entry| last(entry) < end.0).count() * ENTRY;
-        if keep < bytes.len() {
-            bytes.truncate(keep);
-            let file = self.disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
-            file.set_len(keep as u64).at(DiskOp::SetLen, &path)?;
-        }
-        Ok(())
+        let file = self.disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
+        Ok(Some(FileCut { file, path, len: keep as u64 }))
     }
 }
 
-/// Cuts the file and the indexes of a segment.
-pub(super) fn cut_segment(segment: &Segment, position: u64, end: Offset) -> Result<(), LogError> {
-    segment.with_indexes(|_| ())?;
-    segment.cuts.fetch_add(1, Ordering::AcqRel);
-    segment.log.set_len(position).at(DiskOp::SetLen, &segment.path)?;
-    segment.set_size(position);
-    let relative = end.since(segment.base).clamp(0, i64::from(u32::MAX)) as u32;
-    segment.change_indexes(|indexes| indexes.truncate(relative, position));
-    segment.find_largest()
+/// An open file and the length to cut it to.
+struct FileCut {
+    file: Arc<dyn File>,
+    path: PathBuf,
+    len: u64,
 }

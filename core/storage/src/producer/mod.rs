@@ -1,6 +1,7 @@
 //! What a partition knows of the idempotent producers that wrote to it (Kafka semantics 9).
 
 mod snapshot;
+mod window;
 
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotEntry, SnapshotError, snapshot_from_bytes, snapshot_to_bytes};
 
@@ -12,6 +13,9 @@ use minikafka_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Wa
 
 /// How many batches of a producer are remembered: as many as a client may have in flight.
 pub const WINDOW: usize = 5;
+
+/// The most producers per partition for which a refused first batch is remembered.
+const MAX_REFUSED: usize = 1024;
 
 /// One batch of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +38,7 @@ impl ProducerBatch {
 
     /// Offset of its first record.
     pub fn base_offset(&self) -> Offset {
-        Offset(self.last_offset.0 - i64::from(self.offset_delta))
+        Offset(self.last_offset.0.saturating_sub(i64::from(self.offset_delta)))
     }
 }
 
@@ -129,6 +133,10 @@ impl ProducerRefusal {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: BTreeMap<ProducerId, ProducerEntry>,
+    /// When each producer last appended, by the broker's clock.
+    last_append: BTreeMap<ProducerId, WallMs>,
+    /// For producers without an entry, the earliest batch that was refused with a retriable error.
+    refused: BTreeMap<ProducerId, (ProducerEpoch, Sequence)>,
 }
 
 impl ProducerStates {
@@ -142,8 +150,15 @@ impl ProducerStates {
         let Some(producer) = batch.producer_id.filter(|_| !batch.is_control()) else {
             return ProducerVerdict::Accept;
         };
-        let Some(entry) = self.entries.get(&producer) else { return ProducerVerdict::Accept };
         let (epoch, first, last) = (batch.producer_epoch, batch.base_sequence, batch.last_sequence());
+        let Some(entry) = self.entries.get(&producer) else {
+            return match self.overtaken(producer, batch) {
+                Some(expected) => {
+                    ProducerVerdict::Refuse(ProducerRefusal::OutOfOrder { producer, epoch, first, expected })
+                }
+                None => ProducerVerdict::Accept,
+            };
+        };
         if epoch == entry.epoch {
             let same =
                 |known: &&ProducerBatch| known.first_sequence() == first && known.last_sequence == last;
@@ -168,6 +183,38 @@ impl ProducerStates {
             return ProducerVerdict::Accept;
         }
         ProducerVerdict::Refuse(ProducerRefusal::OutOfOrder { producer, epoch, first, expected })
+    }
+
+    /// The first sequence of a refused batch that `batch` would overtake.
+    fn overtaken(&self, producer: ProducerId, batch: &BatchHeader) -> Option<Sequence> {
+        let (epoch, refused) = *self.refused.get(&producer)?;
+        let ahead = batch.base_sequence.0.wrapping_sub(refused.0) & i32::MAX;
+        (epoch == batch.producer_epoch && (1..i32::MAX / 2).contains(&ahead)).then_some(refused)
+    }
+
+    pub(crate) fn batch_refused(&mut self, batch: &BatchHeader) {
+        if let Some(producer) = batch.producer_id
+            && !self.entries.contains_key(&producer)
+            && self.overtaken(producer, batch).is_none()
+        {
+            self.refused.insert(producer, (batch.producer_epoch, batch.base_sequence));
+            if self.refused.len() > MAX_REFUSED {
+                self.refused.pop_first();
+            }
+        }
+    }
+
+    /// As [`ProducerStates::appended`], and keeps the producer from expiring however old its timestamps are.
+    pub(crate) fn appended_at(&mut self, header: &BatchHeader, bytes: &Bytes, now: WallMs) {
+        self.appended(header, bytes);
+        if let Some(producer) = header.producer_id {
+            self.last_append.insert(producer, now);
+            self.refused.remove(&producer);
+        }
+    }
+
+    pub(crate) fn all_active_at(&mut self, time: WallMs) {
+        self.last_append = self.entries.keys().map(|producer| (*producer, time)).collect();
     }
 
     /// Remembers a batch that was appended, on leaders and followers alike. `bytes` is the whole batch; only of control batches more
@@ -210,19 +257,23 @@ impl ProducerStates {
         entry.transaction_start = None;
     }
 
-    /// Forgets producers that have not written for `after_ms`, by the timestamps of their records as Kafka does; never one with an
-    /// open transaction. Returns how many.
+    /// Forgets producers whose last append and last record timestamp are both `after_ms` old, unless they have
+    /// an open transaction. Returns how many.
     pub fn expire(&mut self, now: WallMs, after_ms: i64) -> usize {
         let before = self.entries.len();
-        self.entries.retain(|_, entry| {
-            entry.transaction_start.is_some() || now.0.saturating_sub(entry.last_timestamp) < after_ms
+        let recent = |time: i64| now.0.saturating_sub(time) < after_ms;
+        self.last_append.retain(|_, time| recent(time.0));
+        self.entries.retain(|producer, entry| {
+            entry.transaction_start.is_some()
+                || recent(entry.last_timestamp)
+                || self.last_append.contains_key(producer)
         });
         before - self.entries.len()
     }
 
     /// Forgets all.
     pub fn clear(&mut self) {
-        self.entries.clear();
+        *self = ProducerStates::default();
     }
 
     /// What a snapshot keeps: of each producer its newest batch.
@@ -248,7 +299,7 @@ impl ProducerStates {
             entry.transaction_start = snapshot.transaction_start;
             (snapshot.producer, entry)
         };
-        ProducerStates { entries: entries.into_iter().map(entry).collect() }
+        ProducerStates { entries: entries.into_iter().map(entry).collect(), ..ProducerStates::default() }
     }
 }
 

@@ -3,6 +3,9 @@
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{Offset, WallMs};
 
+use super::walk::Place;
+use crate::error::{Damage, LogError};
+
 /// Bytes of an entry of `.index`.
 pub(crate) const OFFSET_ENTRY_BYTES: usize = 8;
 /// Bytes of an entry of `.timeindex`.
@@ -38,6 +41,22 @@ pub(crate) fn preallocated(bytes: u32, entry: usize) -> u64 {
     u64::from(bytes) / entry as u64 * entry as u64
 }
 
+/// A damaged range of a segment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Hole {
+    pub(crate) damage: Damage,
+    /// The next intact batch, if one could be located.
+    pub(crate) resume: Option<Place>,
+}
+
+/// How many entries the index files hold, and the size in bytes that they are padded to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Saved {
+    pub(crate) offsets: usize,
+    pub(crate) times: usize,
+    pub(crate) preallocated: u32,
+}
+
 /// Both indexes of a segment in memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Indexes {
@@ -45,9 +64,17 @@ pub(crate) struct Indexes {
     pub(crate) times: Vec<TimeEntry>,
     /// The largest timestamp of the segment; may not have an entry yet.
     pub(crate) largest: Option<TimeEntry>,
+    /// The damage that a rebuild found, in file order.
+    pub(crate) holes: Vec<Hole>,
+    /// `None` if the files must be written from the start.
+    pub(crate) saved: Option<Saved>,
 }
 
 impl Indexes {
+    pub(crate) fn check_intact(&self) -> Result<(), LogError> {
+        self.holes.first().map_or(Ok(()), |hole| Err(LogError::Unreadable(hole.damage.clone())))
+    }
+
     /// Adds what a batch at `position` calls for. `since` counts the bytes since the last entry, without this batch.
     pub(crate) fn batch(
         &mut self,
@@ -97,6 +124,8 @@ impl Indexes {
         self.offsets.retain(|entry| entry.relative < relative && u64::from(entry.position) < position);
         self.times.retain(|entry| entry.relative < relative);
         self.largest = self.times.last().copied();
+        self.holes.retain(|hole| hole.damage.position < position);
+        self.saved = None;
     }
 }
 

@@ -17,15 +17,20 @@ pub(crate) enum SegmentFile {
     TransactionIndex,
     /// State of the producers at that offset.
     Snapshot,
+    /// The recent batches of the producers in that snapshot.
+    Window,
 }
 
 impl SegmentFile {
-    const ALL: [SegmentFile; 5] = [
+    pub(crate) const PRODUCER_STATE: [SegmentFile; 2] = [SegmentFile::Snapshot, SegmentFile::Window];
+    pub(crate) const INDEXES: [SegmentFile; 2] = [SegmentFile::Index, SegmentFile::TimeIndex];
+    const ALL: [SegmentFile; 6] = [
         SegmentFile::Log,
         SegmentFile::Index,
         SegmentFile::TimeIndex,
         SegmentFile::TransactionIndex,
         SegmentFile::Snapshot,
+        SegmentFile::Window,
     ];
 
     /// The suffix, without the dot.
@@ -36,6 +41,7 @@ impl SegmentFile {
             SegmentFile::TimeIndex => "timeindex",
             SegmentFile::TransactionIndex => "txnindex",
             SegmentFile::Snapshot => "snapshot",
+            SegmentFile::Window => "window",
         }
     }
 

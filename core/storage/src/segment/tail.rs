@@ -1,36 +1,29 @@
-//! The write side of the newest segment: its files are made, filled, trimmed and sealed here.
+//! The write side of the active segment.
 
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{Offset, WallMs};
 
 use super::Segment;
-use super::index::{
-    Indexes, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, offsets_to_bytes, preallocated, times_to_bytes,
-};
+use super::index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 use super::names::SegmentFile;
 use crate::config::LogConfig;
 use crate::disk::{Disk, File, OpenMode};
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::log::LogFolder;
 
-/// Index entries that are collected before they are written: one write more per append would cost more than the loss of them, as
-/// the indexes of the newest segment are rebuilt after a crash.
+/// Index entries are written in groups of this size. Those lost in a crash are rebuilt by recovery.
 const INDEX_BACKLOG: usize = 128;
-const PREPARED: &str = "prepared";
+const PREPARED_LOG: &str = "prepared.log";
 
-/// Files of a segment that has no base yet, made ahead of the roll that will need them.
+/// Proof that the file of the next segment was created ahead of the roll. Holds no descriptor.
 #[derive(Debug)]
-pub struct PreparedSegment {
-    log: Arc<dyn File>,
-    index: Arc<dyn File>,
-    times: Arc<dyn File>,
-}
+pub struct PreparedSegment(());
 
-/// Makes the files of the next segment. To be run without the lock of the log.
+/// Creates the file of the next segment. To be run without the lock of the log.
 #[derive(Debug)]
 pub struct SegmentPreparation {
     disk: Arc<dyn Disk>,
@@ -38,13 +31,9 @@ pub struct SegmentPreparation {
     config: LogConfig,
 }
 
-fn prepared_path(dir: &Path, kind: SegmentFile) -> PathBuf {
-    dir.join(format!("{PREPARED}.{}", kind.suffix()))
-}
-
-/// Whether a name is one of a prepared segment.
+/// Whether a file belongs to a prepared segment.
 pub(crate) fn is_prepared(name: &str) -> bool {
-    name.strip_prefix(PREPARED).is_some_and(|rest| rest.starts_with('.'))
+    name.starts_with("prepared.")
 }
 
 impl SegmentPreparation {
@@ -52,123 +41,90 @@ impl SegmentPreparation {
         SegmentPreparation { disk: Arc::clone(disk), dir: Arc::clone(dir), config: config.clone() }
     }
 
-    /// Makes the files, to be handed to [`Log::install_next`](crate::Log::install_next).
+    /// Creates the file. Pass the result to [`Log::install_next`](crate::Log::install_next).
     ///
     /// # Errors
-    /// The disk refuses, or the log was deleted meanwhile.
+    /// A disk operation fails, or the log was deleted meanwhile.
     pub fn run(&self) -> Result<PreparedSegment, LogError> {
-        self.dir.within(|| make(&*self.disk, &self.config, |kind| prepared_path(&self.dir, kind)))
+        self.dir
+            .within(|| create_log_file(&*self.disk, &self.dir.join(PREPARED_LOG), &self.config))
+            .map_err(|error| self.dir.classify(&*self.disk, error))?;
+        Ok(PreparedSegment(()))
     }
 }
 
-fn make(
+/// Creates an empty segment file, and reserves its space if that is configured and available.
+pub(crate) fn create_log_file(
     disk: &dyn Disk,
+    path: &Path,
     config: &LogConfig,
-    path: impl Fn(SegmentFile) -> PathBuf,
-) -> Result<PreparedSegment, LogError> {
-    let open = |kind, len| {
-        let path = path(kind);
-        let file = disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
-        if len > 0 {
-            file.set_len(len).at(DiskOp::SetLen, &path)?;
-        }
-        Ok((file, path))
-    };
-    let (log, log_path) = open(SegmentFile::Log, 0)?;
-    if config.preallocate {
-        log.allocate(u64::from(config.segment_bytes)).at(DiskOp::Write, &log_path)?;
+) -> Result<Arc<dyn File>, LogError> {
+    let file = disk.open(path, OpenMode::Create).at(DiskOp::Create, path)?;
+    if config.preallocate
+        && best_effort(file.allocate(u64::from(config.segment_bytes)).at(DiskOp::Write, path))?.is_none()
+    {
+        // A partial reservation would hold all the space that is left.
+        best_effort(file.set_len(0).at(DiskOp::SetLen, path))?;
     }
-    let bytes = config.segment_index_bytes;
-    let (index, _) = open(SegmentFile::Index, preallocated(bytes, OFFSET_ENTRY_BYTES))?;
-    let (times, _) = open(SegmentFile::TimeIndex, preallocated(bytes, TIME_ENTRY_BYTES))?;
-    Ok(PreparedSegment { log, index, times })
+    Ok(file)
 }
 
-/// The write side.
+/// Creates an empty segment, from the prepared file if there is one. Resource exhaustion leaves no segment
+/// file behind.
+pub(crate) fn create_segment(
+    disk: &Arc<dyn Disk>,
+    dir: &Arc<LogFolder>,
+    base: Offset,
+    config: &LogConfig,
+    prepared: Option<PreparedSegment>,
+) -> Result<Arc<Segment>, LogError> {
+    let (from, path) = (dir.join(PREPARED_LOG), SegmentFile::Log.path(dir, base));
+    let file = match prepared.map(|_| disk.open(&from, OpenMode::ReadWrite)) {
+        Some(Ok(file)) => disk.rename(&from, &path).at(DiskOp::Rename, &path).map(|()| file)?,
+        Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(error).at(DiskOp::Open, &from);
+        }
+        _ => create_log_file(&**disk, &path, config)?,
+    };
+    let indexes = Some(Default::default());
+    Ok(Arc::new(Segment::new(disk, dir, base, file, 0, config.index_interval_bytes, indexes)))
+}
+
+/// What appends need to know about the active segment.
 #[derive(Debug)]
 pub(crate) struct Tail {
-    index: Arc<dyn File>,
-    times: Arc<dyn File>,
-    index_written: usize,
-    times_written: usize,
+    /// Index entries added since the last attempt to write them.
+    backlog: usize,
     since_entry: u64,
     pub(crate) first_timestamp: Option<i64>,
     pub(crate) created: WallMs,
+    /// The file has bytes of a failed write after its last batch.
+    pub(crate) partial_write: bool,
 }
 
 impl Tail {
-    /// Makes an empty segment, of prepared files if there are any.
-    pub(crate) fn create(
-        disk: &Arc<dyn Disk>,
-        dir: &Arc<LogFolder>,
-        base: Offset,
-        config: &LogConfig,
-        prepared: Option<PreparedSegment>,
-        now: WallMs,
-    ) -> Result<(Segment, Tail), LogError> {
-        let files = match prepared {
-            None => make(&**disk, config, |kind| kind.path(dir, base))?,
-            Some(prepared) => {
-                for kind in [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex] {
-                    let path = kind.path(dir, base);
-                    disk.rename(&prepared_path(dir, kind), &path).at(DiskOp::Rename, &path)?;
-                }
-                prepared
-            }
-        };
-        let indexes = Some(Indexes::default());
-        let segment = Segment::new(disk, dir, base, files.log, 0, config.index_interval_bytes, indexes);
-        segment.indexes_synced.store(false, Ordering::Release);
-        let tail = Tail {
-            index: files.index,
-            times: files.times,
-            index_written: 0,
-            times_written: 0,
-            since_entry: 0,
-            first_timestamp: None,
-            created: now,
-        };
-        Ok((segment, tail))
+    /// For an empty segment.
+    pub(crate) fn new(now: WallMs) -> Tail {
+        Tail { backlog: 0, since_entry: 0, first_timestamp: None, created: now, partial_write: false }
     }
 
-    /// Takes up writing to a segment whose indexes are given: its index files are written anew and preallocated.
-    pub(crate) fn reopen(segment: &Segment, config: &LogConfig, now: WallMs) -> Result<Tail, LogError> {
-        let open = |kind: SegmentFile, bytes: &[u8], entry| {
-            let path = kind.path(&segment.dir, segment.base);
-            let file = segment.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
-            file.write_at(bytes, 0).at(DiskOp::Write, &path)?;
-            let len = preallocated(config.segment_index_bytes, entry).max(bytes.len() as u64);
-            file.set_len(len).at(DiskOp::SetLen, &path)?;
-            Ok(file)
-        };
-        let (offsets, times) =
-            segment.with_indexes(|indexes| (indexes.offsets.clone(), indexes.times.clone()))?;
-        segment.indexes_synced.store(false, Ordering::Release);
-        let first = segment.headers_from(segment.start()).next();
-        let first_timestamp = match first.map_err(super::WalkError::unreadable)? {
-            Some((_, header)) if header.max_timestamp >= 0 => Some(header.max_timestamp),
-            _ => None,
-        };
-        Ok(Tail {
-            index: open(SegmentFile::Index, &offsets_to_bytes(&offsets), OFFSET_ENTRY_BYTES)?,
-            times: open(SegmentFile::TimeIndex, &times_to_bytes(&times), TIME_ENTRY_BYTES)?,
-            index_written: offsets.len(),
-            times_written: times.len(),
-            since_entry: 0,
-            first_timestamp,
-            created: now,
-        })
+    /// For a segment that may have batches. Writes nothing.
+    pub(crate) fn resume(segment: &Segment, now: WallMs) -> Result<Tail, LogError> {
+        segment.largest()?;
+        let first = segment.headers_from(segment.start()).next()?;
+        let first_timestamp = first.map(|(_, header)| header.max_timestamp).filter(|time| *time >= 0);
+        Ok(Tail { first_timestamp, ..Tail::new(now) })
     }
 
-    /// Takes note of batches that were just written at `position`.
+    /// Indexes batches that were just written at the end of the segment, and makes them visible to readers.
     pub(crate) fn appended<'a>(
         &mut self,
         segment: &Segment,
         config: &LogConfig,
-        mut position: u64,
         headers: impl Iterator<Item = &'a BatchHeader>,
     ) -> Result<(), LogError> {
-        let backlog = segment.change_indexes(|indexes| {
+        segment.change_indexes(|indexes| {
+            let (mut position, before) = (segment.size(), indexes.offsets.len());
             for header in headers {
                 if self.first_timestamp.is_none() && header.max_timestamp >= 0 {
                     self.first_timestamp = Some(header.max_timestamp);
@@ -182,28 +138,22 @@ impl Tail {
                 );
                 position += header.size as u64;
             }
-            indexes.offsets.len() - self.index_written
+            self.backlog += indexes.offsets.len() - before;
+            // Under the lock of the indexes, so that a concurrent rebuild sees both changes or neither.
+            segment.set_size(position);
         });
-        segment.set_size(position);
-        if backlog >= INDEX_BACKLOG { self.write_backlog(segment) } else { Ok(()) }
+        if self.backlog < INDEX_BACKLOG {
+            return Ok(());
+        }
+        self.backlog = 0;
+        segment.save_indexes(config.segment_index_bytes)
     }
 
-    fn write_backlog(&mut self, segment: &Segment) -> Result<(), LogError> {
-        let (offsets, times) = segment.change_indexes(|indexes| {
-            let offsets = offsets_to_bytes(&indexes.offsets[self.index_written..]);
-            let times = times_to_bytes(&indexes.times[self.times_written..]);
-            (offsets, times)
-        });
-        let path = |kind: SegmentFile| kind.path(&segment.dir, segment.base);
-        if !offsets.is_empty() {
-            let at = (self.index_written * OFFSET_ENTRY_BYTES) as u64;
-            self.index.write_at(&offsets, at).at(DiskOp::Write, &path(SegmentFile::Index))?;
-            self.index_written += offsets.len() / OFFSET_ENTRY_BYTES;
-        }
-        if !times.is_empty() {
-            let at = (self.times_written * TIME_ENTRY_BYTES) as u64;
-            self.times.write_at(&times, at).at(DiskOp::Write, &path(SegmentFile::TimeIndex))?;
-            self.times_written += times.len() / TIME_ENTRY_BYTES;
+    /// Removes what a failed write left in the file.
+    pub(crate) fn discard_partial_write(&mut self, segment: &Segment) -> Result<(), LogError> {
+        if self.partial_write {
+            segment.log.set_len(segment.size()).at(DiskOp::SetLen, &segment.path)?;
+            self.partial_write = false;
         }
         Ok(())
     }
@@ -214,16 +164,5 @@ impl Tail {
         let (offsets, times) = segment.change_indexes(|indexes| (indexes.offsets.len(), indexes.times.len()));
         offsets as u64 >= bytes / OFFSET_ENTRY_BYTES as u64
             || times as u64 + 1 >= bytes / TIME_ENTRY_BYTES as u64
-    }
-
-    /// Writes the last entries and trims the index files: for a roll or an orderly end.
-    pub(crate) fn seal(&mut self, segment: &Segment) -> Result<(), LogError> {
-        segment.change_indexes(Indexes::close_times);
-        self.write_backlog(segment)?;
-        let trim = |file: &dyn File, kind: SegmentFile, bytes: usize| {
-            file.set_len(bytes as u64).at(DiskOp::SetLen, &kind.path(&segment.dir, segment.base))
-        };
-        trim(&*self.index, SegmentFile::Index, self.index_written * OFFSET_ENTRY_BYTES)?;
-        trim(&*self.times, SegmentFile::TimeIndex, self.times_written * TIME_ENTRY_BYTES)
     }
 }

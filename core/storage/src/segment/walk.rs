@@ -1,6 +1,6 @@
 //! Going through the batches of a segment file: quickly by their headers, or slowly with their checksums.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use minikafka_model::Offset;
@@ -13,48 +13,40 @@ use crate::error::{At, Damage, DiskOp, LogError};
 const HEADER_WINDOW: usize = 4096;
 /// Bytes read at once while going by whole batches.
 const SCAN_WINDOW: usize = 256 << 10;
-
-/// Why a walk ended.
-#[derive(Debug)]
-pub(crate) enum WalkError {
-    /// Bytes that are no batch of this segment.
-    Invalid(Damage),
-    /// The disk refused.
-    Disk(LogError),
-}
-
-impl From<LogError> for WalkError {
-    fn from(error: LogError) -> WalkError {
-        WalkError::Disk(error)
-    }
-}
-
-impl WalkError {
-    /// For readers, to whom both are errors.
-    pub(crate) fn unreadable(self) -> LogError {
-        match self {
-            WalkError::Invalid(damage) => LogError::Unreadable(damage),
-            WalkError::Disk(error) => error,
-        }
-    }
-}
+/// The first byte of a batch that its CRC covers.
+const CRC_FROM: usize = 21;
 
 /// The place of a walk: where the next batch begins, and the least offset it may have.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) position: u64,
     pub(crate) offset: Offset,
 }
 
+impl Place {
+    pub(crate) fn of(position: u64, header: &BatchHeader) -> Place {
+        Place { position, offset: header.base_offset }
+    }
+}
+
+/// As the offset from which a log is contiguous: any gap is allowed.
+pub(crate) const NEVER: Offset = Offset(i64::MAX);
+
 /// What a header must fulfil to stand at a place of a segment.
-fn judge(header: &BatchHeader, base: Offset, place: Place, left: u64) -> Result<(), String> {
+fn judge(
+    header: &BatchHeader,
+    base: Offset,
+    contiguous_from: Offset,
+    place: Place,
+    left: u64,
+) -> Result<(), String> {
     if header.size as u64 > left {
         return Err(format!("a batch of {} bytes is cut short to {left}", header.size));
     }
     if header.last_offset_delta < 0 || header.count < 0 {
         return Err("a batch has a negative count".to_owned());
     }
-    if header.base_offset < place.offset {
+    if header.base_offset < place.offset || header.base_offset > place.offset.max(contiguous_from) {
         return Err(format!("a batch of offset {} follows", header.base_offset));
     }
     let relative =
@@ -65,11 +57,42 @@ fn judge(header: &BatchHeader, base: Offset, place: Place, left: u64) -> Result<
     Ok(())
 }
 
+/// Verifies a very large batch in pieces before it is read whole, so that a damaged length field cannot cause
+/// a huge allocation.
+pub(crate) fn check_large(
+    file: &dyn File,
+    path: &Path,
+    place: Place,
+    header: &BatchHeader,
+    buffered: usize,
+) -> Result<(), LogError> {
+    const LARGE_BATCH: usize = 16 << 20;
+    if header.size <= LARGE_BATCH.max(buffered) {
+        return Ok(());
+    }
+    let mut crc = 0;
+    for at in (CRC_FROM..header.size).step_by(SCAN_WINDOW) {
+        let piece = file.read_bytes_at(place.position + at as u64, SCAN_WINDOW.min(header.size - at));
+        crc = crc32c::crc32c_append(crc, &piece.at(DiskOp::Read, path)?);
+    }
+    if crc == header.crc {
+        return Ok(());
+    }
+    let why = format!("a batch of {} bytes fails its CRC check", header.size);
+    Err(LogError::Unreadable(Damage {
+        path: path.to_owned(),
+        position: place.position,
+        offset: place.offset,
+        why,
+    }))
+}
+
 /// The batches of a segment by their headers.
 pub(crate) struct HeaderWalk<'a> {
     file: &'a dyn File,
     path: &'a Path,
     base: Offset,
+    contiguous_from: Offset,
     size: u64,
     place: Place,
     window: Vec<u8>,
@@ -81,23 +104,29 @@ impl<'a> HeaderWalk<'a> {
         file: &'a dyn File,
         path: &'a Path,
         base: Offset,
+        contiguous_from: Offset,
         size: u64,
         place: Place,
     ) -> HeaderWalk<'a> {
-        HeaderWalk { file, path, base, size, place, window: Vec::new(), window_at: 0 }
+        HeaderWalk { file, path, base, contiguous_from, size, place, window: Vec::new(), window_at: 0 }
+    }
+
+    /// For a walk that starts where the exact offset is not known.
+    pub(crate) fn allow_gaps(self) -> Self {
+        Self { contiguous_from: NEVER, ..self }
     }
 
     pub(crate) fn place(&self) -> Place {
         self.place
     }
 
-    fn damage(&self, why: String) -> WalkError {
+    fn damage(&self, why: String) -> LogError {
         let Place { position, offset } = self.place;
-        WalkError::Invalid(Damage { path: self.path.to_owned(), position, offset, why })
+        LogError::Unreadable(Damage { path: self.path.to_owned(), position, offset, why })
     }
 
     /// Position and header of the next batch; `None` at the end of the segment.
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, WalkError> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, LogError> {
         let position = self.place.position;
         let left = self.size.saturating_sub(position);
         if left == 0 {
@@ -120,7 +149,7 @@ impl<'a> HeaderWalk<'a> {
         let start = (position - self.window_at) as usize;
         let header = BatchHeader::parse_prefix(&self.window[start..])
             .map_err(|error| self.damage(error.to_string()))?;
-        judge(&header, self.base, self.place, left).map_err(|why| self.damage(why))?;
+        judge(&header, self.base, self.contiguous_from, self.place, left).map_err(|why| self.damage(why))?;
         self.place = Place { position: position + header.size as u64, offset: header.next_offset() };
         Ok(Some((position, header)))
     }
@@ -129,8 +158,9 @@ impl<'a> HeaderWalk<'a> {
 /// The batches of a segment with all their bytes, checksums verified.
 pub(crate) struct BatchScan<'a> {
     file: &'a dyn File,
-    path: PathBuf,
+    path: &'a Path,
     base: Offset,
+    contiguous_from: Offset,
     size: u64,
     place: Place,
     window: Bytes,
@@ -139,35 +169,46 @@ pub(crate) struct BatchScan<'a> {
 impl<'a> BatchScan<'a> {
     pub(crate) fn new(
         file: &'a dyn File,
-        path: &Path,
+        path: &'a Path,
         base: Offset,
+        contiguous_from: Offset,
         size: u64,
         place: Place,
     ) -> BatchScan<'a> {
-        BatchScan { file, path: path.to_owned(), base, size, place, window: Bytes::new() }
+        BatchScan { file, path, base, contiguous_from, size, place, window: Bytes::new() }
+    }
+
+    /// For a walk that starts where the exact offset is not known.
+    pub(crate) fn allow_gaps(self) -> Self {
+        Self { contiguous_from: NEVER, ..self }
     }
 
     pub(crate) fn place(&self) -> Place {
         self.place
     }
 
-    fn damage(&self, why: String) -> WalkError {
+    fn damage(&self, why: String) -> LogError {
         let Place { position, offset } = self.place;
-        WalkError::Invalid(Damage { path: self.path.clone(), position, offset, why })
+        LogError::Unreadable(Damage { path: self.path.to_owned(), position, offset, why })
     }
 
-    fn fill(&mut self, wanted: usize) -> Result<(), WalkError> {
+    /// Starts with bytes that were already read at the place of the scan.
+    pub(crate) fn with_buffer(self, window: Bytes) -> Self {
+        Self { window, ..self }
+    }
+
+    fn fill(&mut self, wanted: usize) -> Result<(), LogError> {
         if self.window.len() >= wanted {
             return Ok(());
         }
         let left = self.size - self.place.position;
         let len = wanted.max(SCAN_WINDOW).min(usize::try_from(left).unwrap_or(usize::MAX));
-        self.window = self.file.read_bytes_at(self.place.position, len).at(DiskOp::Read, &self.path)?;
+        self.window = self.file.read_bytes_at(self.place.position, len).at(DiskOp::Read, self.path)?;
         if self.window.len() < wanted { Err(self.damage("the file ends".to_owned())) } else { Ok(()) }
     }
 
     /// Position, header and bytes of the next batch; `None` at the end of the segment.
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader, Bytes)>, WalkError> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader, Bytes)>, LogError> {
         let position = self.place.position;
         let left = self.size.saturating_sub(position);
         if left == 0 {
@@ -179,25 +220,12 @@ impl<'a> BatchScan<'a> {
         self.fill(HEADER_BYTES)?;
         let header =
             BatchHeader::parse_prefix(&self.window).map_err(|error| self.damage(error.to_string()))?;
-        judge(&header, self.base, self.place, left).map_err(|why| self.damage(why))?;
+        judge(&header, self.base, self.contiguous_from, self.place, left).map_err(|why| self.damage(why))?;
+        check_large(self.file, self.path, self.place, &header, self.window.len())?;
         self.fill(header.size)?;
         let bytes = self.window.split_to(header.size);
         header.verify(&bytes).map_err(|error| self.damage(error.to_string()))?;
         self.place = Place { position: position + header.size as u64, offset: header.next_offset() };
         Ok(Some((position, header, bytes)))
-    }
-
-    /// Whether a whole batch follows the one that could not be read, judging by the length it announces. That is not what a torn
-    /// write looks like.
-    pub(crate) fn a_batch_follows(&self) -> bool {
-        let mut head = [0; HEADER_BYTES];
-        let place = self.place;
-        let Ok(HEADER_BYTES) = read_full(self.file, &mut head, place.position) else { return false };
-        let Ok(Some(size)) = BatchHeader::size_of(&head) else { return false };
-        let next = Place { position: place.position + size as u64, offset: place.offset };
-        if next.position >= self.size {
-            return false;
-        }
-        matches!(BatchScan::new(self.file, &self.path, self.base, self.size, next).next(), Ok(Some(_)))
     }
 }

@@ -38,7 +38,7 @@ pub enum SimFault {
 }
 
 impl SimFault {
-    pub(super) fn error(self) -> io::Error {
+    fn error(self) -> io::Error {
         match self {
             SimFault::Io => io::Error::other("input/output error (simulated)"),
             SimFault::NoSpace => io::Error::from(io::ErrorKind::StorageFull),

@@ -108,6 +108,8 @@ struct State {
     capacity: Option<u64>,
     short_reads: bool,
     modified: Option<WallMs>,
+    #[cfg(feature = "seeded-bugs")]
+    last_batch_only: bool,
 }
 
 impl State {
@@ -206,6 +208,12 @@ impl SimDisk {
     /// ([`SimFault::NoDescriptors`]) until it is called with `None`. Like the capacity, it outlasts a crash.
     pub fn set_exhausted(&self, fault: Option<SimFault>) {
         self.state().faults.exhausted = fault;
+    }
+
+    /// Seeds the bug described at [`Disk::restores_last_batch_only`].
+    #[cfg(feature = "seeded-bugs")]
+    pub fn seed_last_batch_only(&self) {
+        self.state().last_batch_only = true;
     }
 
     /// Lets every read return fewer bytes than asked for.
@@ -390,6 +398,11 @@ impl Disk for SimDisk {
         let state = self.state();
         state.file(path)?;
         Ok(state.modified)
+    }
+
+    #[cfg(feature = "seeded-bugs")]
+    fn restores_last_batch_only(&self) -> bool {
+        self.state().last_batch_only
     }
 }
 

@@ -176,14 +176,18 @@ fn the_epoch_file_is_rebuilt_or_refused() {
         disk.remove_file(&path).unwrap();
         assert!(reopen(&disk, opening, &written).unwrap().1.epochs_rebuilt.is_some());
         disk.put(&path, b"1\n0\n");
-        let error = reopen(&disk, opening, &written).unwrap_err();
-        assert!(matches!(error, LogError::NewerFormat { found: 1, .. }), "{error}");
+        assert!(reopen(&disk, opening, &written).unwrap().1.epochs_rebuilt.is_some());
     }
     for bit in 0..content.len() * 8 {
         let disk = disk.copy();
         disk.flip_bit(&path, bit / 8, (bit % 8) as u32).unwrap();
-        // Text has no checksum: a flip may give another history. It must not panic, and what is scanned must fit.
-        let _ = open_with(&disk, small(), unclean(0));
+        reopen(&disk.copy(), unclean(0), &written).unwrap();
+        match reopen(&disk, clean(21), &written) {
+            Ok((log, _)) => assert_eq!(epochs(&log), [(0, 0), (1, 9), (2, 18)], "bit {bit}"),
+            // Epoch 2 has a single batch, so it cannot be told whether that or the file is wrong.
+            Err(LogError::Damaged { damage, .. }) => assert_eq!(damage.offset, Offset(18), "bit {bit}"),
+            Err(error) => panic!("bit {bit}: {error}"),
+        }
     }
 }
 
@@ -216,15 +220,16 @@ fn a_bad_snapshot_is_replaced_by_an_older_one_or_by_the_batches() {
 }
 
 #[test]
-fn the_note_of_a_truncation_is_versioned() {
+fn an_unreadable_truncation_checkpoint_excuses_nothing() {
     let (disk, written) = closed();
     let path = Path::new(DIR).join(truncate::TRUNCATION_NOTE);
     disk.put(&path, b"0\n1\n15\n");
     assert_eq!(reopen(&disk.copy(), unclean(21), &written).unwrap().0.recovery_point(), Offset(15));
-    disk.put(&path, b"1\n1\n15\n");
-    assert!(matches!(reopen(&disk, unclean(21), &written), Err(LogError::NewerFormat { .. })));
-    disk.put(&path, b"0\n0\n");
-    assert!(matches!(reopen(&disk, unclean(21), &written), Err(LogError::Malformed { .. })));
+    for text in [&b"1\n1\n15\n"[..], b"0\n0\n", b"\xff", b"0\n1\n-5\n"] {
+        disk.put(&path, text);
+        assert_eq!(reopen(&disk, unclean(21), &written).unwrap().0.recovery_point(), Offset(21));
+        assert!(matches!(reopen(&disk, unclean(24), &written), Err(LogError::Damaged { .. })));
+    }
 }
 
 #[test]
@@ -246,6 +251,7 @@ fn leftovers_of_all_kinds_are_tidied_away() {
     let known = |path: &Path| {
         let name = path.file_name().unwrap().to_str().unwrap();
         SegmentFile::parse(name).is_some()
+            || Extent::parse(name).is_some()
             || ["leader-epoch-checkpoint", "a file of the user's"].contains(&name)
     };
     assert!(disk.files().iter().all(|(path, _)| known(path)), "{:?}", disk.files());

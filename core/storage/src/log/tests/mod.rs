@@ -98,7 +98,7 @@ fn epochs(log: &Log) -> Vec<(i32, i64)> {
 
 /// The history must be what a scan of the batches gives, but for one epoch at the end that has no batch yet.
 fn check_epochs(log: &Log) {
-    let mut scanned = Log::epochs_of_batches(&log.segments).unwrap();
+    let mut scanned = epoch_recovery::epochs_of_batches(&log.segments).unwrap();
     scanned.truncate_start(log.start_offset());
     scanned.truncate_end(log.end_offset());
     let known = log.epochs().entries();

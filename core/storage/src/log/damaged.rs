@@ -1,0 +1,103 @@
+//! Read-only access to a damaged log, for a replica that has no healthy copy to repair itself from.
+
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
+
+use minikafka_model::Offset;
+
+use super::epoch_recovery::read_epochs;
+use super::open::Found;
+use super::read::each_header;
+use super::truncate::synced_upto;
+use super::{Log, LogFolder, Opening};
+use crate::config::LogConfig;
+use crate::disk::{Disk, File};
+use crate::error::{LogError, unless_damaged};
+use crate::segment::Segment;
+
+impl Log {
+    /// Opens a log for which [`Log::open`] reported damage, to read what is intact. Nothing is written to the
+    /// directory, and operations that would change log data fail with [`LogError::Unreadable`].
+    ///
+    /// The log keeps the bounds that it should have, so that no follower deletes its copy of what is lost
+    /// here. Reading a lost offset fails with [`LogError::Unreadable`].
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub fn open_damaged(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        config: LogConfig,
+        opening: Opening,
+    ) -> Result<Log, LogError> {
+        let dir = Arc::new(LogFolder::new(dir).read_only());
+        let Found { mut segments, extent } = Found::list(disk, &dir, &config)?;
+        let first = extent.iter().map(|extent| extent.first).chain(segments.first().map(|first| first.base));
+        let first = first.min().unwrap_or(Offset::ZERO);
+        if segments.is_empty() {
+            segments.push(Arc::new(Segment::new(disk, &dir, first, Arc::new(LostFile), 0, 0, None)));
+        }
+        let start = opening.start_offset.unwrap_or(first).max(first);
+        let intact_end = segments[segments.len() - 1].rebuild_indexes()?;
+        let end = intact_end.max(synced_upto(&**disk, &dir, &opening)?).max(start);
+        dir.set_contiguous_from(dir.contiguous_from().min(intact_end));
+
+        let mut epochs = read_epochs(&**disk, &dir)?.unwrap_or_default();
+        if epochs.is_empty() {
+            for segment in segments.chunks(1) {
+                unless_damaged(each_header(segment, Offset::ZERO, |_, _, header| {
+                    if let Some(epoch) = header.leader_epoch {
+                        epochs.assign(epoch, header.base_offset);
+                    }
+                    Ok(true)
+                }))?;
+            }
+        }
+        epochs.truncate_start(start);
+        epochs.truncate_end(end);
+
+        let mut log = Log::assemble(config, segments, end, epochs, opening.now);
+        log.start = start;
+        log.recovery_point = if opening.clean { end } else { opening.recovery_point.unwrap_or(Offset::ZERO) };
+        if let Some((producers, _)) = unless_damaged(log.restore_producers(&log.segments, end, opening.now))?
+        {
+            log.producers = producers;
+        }
+        Ok(log)
+    }
+}
+
+/// The empty, read-only segment file of a log that has lost all of its own.
+#[derive(Debug)]
+struct LostFile;
+
+impl File for LostFile {
+    fn size(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+        Ok(0)
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn write_vectored_at(&self, _: &mut [IoSlice<'_>], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn allocate(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}

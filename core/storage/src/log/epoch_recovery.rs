@@ -1,0 +1,137 @@
+//! Recovers the epoch history when a log is opened.
+//!
+//! Neither `leader-epoch-checkpoint` nor the epoch field of a batch has a checksum, so each is checked against
+//! the other.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use minikafka_model::{LeaderEpoch, Offset};
+
+use super::epoch_file::epoch_path;
+use super::read::each_header;
+use super::recovery::RecoveryReport;
+use crate::checkpoint::{epochs_from_text, read_text};
+use crate::disk::Disk;
+use crate::epoch_history::EpochHistory;
+use crate::error::LogError;
+use crate::segment::Segment;
+use crate::segment::walk::Place;
+
+/// The history in the checkpoint, or the reason why it cannot be used.
+pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> Result<Result<EpochHistory, String>, LogError> {
+    let path = epoch_path(dir);
+    match read_text(disk, &path).and_then(|text| text.map(|text| epochs_from_text(&path, &text)).transpose())
+    {
+        Ok(history) => Ok(history.ok_or_else(|| "the file is missing".to_owned())),
+        Err(error @ (LogError::Malformed { .. } | LogError::NewerFormat { .. })) => {
+            Ok(Err(error.to_string()))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the history, and whether it differs from the checkpoint.
+///
+/// The checkpoint must describe the batches below `synced`. Above, it may predate or follow a truncation, and
+/// only `scanned` counts: the epoch changes found in the segments from `first_scanned` on.
+pub(super) fn recover_epochs(
+    segments: &[Arc<Segment>],
+    synced: Offset,
+    first_scanned: usize,
+    scanned: &[(LeaderEpoch, Offset)],
+    report: &mut RecoveryReport,
+) -> Result<(EpochHistory, bool), LogError> {
+    let why = match read_epochs(&*segments[0].disk, &segments[0].dir)? {
+        Ok(stored) if !boundaries_match(&stored, segments, synced)? => {
+            check_single_mismatch(&stored, segments, synced)?;
+            "it contradicts the synced batches".to_owned()
+        }
+        Ok(stored) => {
+            let mut history = stored.clone();
+            if let Some(first) = segments.get(first_scanned) {
+                history.truncate_end(first.base);
+            }
+            let contradiction = scanned.iter().find(|(epoch, base)| {
+                let falls = history.last_epoch() > Some(*epoch);
+                history.assign(*epoch, *base);
+                falls
+            });
+            let Some((epoch, base)) = contradiction else {
+                let changed = history != stored;
+                return Ok((history, changed));
+            };
+            format!("it contradicts the batch of epoch {epoch} at offset {base}")
+        }
+        Err(_) if segments.iter().all(|segment| segment.size() == 0) => {
+            return Ok((EpochHistory::default(), false));
+        }
+        Err(why) => why,
+    };
+    report.epochs_rebuilt = Some(why);
+    Ok((epochs_of_batches(segments)?, true))
+}
+
+/// Compares the history with the batches on both sides of each epoch change, and with the last synced batch.
+fn boundaries_match(
+    history: &EpochHistory,
+    segments: &[Arc<Segment>],
+    synced: Offset,
+) -> Result<bool, LogError> {
+    let starts = history.entries().iter().map(|entry| entry.start).chain([synced]);
+    let log_start = history.entries().first().map_or(Offset::ZERO, |first| first.start);
+    let mut offsets = starts
+        .flat_map(|start| [Offset(start.0 - 1), start])
+        .filter(|offset| (log_start.max(segments[0].base)..synced).contains(offset))
+        .peekable();
+    for (at, segment) in segments.iter().enumerate() {
+        let next = segments.get(at + 1).map(|next| next.base);
+        while let Some(offset) = offsets.next_if(|offset| next.is_none_or(|next| *offset < next)) {
+            if let Some((_, header)) = segment.locate(offset)?
+                && header.base_offset < synced
+                && !history.matches(&header)
+            {
+                return Ok(false);
+            }
+        }
+        if next.is_some() {
+            segment.unload_indexes();
+        }
+    }
+    Ok(true)
+}
+
+/// Reports damage if exactly one batch contradicts the history. That batch may be the one at fault, and
+/// rebuilding the history from it would hide that.
+fn check_single_mismatch(
+    history: &EpochHistory,
+    segments: &[Arc<Segment>],
+    synced: Offset,
+) -> Result<(), LogError> {
+    let (mut suspect, mut history_is_wrong) = (None, false);
+    each_header(segments, Offset::ZERO, |segment, position, header| {
+        if header.base_offset < synced && !history.matches(header) {
+            segment.batches_from(Place::of(position, header)).next()?;
+            history_is_wrong = suspect.is_some() || history.changes_within(header);
+            suspect = Some(segment.wrong_epoch(position, header));
+        }
+        Ok(!history_is_wrong)
+    })?;
+    suspect.filter(|_| !history_is_wrong).map_or(Ok(()), Err)
+}
+
+/// Builds the history from the batches. An epoch below that of the preceding batch is damage.
+pub(super) fn epochs_of_batches(segments: &[Arc<Segment>]) -> Result<EpochHistory, LogError> {
+    let mut history = EpochHistory::default();
+    each_header(segments, Offset::ZERO, |segment, position, header| {
+        if let Some(epoch) = header.leader_epoch {
+            if let Some(last) = history.last_epoch().filter(|last| *last > epoch) {
+                let why = format!("a batch of leader epoch {epoch} follows one of epoch {last}");
+                return Err(segment.unreadable(Place::of(position, header), why));
+            }
+            history.assign(epoch, header.base_offset);
+        }
+        Ok(true)
+    })?;
+    Ok(history)
+}

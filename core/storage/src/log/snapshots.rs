@@ -1,0 +1,163 @@
+//! Saves and restores the producer state of a log.
+//!
+//! Kafka's `N.snapshot` holds one batch per producer. That is enough for a broker that handles one request per
+//! connection at a time. This one appends pipelined requests, so any of the last five batches may be retried,
+//! and `N.window` holds them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use minikafka_model::{Offset, WallMs};
+
+use super::Log;
+use super::read::each_header;
+use super::removal::remove;
+use crate::checkpoint::{FileWrite, read_derived};
+use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
+use crate::producer::{ProducerStates, snapshot_from_bytes, snapshot_to_bytes};
+use crate::segment::Segment;
+use crate::segment::names::SegmentFile;
+
+impl Log {
+    /// The snapshot and window files whose offset is `wanted`, in ascending order.
+    pub(super) fn snapshot_files(
+        &self,
+        wanted: impl Fn(Offset) -> bool,
+    ) -> Result<Vec<(Offset, PathBuf)>, LogError> {
+        let entries = self.disk.list(&self.dir).at(DiskOp::List, &self.dir)?;
+        let files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
+        Ok(files
+            .filter(|(at, kind)| SegmentFile::PRODUCER_STATE.contains(kind) && wanted(*at))
+            .map(|(at, kind)| (at, kind.path(&self.dir, at)))
+            .collect())
+    }
+
+    pub(super) fn remove_snapshots(&self, wanted: impl Fn(Offset) -> bool) -> Result<(), LogError> {
+        self.snapshot_files(wanted)?.iter().try_for_each(|(_, path)| remove(&*self.disk, path))
+    }
+
+    fn write_producers(&self, producers: &ProducerStates, at: Offset, sync: bool) -> Result<(), LogError> {
+        let snapshot = snapshot_to_bytes(&producers.to_snapshot());
+        let window = (!producers.entries().is_empty())
+            .then(|| (SegmentFile::Window, producers.window_to_bytes(&snapshot)));
+        for (kind, bytes) in window.into_iter().chain([(SegmentFile::Snapshot, snapshot)]) {
+            let write = FileWrite { path: kind.path(&self.dir, at), bytes };
+            write.write_temporary(&*self.disk, sync)?;
+            write.publish(&*self.disk)?;
+        }
+        Ok(())
+    }
+
+    /// Saves the current state under `offset`, and removes older snapshots that belong to no segment. Skipped
+    /// if resources are lacking: the state can be replayed from the batches.
+    pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
+        self.names_changed += 1;
+        let obsolete = |at| at < offset && self.segments.binary_search_by_key(&at, |it| it.base).is_err();
+        let written = self.write_producers(&self.producers, offset, false);
+        best_effort(written.and_then(|()| self.remove_snapshots(obsolete))).map(drop)
+    }
+
+    /// Preserves the state at the base of segment `first` before retention deletes the batches that it could
+    /// be replayed from. On a full disk it stays in memory until [`Log::save_pending_snapshot`] succeeds.
+    pub(super) fn preserve_producers(&mut self, first: usize, now: WallMs) -> Result<(), LogError> {
+        let base = self.segments[first].base;
+        if self.producers.entries().is_empty()
+            || (base <= self.recovery_point && matches!(self.read_snapshot(base)?, Some((_, true))))
+        {
+            return Ok(());
+        }
+        let (producers, _) = self.restore_producers(&self.segments[..first], base, now)?;
+        self.pending_snapshot = Some((base, producers));
+        self.save_pending_snapshot()
+    }
+
+    pub(super) fn save_pending_snapshot(&mut self) -> Result<(), LogError> {
+        if let Some((at, producers)) = &self.pending_snapshot
+            && best_effort(self.write_producers(producers, *at, true))?.is_some()
+        {
+            self.pending_snapshot = None;
+            self.names_changed += 1;
+        }
+        Ok(())
+    }
+
+    /// The state saved at an offset, if it is usable, and whether it includes the window.
+    fn read_snapshot(&self, at: Offset) -> Result<Option<(ProducerStates, bool)>, LogError> {
+        let path = SegmentFile::Snapshot.path(&self.dir, at);
+        let snapshot = read_derived(&*self.disk, &path)?.unwrap_or_default();
+        let Ok(entries) = snapshot_from_bytes(&snapshot) else { return Ok(None) };
+        if entries.iter().filter_map(|entry| entry.last_batch).any(|batch| batch.last_offset >= at) {
+            return Ok(None);
+        }
+        let mut producers = ProducerStates::from_snapshot(entries);
+        #[cfg(feature = "seeded-bugs")]
+        if self.disk.restores_last_batch_only() {
+            return Ok(Some((producers, true)));
+        }
+        let window = read_derived(&*self.disk, &SegmentFile::Window.path(&self.dir, at))?;
+        let complete = window.is_some_and(|window| producers.restore_window(&window, &snapshot).is_some());
+        if !complete && let Some(written) = self.disk.modified(&path).at(DiskOp::Read, &path)? {
+            producers.all_active_at(written);
+        }
+        Ok(Some((producers, complete)))
+    }
+
+    /// The state at `end`, where `segments` end: the newest usable snapshot and the batches after it. Also
+    /// returns the offsets of unusable snapshots. Changes nothing.
+    pub(super) fn restore_producers(
+        &self,
+        segments: &[Arc<Segment>],
+        end: Offset,
+        now: WallMs,
+    ) -> Result<(ProducerStates, Vec<Offset>), LogError> {
+        // A snapshot below the first segment is useless: the batches between the two are unknown.
+        let usable = segments[0].base..=end;
+        let pending = self.pending_snapshot.clone().filter(|(at, _)| usable.contains(at));
+        let (mut from, mut producers) = pending.unwrap_or((segments[0].base, ProducerStates::default()));
+        let mut files = self.snapshot_files(|at| (from..=end).contains(&at))?;
+        files.dedup_by_key(|(at, _)| *at);
+        let (mut unusable, mut complete) = (Vec::new(), true);
+        for (at, _) in files.into_iter().rev() {
+            if let Some(saved) = self.read_snapshot(at)? {
+                (from, (producers, complete)) = (at, saved);
+                break;
+            }
+            unusable.push(at);
+        }
+        producers.expire(now, self.config.producer_expiration_ms);
+        if from < end {
+            each_header(segments, from, |segment, position, header| {
+                let bytes = if header.is_control() {
+                    segment.log.read_bytes_at(position, header.size).at(DiskOp::Read, &segment.path)?
+                } else {
+                    Bytes::new()
+                };
+                producers.appended_at(header, &bytes, now);
+                Ok(true)
+            })?;
+        }
+        if !complete {
+            fill_windows(&mut producers, segments)?;
+        }
+        Ok((producers, unusable))
+    }
+}
+
+/// Searches the segments, newest first, for the batches that a snapshot without a window file leaves out.
+fn fill_windows(producers: &mut ProducerStates, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+    for segment in segments.iter().rev() {
+        if !producers.lacks_batches_from(segment.base) {
+            continue;
+        }
+        let mut earlier = ProducerStates::default();
+        unless_damaged(each_header(std::slice::from_ref(segment), segment.base, |_, _, header| {
+            if producers.lacks(header) {
+                earlier.appended(header, &Bytes::new());
+            }
+            Ok(true)
+        }))?;
+        producers.prepend(&earlier);
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! The recent batches of each producer, which Kafka's snapshot format has no room for.
+//!
+//! `<offset>.window` is big endian: a CRC-32C (u32) of the snapshot file followed by the rest of this file, and
+//! a version (i16). Then, per producer: id (i64), time of its last append (i64), number of batches (u8), and per
+//! batch its last sequence (i32), last offset (i64), offset delta (i32) and timestamp (i64).
+
+use bytes::{Buf, BufMut};
+use minikafka_model::batch::BatchHeader;
+use minikafka_model::{Offset, ProducerId, Sequence, WallMs};
+
+use super::{ProducerBatch, ProducerEntry, ProducerStates, WINDOW};
+
+const VERSION: i16 = 0;
+
+/// Covers the snapshot too, so that a window is never applied to another one.
+fn checksum(snapshot: &[u8], body: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(snapshot), body)
+}
+
+fn read_batch(bytes: &mut &[u8]) -> Option<ProducerBatch> {
+    Some(ProducerBatch {
+        last_sequence: Sequence(bytes.try_get_i32().ok()?),
+        last_offset: Offset(bytes.try_get_i64().ok().filter(|offset| *offset >= 0)?),
+        offset_delta: bytes.try_get_i32().ok().filter(|delta| *delta >= 0)?,
+        timestamp: bytes.try_get_i64().ok()?,
+    })
+}
+
+impl ProducerEntry {
+    /// The offset below which batches of the window are missing, if any are.
+    fn incomplete_below(&self) -> Option<Offset> {
+        let oldest = self.batches.front()?;
+        (self.batches.len() < WINDOW && oldest.first_sequence() != Sequence(0)).then(|| oldest.base_offset())
+    }
+}
+
+impl ProducerStates {
+    /// The content of the window file that accompanies `snapshot`.
+    pub(crate) fn window_to_bytes(&self, snapshot: &[u8]) -> Vec<u8> {
+        let mut body = VERSION.to_be_bytes().to_vec();
+        for (producer, entry) in &self.entries {
+            body.put_i64(producer.0);
+            body.put_i64(self.last_append.get(producer).map_or(entry.last_timestamp, |at| at.0));
+            body.put_u8(entry.batches.len() as u8);
+            for batch in &entry.batches {
+                body.put_i32(batch.last_sequence.0);
+                body.put_i64(batch.last_offset.0);
+                body.put_i32(batch.offset_delta);
+                body.put_i64(batch.timestamp);
+            }
+        }
+        [&checksum(snapshot, &body).to_be_bytes()[..], &body].concat()
+    }
+
+    /// Adds a window file to the state read from `snapshot`. Returns `None` and changes nothing if the file is
+    /// damaged or belongs to another snapshot.
+    pub(crate) fn restore_window(&mut self, mut bytes: &[u8], snapshot: &[u8]) -> Option<()> {
+        if bytes.try_get_u32().ok()? != checksum(snapshot, bytes) || bytes.try_get_i16().ok()? != VERSION {
+            return None;
+        }
+        let mut restored = self.clone();
+        while !bytes.is_empty() {
+            let producer = ProducerId(bytes.try_get_i64().ok()?);
+            restored.last_append.insert(producer, WallMs(bytes.try_get_i64().ok()?));
+            let count = bytes.try_get_u8().ok().filter(|count| usize::from(*count) <= WINDOW)?;
+            restored.entries.get_mut(&producer)?.batches =
+                (0..count).map(|_| read_batch(&mut bytes)).collect::<Option<_>>()?;
+        }
+        *self = restored;
+        Some(())
+    }
+
+    /// Whether some window may lack a batch at or above `offset`.
+    pub(crate) fn lacks_batches_from(&self, offset: Offset) -> bool {
+        self.entries.values().any(|entry| entry.incomplete_below() > Some(offset))
+    }
+
+    /// Whether a batch precedes an incomplete window of its producer.
+    pub(crate) fn lacks(&self, batch: &BatchHeader) -> bool {
+        batch.producer_id.and_then(|producer| self.entries.get(&producer)).is_some_and(|entry| {
+            entry.epoch == batch.producer_epoch && entry.incomplete_below() > Some(batch.last_offset())
+        })
+    }
+
+    /// Fills the windows with the newest batches of `earlier`.
+    pub(crate) fn prepend(&mut self, earlier: &ProducerStates) {
+        for (producer, earlier) in &earlier.entries {
+            let Some(entry) = self.entries.get_mut(producer) else { continue };
+            for batch in earlier.batches.iter().rev().take(WINDOW - entry.batches.len()) {
+                entry.batches.push_front(*batch);
+            }
+        }
+    }
+}

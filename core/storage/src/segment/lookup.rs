@@ -1,0 +1,143 @@
+//! Finds batches in a segment by offset, position or timestamp.
+
+use std::sync::atomic::Ordering;
+
+use minikafka_model::Offset;
+use minikafka_model::batch::BatchHeader;
+
+use super::Segment;
+use super::index::{Indexes, OffsetEntry, TimeEntry};
+use super::walk::Place;
+use crate::error::{LogError, unless_damaged};
+
+impl Segment {
+    /// Runs a lookup. If it meets unexpected bytes, the indexes or the batches are damaged: a rebuild repairs
+    /// the former and maps the latter, and the lookup runs once more.
+    fn lookup<T>(&self, find: impl Fn(&Indexes) -> Result<T, LogError>) -> Result<T, LogError> {
+        match self.with_indexes(&find)? {
+            Err(LogError::Unreadable(damage))
+                if self.with_indexes(|indexes| indexes.holes.iter().all(|hole| hole.damage != damage))? =>
+            {
+                self.rebuild_indexes()?;
+                self.with_indexes(&find)?
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// The batch that an offset index entry names, or the start of the segment.
+    fn place_of_entry(&self, entry: Option<OffsetEntry>) -> Result<Place, LogError> {
+        let Some(entry) = entry else { return Ok(self.start()) };
+        let place = Place { position: u64::from(entry.position), offset: self.base };
+        match self.headers_from(place).allow_gaps().next()? {
+            Some((position, header)) if header.last_offset() == self.absolute(entry.relative) => {
+                Ok(Place::of(position, &header))
+            }
+            _ => Err(self.unreadable(place, "an index entry names no batch")),
+        }
+    }
+
+    /// The batch that a time index entry names, or the start of the segment.
+    pub(super) fn place_of_time(
+        &self,
+        indexes: &Indexes,
+        entry: Option<TimeEntry>,
+    ) -> Result<Place, LogError> {
+        let Some(entry) = entry else { return Ok(self.start()) };
+        let offset = self.absolute(entry.relative);
+        match self.locate_with(indexes, offset)? {
+            Some((position, header))
+                if (header.max_timestamp, header.last_offset()) == (entry.timestamp, offset) =>
+            {
+                Ok(Place::of(position, &header))
+            }
+            _ => Err(self.unreadable(self.start(), "a time index entry names no batch")),
+        }
+    }
+
+    fn locate_with(&self, indexes: &Indexes, offset: Offset) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        let offset = offset.max(self.base);
+        let mut place = self.place_of_entry(indexes.before(self.relative(offset)))?;
+        if let Some(hole) = indexes.holes.iter().rfind(|hole| hole.damage.offset <= offset)
+            && hole.damage.position >= place.position
+        {
+            let resume = hole.resume.filter(|resume| resume.offset <= offset);
+            place = resume.ok_or_else(|| LogError::Unreadable(hole.damage.clone()))?;
+        }
+        let mut walk = self.headers_from(place);
+        while let Some((position, header)) = walk.next()? {
+            if header.last_offset() >= offset {
+                // Only compaction or damage makes a batch claim more offsets than it has records.
+                if header.last_offset_delta >= header.count {
+                    self.batches_from(Place::of(position, &header)).next()?;
+                }
+                return Ok(Some((position, header)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The position and header of the first batch whose last offset is not below `offset`.
+    pub(crate) fn locate(&self, offset: Offset) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        self.lookup(|indexes| self.locate_with(indexes, offset))
+    }
+
+    /// The offset after the last batch before `position`, where a batch starts or the segment ends.
+    pub(crate) fn offset_at(&self, position: u64) -> Result<Offset, LogError> {
+        self.lookup(|indexes| {
+            let after = indexes.offsets.partition_point(|entry| u64::from(entry.position) < position);
+            self.walk_to(indexes.offsets[..after].last().copied(), position)
+        })
+    }
+
+    fn walk_to(&self, from: Option<OffsetEntry>, position: u64) -> Result<Offset, LogError> {
+        let mut walk = self.headers_from(self.place_of_entry(from)?);
+        while walk.place().position < position && walk.next()?.is_some() {}
+        Ok(walk.place().offset)
+    }
+
+    /// Checks that a closed segment reaches the base of the next one. Takes a few small reads if it does.
+    pub(crate) fn check_reaches(&self, next: Offset) -> Result<(), LogError> {
+        let end = match unless_damaged(self.walk_to(self.last_stored_offset()?, self.size()))? {
+            Some(end) => end,
+            None => self.offset_at(self.size())?,
+        };
+        self.check_gap(Place { position: self.size(), offset: end }, next)
+    }
+
+    /// The largest timestamp. It is unknown in a damaged segment.
+    pub(crate) fn largest(&self) -> Result<Option<TimeEntry>, LogError> {
+        if !self.largest_known.load(Ordering::Acquire) {
+            let found = self.lookup(|indexes| self.find_largest(indexes))?;
+            self.change_indexes(|indexes| indexes.largest = found);
+            self.largest_known.store(true, Ordering::Release);
+        }
+        self.with_indexes(|indexes| indexes.check_intact().map(|()| indexes.largest))?
+    }
+
+    /// Looks at the batches after the last time entry, because the index may have lost its end.
+    fn find_largest(&self, indexes: &Indexes) -> Result<Option<TimeEntry>, LogError> {
+        indexes.check_intact()?;
+        let (mut largest, mut found_at) = (indexes.times.last().copied(), None);
+        let mut walk = self.headers_from(self.place_of_time(indexes, largest)?);
+        while let Some((position, header)) = walk.next()? {
+            if header.max_timestamp > largest.map_or(-1, |known| known.timestamp) {
+                let relative = self.relative(header.last_offset());
+                largest = Some(TimeEntry { timestamp: header.max_timestamp, relative });
+                found_at = Some(Place::of(position, &header));
+            }
+        }
+        if let Some(place) = found_at {
+            self.batches_from(place).next()?;
+        }
+        Ok(largest)
+    }
+
+    /// An offset below which all timestamps of the segment are lower than `timestamp`.
+    pub(crate) fn before_time(&self, timestamp: i64) -> Result<Offset, LogError> {
+        self.lookup(|indexes| {
+            let offset = self.place_of_time(indexes, indexes.before_time(timestamp))?.offset;
+            Ok(indexes.holes.first().map_or(offset, |hole| offset.min(hole.damage.offset)))
+        })
+    }
+}
