@@ -11,7 +11,6 @@ use bytes::Bytes;
 use minikafka_model::WallMs;
 use minikafka_storage::{DirEntry, Disk, EntryKind, File, OpenMode};
 use rustix::buffer::spare_capacity;
-use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 /// Parts that one call writes (`IOV_MAX` on Linux).
@@ -133,15 +132,7 @@ impl File for OsFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        if len == 0 {
-            return Ok(());
-        }
-        match rustix::io::retry_on_intr(|| rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, 0, len))
-        {
-            // Not every file system can; the space is only a hint.
-            Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        crate::platform::preallocate(&self.0, len)
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -180,6 +180,14 @@ impl Log {
         self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))
     }
 
+    /// Starts a new segment, unless the active one is empty. The active one may be damaged or unlinked.
+    ///
+    /// # Errors
+    /// The new segment's file cannot be created.
+    pub fn roll_now(&mut self, now: WallMs) -> Result<(), LogError> {
+        self.modify(|log| if log.newest().size() == 0 { Ok(()) } else { log.roll(log.end, now) })
+    }
+
     /// Starts a new segment for a batch at offset `next`. Syncing the old one is left to [`Log::sync_plan`].
     pub(super) fn roll(&mut self, next: Offset, now: WallMs) -> Result<(), LogError> {
         self.discard_partial_write()?;

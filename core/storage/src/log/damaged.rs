@@ -9,7 +9,6 @@ use minikafka_model::Offset;
 use super::epoch_recovery::read_epochs;
 use super::open::Found;
 use super::read::each_header;
-use super::truncate::synced_upto;
 use super::{Log, LogFolder, Opening};
 use crate::config::LogConfig;
 use crate::disk::{Disk, File};
@@ -20,8 +19,9 @@ impl Log {
     /// Opens a log for which [`Log::open`] reported damage, to read what is intact. Nothing is written to the
     /// directory, and operations that would change log data fail with [`LogError::Unreadable`].
     ///
-    /// The log keeps the bounds that it should have, so that no follower deletes its copy of what is lost
-    /// here. Reading a lost offset fails with [`LogError::Unreadable`].
+    /// The log ends after its last intact batch, which is below the recovery point if the tail is lost. It
+    /// keeps its start even if the first segment is lost, so that no follower deletes its copy. Reading a lost
+    /// offset fails with [`LogError::Unreadable`].
     ///
     /// # Errors
     /// A disk operation fails.
@@ -40,7 +40,7 @@ impl Log {
         }
         let start = opening.start_offset.unwrap_or(first).max(first);
         let intact_end = segments[segments.len() - 1].rebuild_indexes()?;
-        let end = intact_end.max(synced_upto(&**disk, &dir, &opening)?).max(start);
+        let end = intact_end.max(start);
         dir.set_contiguous_from(dir.contiguous_from().min(intact_end));
 
         let mut epochs = read_epochs(&**disk, &dir)?.unwrap_or_default();
@@ -59,7 +59,7 @@ impl Log {
 
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.start = start;
-        log.recovery_point = if opening.clean { end } else { opening.recovery_point.unwrap_or(Offset::ZERO) };
+        log.recovery_point = opening.recovery_point.unwrap_or(if opening.clean { end } else { Offset::ZERO });
         if let Some((producers, _)) = unless_damaged(log.restore_producers(&log.segments, end, opening.now))?
         {
             log.producers = producers;

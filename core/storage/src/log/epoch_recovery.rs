@@ -10,7 +10,7 @@ use minikafka_model::{LeaderEpoch, Offset};
 
 use super::epoch_file::epoch_path;
 use super::read::each_header;
-use super::recovery::RecoveryReport;
+use super::recovery::{RecoveryReport, Scanned};
 use crate::checkpoint::{epochs_from_text, read_text};
 use crate::disk::Disk;
 use crate::epoch_history::EpochHistory;
@@ -29,6 +29,17 @@ pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> Result<Result<EpochHis
         }
         Err(error) => Err(error),
     }
+}
+
+/// The offset of the first scanned batch with a damaged epoch field. Epochs never fall; where they do, the
+/// checkpoint decides which side is wrong.
+pub(super) fn find_wrong_epoch(segment: &Segment, scans: &[Scanned]) -> Result<Option<Offset>, LogError> {
+    let changes: Vec<_> = scans.iter().flat_map(|scanned| scanned.epochs.iter().copied()).collect();
+    let Some(&[(epoch, before), (_, after)]) = changes.windows(2).find(|pair| pair[1].0 < pair[0].0) else {
+        return Ok(None);
+    };
+    let stored = read_epochs(&*segment.disk, &segment.dir)?.unwrap_or_default();
+    Ok(Some(if stored.epoch_at(before).is_some_and(|known| Some(known) != epoch) { before } else { after }))
 }
 
 /// Returns the history, and whether it differs from the checkpoint.

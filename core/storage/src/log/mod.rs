@@ -88,14 +88,6 @@ pub struct Log {
 }
 
 impl Log {
-    /// Starts a new segment, unless the active one is empty.
-    ///
-    /// # Errors
-    /// The new segment's files cannot be created.
-    pub fn roll_now(&mut self, now: WallMs) -> Result<(), LogError> {
-        if self.newest().size() == 0 { Ok(()) } else { self.roll(self.end, now) }
-    }
-
     /// The folder.
     pub fn dir(&self) -> &Path {
         &self.dir

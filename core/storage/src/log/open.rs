@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use minikafka_model::{Offset, WallMs};
 
-use super::epoch_recovery::recover_epochs;
+use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
 use super::removal::remove;
 use super::truncate::{note_path, synced_upto};
@@ -265,27 +265,17 @@ impl Found {
             // It may have been cut where the recovery point is, by a process that died before it could sync.
             self.segments[below].cuts.fetch_add(1, Ordering::AcqRel);
         }
-        self.check_closed(first, opening.start_offset.unwrap_or(Offset::ZERO))?;
-        let mut scans: Vec<Scanned> = Vec::new();
-        let mut end = Offset::ZERO;
-        for (at, segment) in self.segments.iter().enumerate().skip(first) {
-            if let Some(last) = scans.last_mut()
-                && segment.base > end.max(segment.dir.contiguous_from())
-            {
-                gap(last, &self.segments[at - 1], segment.base, recovery_point)?;
-                break;
-            }
-            let next = self.segments.get(at + 1).map(|next| next.base);
-            let scanned = scan(segment, config.index_interval_bytes, end, next, recovery_point)?;
-            report.scanned_segments += 1;
-            report.scanned_bytes += scanned.end.position;
-            end = scanned.end.offset;
-            let torn = scanned.torn.is_some();
-            scans.push(scanned);
-            if torn {
-                break;
-            }
+        // Without any checkpoint the log is taken as it is. That is how an operator accepts a loss.
+        if opening.clean || opening.recovery_point.or(opening.high_watermark).is_some() {
+            self.check_closed(first, opening.start_offset.unwrap_or(Offset::ZERO))?;
         }
+        let mut scans = self.scan_from(first, config, recovery_point, None)?;
+        if let Some(offset) = find_wrong_epoch(&self.segments[0], &scans)? {
+            scans = self.scan_from(first, config, recovery_point, Some(offset))?;
+        }
+        report.scanned_segments = scans.len();
+        report.scanned_bytes = scans.iter().map(|scanned| scanned.end.position).sum();
+        let mut end = scans.last().map_or(Offset::ZERO, |last| last.end.offset);
         if trusted {
             let newest = &self.segments[self.segments.len() - 1];
             end = newest.offset_at(newest.size())?;
@@ -305,12 +295,41 @@ impl Found {
         for (segment, scanned) in self.segments[first..].iter().zip(&mut scans) {
             segment.set_size(scanned.end.position);
             segment.set_indexes(std::mem::take(&mut scanned.indexes));
-            changes.append(&mut scanned.epochs);
+            changes.extend(scanned.epochs.iter().filter_map(|(epoch, base)| Some(((*epoch)?, *base))));
         }
         let synced = if opening.clean { end } else { recovery_point };
         let (epochs, epochs_changed) = recover_epochs(&self.segments, synced, first, &changes, report)?;
         self.repair(first, &scans, &dropped, report)?;
         Ok(Checked { segments: self.segments, end, epochs, epochs_changed })
+    }
+
+    /// Scans the segments from index `first` up to the first torn one.
+    fn scan_from(
+        &self,
+        first: usize,
+        config: &LogConfig,
+        recovery_point: Offset,
+        wrong_epoch: Option<Offset>,
+    ) -> Result<Vec<Scanned>, LogError> {
+        let mut scans: Vec<Scanned> = Vec::new();
+        let mut end = Offset::ZERO;
+        for (at, segment) in self.segments.iter().enumerate().skip(first) {
+            if let Some(last) = scans.last_mut()
+                && segment.base > end.max(segment.dir.contiguous_from())
+            {
+                gap(last, &self.segments[at - 1], segment.base, recovery_point)?;
+                break;
+            }
+            let next = self.segments.get(at + 1).map(|next| next.base);
+            let scanned = scan(segment, config.index_interval_bytes, end, next, recovery_point, wrong_epoch)?;
+            end = scanned.end.offset;
+            let torn = scanned.torn.is_some();
+            scans.push(scanned);
+            if torn {
+                break;
+            }
+        }
+        Ok(scans)
     }
 
     fn nothing_found(dir: &Path, opening: &Opening, recovery_point: Offset) -> Result<Checked, LogError> {

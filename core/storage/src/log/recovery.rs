@@ -78,7 +78,7 @@ pub(super) struct Scanned {
     pub(super) end: Place,
     pub(super) indexes: Indexes,
     /// Each change of the epoch.
-    pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+    pub(super) epochs: Vec<(Option<LeaderEpoch>, Offset)>,
     pub(super) torn: Option<TornTail>,
     /// Bytes at the end whose offsets the next segment holds.
     pub(super) stale: u64,
@@ -95,23 +95,29 @@ pub(super) fn scan(
     from: Offset,
     next: Option<Offset>,
     recovery_point: Offset,
+    wrong_epoch: Option<Offset>,
 ) -> Result<Scanned, LogError> {
     let start = Place { position: 0, offset: segment.base.max(from) };
     let mut scan = segment.batches_from(start);
     let mut indexes = Indexes::default();
-    let mut epochs: Vec<(LeaderEpoch, Offset)> = Vec::new();
+    let mut epochs: Vec<(Option<LeaderEpoch>, Offset)> = Vec::new();
     let mut since = 0;
     let mut torn = None;
     let mut end = scan.place();
     loop {
-        match scan.next() {
+        let batch = match scan.next() {
+            Ok(Some((position, header, _))) if Some(header.base_offset) == wrong_epoch => {
+                Err(segment.wrong_epoch(position, &header))
+            }
+            batch => batch,
+        };
+        match batch {
             Ok(Some((_, header, _))) if next.is_some_and(|next| header.last_offset() >= next) => break,
             Ok(Some((position, header, _))) => {
                 end = scan.place();
                 indexes.batch(segment.base, position, &header, &mut since, interval);
-                if let Some(epoch) = header.leader_epoch
-                    && epochs.last().is_none_or(|(last, _)| *last != epoch)
-                {
+                let epoch = header.leader_epoch;
+                if epochs.last().is_none_or(|(last, _)| *last != epoch) {
                     epochs.push((epoch, header.base_offset));
                 }
             }
@@ -126,7 +132,7 @@ pub(super) fn scan(
                     offset: damage.offset,
                     bytes: segment.size() - damage.position,
                     why: damage.why,
-                    batches_follow: segment.next_intact(scan.place(), &[])?.is_some(),
+                    batches_follow: segment.next_intact(end, &[])?.is_some(),
                     later_segments: Vec::new(),
                 });
                 break;

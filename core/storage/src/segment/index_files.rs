@@ -122,7 +122,7 @@ impl Segment {
         loop {
             match scan.next() {
                 Ok(Some((position, header, _))) => {
-                    indexes.batch(self.base, position, &header, &mut since, self.interval)
+                    indexes.batch(self.base, position, &header, &mut since, self.interval);
                 }
                 Ok(None) => break,
                 Err(LogError::Unreadable(damage)) => {

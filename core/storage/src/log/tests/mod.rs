@@ -2,10 +2,13 @@
 
 mod append;
 mod damage;
+mod exhaustion;
 mod faults;
+mod idempotence;
 mod model;
 mod retention;
 mod truncation;
+mod verification;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -97,7 +97,7 @@ fn a_cut_below_the_recovery_point_is_no_loss_after_a_crash() {
     disk.process_crash();
     let error = open_with(&disk, small(), unclean(90)).unwrap_err();
     assert!(matches!(error, LogError::Damaged { .. }), "{error}");
-    assert_eq!(error.reach(), crate::Reach::Replica);
+    assert_eq!(error.reach(), Reach::Replica);
 }
 
 #[test]
