@@ -72,7 +72,7 @@ def test_writes_and_new_partitions_resume_after_descriptors_ran_out():
         lab.eventually("a warning", lambda: "Storage is unavailable" in broker.log(), 30)
 
         resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (128, hard))
-        c.create("wide", [[1]] * 120)
+        c.create("wide", [[1]] * 128)
 
         def roles():
             return {replica["role"] for replica in broker.get("/v1/state")["replicas"]}
@@ -81,7 +81,7 @@ def test_writes_and_new_partitions_resume_after_descriptors_ran_out():
         resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (soft, hard))
         lab.eventually("every log is open", lambda: roles() == {"leader"}, 60)
         assert_recovered(c, "rolling", written)
-        assert produce_all(c.bootstrap, "wide", [b"a"], 119) == [(b"a", None, 0)]
+        assert produce_all(c.bootstrap, "wide", [b"a"], 127) == [(b"a", None, 0)]
 
 
 if __name__ == "__main__":

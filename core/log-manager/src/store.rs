@@ -116,10 +116,14 @@ impl Store {
     }
 
     /// Whether the checkpoints show that a partition of this name had records here.
-    pub(crate) fn had_records(&self, (topic, partition): &CheckpointName) -> bool {
-        [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark]
-            .into_iter()
-            .any(|it| self.directory.checkpointed(it, topic, *partition) > Some(Offset::ZERO))
+    pub(crate) fn had_records(&self, name: &CheckpointName) -> bool {
+        self.checkpointed_end(name) > Offset::ZERO
+    }
+
+    /// The offset that the log is known to have reached.
+    fn checkpointed_end(&self, (topic, partition): &CheckpointName) -> Offset {
+        let offset = |checkpoint| self.directory.checkpointed(checkpoint, topic, *partition);
+        offset(Checkpoint::RecoveryPoint).max(offset(Checkpoint::HighWatermark)).unwrap_or(Offset::ZERO)
     }
 
     /// Whether a directory holds this topic rather than a deleted one of the same name.
@@ -176,9 +180,7 @@ impl Store {
                 let change = report.torn.map(|torn| format!("Truncated an incomplete batch: {torn}"));
                 Ok(Opened::Healthy { log, scanned: report.scanned_segments > 0, change })
             }
-            Err(error) if error.reach() == Reach::Replica => {
-                self.salvage(folder, config, now, error.to_string())
-            }
+            Err(error) if error.reach() == Reach::Replica => self.salvage(folder, config, now, &error),
             Err(error) => Err(error),
         }
     }
@@ -188,12 +190,17 @@ impl Store {
         folder: &PartitionFolder,
         config: &LogConfig,
         now: WallMs,
-        reason: String,
+        error: &LogError,
     ) -> Result<Opened, LogError> {
-        let synced = self.directory.checkpointed(Checkpoint::RecoveryPoint, &folder.topic, folder.partition);
+        let reason = error.to_string();
+        let checkpointed = self.checkpointed_end(&(folder.topic.clone(), folder.partition));
+        let damaged_at = match error {
+            LogError::Damaged { damage, .. } | LogError::Unreadable(damage) => Some(damage.offset),
+            _ => None,
+        };
         match self.directory.open_damaged_partition(folder, config.clone(), now) {
             Ok(log) => {
-                let complete = synced.is_some_and(|synced| log.end_offset() >= synced);
+                let complete = log.end_offset() >= checkpointed && Some(log.end_offset()) > damaged_at;
                 let severity = if complete { Severity::ReadOnly } else { Severity::TailLost };
                 Ok(Opened::Damaged { log, severity, reason })
             }

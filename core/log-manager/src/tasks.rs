@@ -55,6 +55,11 @@ impl Tasks {
         }
     }
 
+    /// Makes all garbage due, to free its space.
+    pub(crate) fn expedite_garbage(&mut self) {
+        self.garbage.iter_mut().for_each(|(due, _)| *due = Mono::default());
+    }
+
     pub(crate) fn take_garbage(&mut self, now: Mono) -> Vec<Garbage> {
         self.garbage.extract_if(.., |(due, _)| *due <= now).map(|(_, garbage)| garbage).collect()
     }

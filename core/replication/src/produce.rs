@@ -38,7 +38,12 @@ impl Online {
                 Ok(batch) => batch,
                 Err(refusal) => return Ok(Produced::Refused(ProduceRefusal::Batch(refusal))),
             },
-            Err(refusal) => return Ok(Produced::Refused(refusal)),
+            Err(refusal) => {
+                if let Ok(batch) = &produce.batch {
+                    self.log.batch_refused(batch.header());
+                }
+                return Ok(Produced::Refused(refusal));
+            }
         };
         let (size, limit) = (batch.header().size, self.log.config().segment_bytes as usize);
         if size > limit {

@@ -91,7 +91,9 @@ impl OffsetLookup {
             None => self.reader.max_timestamp(),
         };
         let found: Option<TimeHit> = match found {
-            Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => None,
+            Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
+                return Ok(OffsetAnswer::NotAvailable);
+            }
             found => found?,
         };
         Ok(match found {

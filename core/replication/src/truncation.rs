@@ -5,7 +5,7 @@ use minikafka_storage::{LogError, Truncated};
 
 use crate::follower::{Fetching, LeaderBounds, Next};
 use crate::replica::{Online, Role};
-use crate::{Divergence, Effect, Reason, ReplicaEvent, SeededBug};
+use crate::{Divergence, Effect, Reason, ReplicaEvent, SeededBug, Severity};
 
 impl Online {
     /// One round of the KIP-279 loop: cut at the end of what is surely common as far as this answer shows, then ask again. Each
@@ -97,6 +97,12 @@ impl Online {
                 return Ok(self.back_off(now.mono));
             }
         };
+        if let Some(epoch) = self.log.last_epoch().filter(|epoch| *epoch > self.leader_epoch()) {
+            // The epoch of a batch is outside its CRC.
+            let reason = format!("the log ends in leader epoch {epoch}, which the partition has not reached");
+            self.mark_damaged(reason, Severity::ReadOnly, out);
+            return Ok(Next::Stop);
+        }
         let end = self.log.end_offset();
         if bounds.log_end < end {
             self.truncate(bounds.log_end, now.wall, Reason::LeaderEndsEarlier, out)?;

@@ -230,6 +230,7 @@ impl<H: Clone> LogManager<H> {
 
     fn directory_error(&self, rt: &impl Runtime, error: &LogError) {
         if error.is_resource_exhaustion() {
+            lock(&self.tasks).expedite_garbage();
             self.warn(rt, error.to_string());
         } else if error.reach() == Reach::Directory {
             self.fail(rt, &error.to_string());

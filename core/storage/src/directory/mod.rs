@@ -251,7 +251,8 @@ impl LogDirectory {
         let stands = |checkpoint| self.checkpointed(checkpoint, &folder.topic, folder.partition);
         Opening {
             clean: self.clean,
-            recovery_point: stands(Checkpoint::RecoveryPoint),
+            // Without any checkpoint `Log::open` would accept missing segments.
+            recovery_point: stands(Checkpoint::RecoveryPoint).or(Some(Offset::ZERO)),
             start_offset: stands(Checkpoint::LogStart),
             high_watermark: stands(Checkpoint::HighWatermark),
             now,
