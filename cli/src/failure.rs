@@ -98,6 +98,24 @@ impl Failure {
     }
 }
 
+impl From<minikafka_cluster::Error> for Failure {
+    fn from(error: minikafka_cluster::Error) -> Failure {
+        use minikafka_cluster::Error;
+        let hint = match &error {
+            Error::Config(_) => return Failure::usage(error),
+            Error::NotReady { .. } => return Failure::of(Kind::TimedOut, error),
+            Error::ForeignDirectory { .. } => "choose an empty or a new directory with --data-dir",
+            Error::ForeignFile(_) => "move it away, or choose another --data-dir",
+            Error::MalformedManifest { .. } => "restore it, or choose another --data-dir",
+            Error::Locked { .. } => "stop it, or choose another --data-dir and --base-port",
+            Error::NodeRunning(_) => "stop it, or wait until it has exited",
+            Error::Port { .. } => "stop what listens there, or choose other ports with --base-port",
+            _ => return Failure::error(error),
+        };
+        Failure::error(error).hint(hint)
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "error: {}", self.message)?;

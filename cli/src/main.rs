@@ -3,6 +3,7 @@
 
 mod args;
 mod bench;
+mod chaos;
 mod combined;
 mod commands;
 mod container;
@@ -57,6 +58,7 @@ fn run(command: &Command) -> Outcome {
         Command::Cluster(Cluster::Info(asked)) => commands::info(asked),
         Command::ApiVersions(asked) => commands::api_versions(asked),
         Command::Log(Log::Dump(asked)) => commands::log_dump(asked),
+        Command::Chaos(asked) => chaos::run(asked),
         Command::Bench(asked) => bench::run(asked),
     }
 }

@@ -1,6 +1,7 @@
 //! The command line.
 
 mod admin;
+mod chaos;
 mod explain;
 
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ pub(crate) use admin::{
     Configs, ConfigsDescribe, Election, Features, Leader, LeaderElect, LeaderHistory, LogDirs, Offsets,
     Quorum, TopicAlter, TopicWatch, Whose,
 };
+pub(crate) use chaos::Chaos;
 pub(crate) use explain::{Beside, Explain};
 
 /// A mini Kafka cluster that speaks Kafka's protocol and says why.
@@ -76,6 +78,7 @@ pub(crate) enum Command {
     /// Measure a cluster
     #[command(subcommand)]
     Bench(Bench),
+    Chaos(Chaos),
 }
 
 /// Start a whole cluster on this machine and watch over it until Ctrl-C.
@@ -182,7 +185,7 @@ pub(crate) struct Container {
   minikafka health
   minikafka health --at 127.0.0.1:9292 --wait 30s")]
 pub(crate) struct Health {
-    /// Where its HTTP server listens; only the port matters, loopback is asked
+    /// Address of its HTTP server; a host that is not a loopback address stands for 127.0.0.1
     #[arg(long, value_name = "HOST:PORT", env = "KAFKA_MINIKAFKA_HTTP_LISTEN", default_value = crate::container::HTTP)]
     pub(crate) at: String,
     /// Only whether it lives
@@ -457,6 +460,7 @@ impl Command {
             Command::Log(Log::Dump(asked)) => {
                 return if asked.json { Output::Json } else { Output::Table };
             }
+            Command::Chaos(asked) => return if asked.json { Output::Json } else { Output::Table },
             Command::Bench(asked) => return asked.output(),
             Command::Topic(Topic::Create(asked)) => &asked.connection,
             Command::Topic(Topic::List(asked)) => &asked.connection,

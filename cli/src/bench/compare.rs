@@ -124,13 +124,6 @@ impl Running {
             Running::Kafka(kafka) => &kafka.bootstrap,
         }
     }
-
-    async fn end(self) {
-        match self {
-            Running::Ours(lab) => lab.end().await,
-            Running::Kafka(kafka) => drop(kafka),
-        }
-    }
 }
 
 /// Starts the system as often as each load is measured, and puts the loads on the last one.
@@ -147,7 +140,7 @@ async fn measure(asked: &Compare, system: System) -> Outcome<Value> {
             Outcome::Ok(())
         };
         let measured = measured.await;
-        running.end().await;
+        drop(running);
         measured?;
     }
     Ok(json!({"start": spread(&starts), "rows": rows}))

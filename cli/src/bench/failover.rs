@@ -33,7 +33,7 @@ pub(super) fn failover(asked: &Failover) -> Outcome {
     lab::run(async {
         let mut lab = Lab::start(3, &asked.cluster_settings()).await?;
         let measured = measure(asked, &mut lab).await;
-        lab.end().await;
+        drop(lab);
         let results = measured?;
         if asked.json {
             let report = json!({"schema": 1, "bench": "failover", "machine": machine::describe(watch), "results": results});

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Instant;
 
+use minikafka_cluster::{PortRange, Shape};
 use tokio::process::{Child, Command};
 
-use super::lab::free_base;
 use crate::failure::{Failure, Outcome};
 
 const POM: &str = include_str!("kafka-pom.xml");
@@ -29,17 +29,24 @@ pub(super) struct Kafka {
     pub(super) bootstrap: String,
     pub(super) started: Instant,
     folder: PathBuf,
+    _ports: PortRange,
 }
 
 impl Kafka {
     /// Fetches Kafka if it is not there yet, formats six folders and starts six processes. It does not wait until they serve.
     pub(super) async fn start(set: &[(&str, String)]) -> Outcome<Kafka> {
         let libraries = libraries().await?;
-        let base = free_base()?;
+        let ports = PortRange::reserve(Shape { brokers: 3, controllers: 3, combined: false })?;
+        let base = ports.base();
         let folder = std::env::temp_dir().join(format!("apache-kafka-{}-{base}", std::process::id()));
         let bootstrap: Vec<String> = (0..3).map(|i| format!("127.0.0.1:{}", base + 2 * i)).collect();
-        let mut kafka =
-            Kafka { processes: Vec::new(), bootstrap: bootstrap.join(","), started: Instant::now(), folder };
+        let mut kafka = Kafka {
+            processes: Vec::new(),
+            bootstrap: bootstrap.join(","),
+            started: Instant::now(),
+            folder,
+            _ports: ports,
+        };
         let mut configs = Vec::new();
         for id in CONTROLLERS.into_iter().chain(BROKERS) {
             let data = kafka.folder.join(id.to_string());

@@ -1,61 +1,26 @@
-//! A cluster of its own for a measurement: `minikafka up` as a child process, whose nodes are stopped, killed and started again by name.
+//! A temporary local cluster for a benchmark.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
-use serde::Deserialize;
+use minikafka_cluster::{Cluster, Environment, Http, Node, PortRange, Shape, Signal, Spec};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
 use tokio::signal::unix::SignalKind;
 
-use super::node_http;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::up::{signal, surroundings};
 
-/// Longest wait for a cluster or a node to start, and for one to end.
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// Base ports that are tried, with room for the ranges of `up` behind each.
-const BASES: std::ops::Range<u16> = 40..78;
-const BASE_STEP: u16 = 400;
+/// The longest wait for a node to start or exit, or for an election.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// One node as `up --json` lists it.
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct LabNode {
-    role: String,
-    pub(super) id: i32,
-    pub(super) pid: u32,
-    /// `host:port` of its HTTP server.
-    pub(super) http: String,
-    pub(super) data: PathBuf,
-    config: PathBuf,
-}
-
-/// A line of `up --json`, as far as it matters here.
-#[derive(Debug, Deserialize)]
-struct Line {
-    event: String,
-    #[serde(default)]
-    bootstrap: String,
-    #[serde(default)]
-    processes: Vec<LabNode>,
-}
-
-/// The cluster. It ends with this value, and its folder is removed.
+/// A cluster whose processes and data are removed when it is dropped.
 pub(super) struct Lab {
-    up: Child,
+    cluster: Box<Cluster>,
     pub(super) bootstrap: String,
-    nodes: BTreeMap<i32, LabNode>,
-    /// Nodes that were started again, by us.
-    again: BTreeMap<i32, Child>,
-    folder: PathBuf,
+    _ports: PortRange,
 }
 
-/// Runs a measurement that starts clusters: what breaks it off ends them too.
+/// Runs a benchmark so that SIGINT and SIGTERM drop its clusters.
 pub(super) fn run<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
     crate::commands::run(async {
         let mut terminated = tokio::signal::unix::signal(SignalKind::terminate()).map_err(Failure::error)?;
@@ -66,203 +31,106 @@ pub(super) fn run<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
     })
 }
 
-/// A command that takes no key from the environment: a measurement depends on what was asked for alone.
-fn of_our_keys_alone(program: PathBuf) -> Command {
-    let mut command = Command::new(program);
-    for variable in surroundings::of_any_key() {
-        command.env_remove(variable);
-    }
-    command
-}
-
 impl Lab {
-    /// Starts brokers 1, 2, 3 and so many controllers, with these keys for all.
-    pub(super) async fn start(controllers: u16, set: &[(&str, String)]) -> Outcome<Lab> {
-        let program = std::env::current_exe().map_err(Failure::error)?;
-        let folder = std::env::temp_dir().join(format!(
-            "minikafka-bench-{}-{}",
-            std::process::id(),
-            rand::random::<u32>()
-        ));
-        let base = free_base()?;
-        let mut command = of_our_keys_alone(program);
-        command.args(["up", "--json", "--fresh", "--controllers", &controllers.to_string()]);
-        command.args(["--base-port", &base.to_string(), "--data-dir"]).arg(&folder);
-        for (key, value) in set {
-            command.arg("-X").arg(format!("{key}={value}"));
-        }
-        let mut up = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .process_group(0)
-            .spawn()
-            .map_err(|error| Failure::error(format!("a cluster cannot be started: {error}")))?;
-        let output = up.stdout.take().ok_or_else(|| Failure::error("a cluster without output"))?;
-        let mut lines = BufReader::new(output).lines();
-        let ready = async {
-            while let Some(line) = lines.next_line().await.map_err(Failure::error)? {
-                let line: Line = serde_json::from_str(&line).map_err(Failure::error)?;
-                if line.event == "ready" {
-                    return Ok(line);
-                }
-            }
-            Err(Failure::error("the cluster for the measurement did not start"))
+    /// Starts three brokers and the given number of controllers, and waits until they are ready.
+    pub(super) async fn start(controllers: u16, settings: &[(&str, String)]) -> Outcome<Lab> {
+        let shape = Shape { brokers: 3, controllers, combined: false };
+        let ports = PortRange::reserve(shape)?;
+        let name = format!("minikafka-bench-{}-{}", std::process::id(), rand::random::<u32>());
+        let spec = Spec {
+            program: std::env::current_exe().map_err(Failure::error)?,
+            shape,
+            base_port: ports.base(),
+            data_dir: std::env::temp_dir().join(name),
+            fresh: true,
+            settings: settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
+            environment: Environment::Isolated,
         };
-        let ready =
-            tokio::time::timeout(PATIENCE, ready).await.map_err(|_| late("the cluster is ready"))??;
-        // What it says from now on is read, so that it never waits for us.
-        tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-        let nodes = ready.processes.into_iter().map(|node| (node.id, node)).collect();
-        Ok(Lab { up, bootstrap: ready.bootstrap, nodes, again: BTreeMap::new(), folder })
+        let cluster = Box::new(Cluster::create(spec, |warning| eprintln!("note: {warning}"))?);
+        let lab = Lab { bootstrap: cluster.bootstrap(), cluster, _ports: ports };
+        for node in lab.cluster.nodes() {
+            lab.cluster.start(node, &[])?;
+        }
+        for node in lab.cluster.nodes() {
+            lab.cluster.wait_until_ready(node, TIMEOUT).await?;
+        }
+        Ok(lab)
     }
 
-    /// A node by its id: brokers from 1, controllers from 101.
-    pub(super) fn node(&self, id: i32) -> Outcome<&LabNode> {
-        self.nodes.get(&id).ok_or_else(|| Failure::error(format!("there is no node {id}")))
+    /// Looks up a node. Broker ids start at 1, controller ids at 101.
+    pub(super) fn node(&self, id: i32) -> Outcome<&Node> {
+        Ok(self.cluster.node(id)?)
     }
 
-    /// What a node shows of itself.
+    pub(super) fn pid(&self, id: i32) -> Outcome<u32> {
+        self.cluster.pid(self.node(id)?).ok_or_else(|| Failure::error(format!("node {id} is not running")))
+    }
+
     pub(super) async fn state(&self, id: i32) -> Outcome<Value> {
-        node_http::call(&self.node(id)?.http, "GET", "/v1/state", "").await
+        Http::new(self.node(id)?.http).get("/v1/state").await.map_err(Failure::error)
     }
 
-    /// Sets a fault at a node; its number.
+    /// Injects a fault into a node and returns the fault's id.
     pub(super) async fn fault(&self, id: i32, fault: &Value) -> Outcome<u64> {
-        let answer = node_http::call(&self.node(id)?.http, "POST", "/v1/faults", &fault.to_string()).await?;
-        answer["id"].as_u64().ok_or_else(|| Failure::error(format!("fault at node {id}: {answer}")))
+        Http::new(self.node(id)?.http).set_fault(fault).await.map_err(Failure::error)
     }
 
-    /// Ends one fault at a node, or all.
+    /// Removes one fault from a node, or all of them.
     pub(super) async fn clear_fault(&self, id: i32, fault: Option<u64>) -> Outcome {
-        let path = fault.map_or_else(|| "/v1/faults".to_owned(), |fault| format!("/v1/faults?id={fault}"));
-        node_http::call(&self.node(id)?.http, "DELETE", &path, "").await.map(|_| ())
+        Http::new(self.node(id)?.http).clear_faults(fault).await.map_err(Failure::error)
     }
 
-    /// The controller that decides now.
+    /// Waits until a controller is active and returns its id.
     pub(super) async fn active_controller(&self) -> Outcome<i32> {
-        let begun = Instant::now();
-        while begun.elapsed() < PATIENCE {
-            for id in self.nodes.values().filter(|node| node.role == "controller").map(|node| node.id) {
-                // One that was killed does not answer.
-                if let Ok(state) = self.state(id).await
-                    && state["controller"]["active"] == true
-                {
-                    return Ok(id);
+        let started = Instant::now();
+        while started.elapsed() < TIMEOUT {
+            for node in self.cluster.nodes().iter().filter(|node| node.controller.is_some()) {
+                if self.state(node.id).await.is_ok_and(|state| state["controller"]["active"] == true) {
+                    return Ok(node.id);
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(late("a controller is active"))
+        Err(timed_out("an active controller"))
     }
 
-    /// Sends a signal to a node and does not wait.
-    pub(super) fn signal(&self, id: i32, with: Signal) -> Outcome {
-        signal(self.node(id)?.pid, with);
+    pub(super) fn signal(&self, id: i32, signal: Signal) -> Outcome {
+        self.cluster.signal(self.node(id)?, signal);
         Ok(())
     }
 
-    /// Waits until a node's process has ended.
+    /// Waits until a node has exited.
     pub(super) async fn gone(&mut self, id: i32) -> Outcome {
-        if let Some(mut child) = self.again.remove(&id) {
-            let ended = tokio::time::timeout(PATIENCE, child.wait()).await;
-            return ended.map(drop).map_err(|_| late("the node has ended"));
-        }
-        let process = PathBuf::from(format!("/proc/{}", self.node(id)?.pid));
-        let begun = Instant::now();
-        while process.exists() {
-            if begun.elapsed() > PATIENCE {
-                return Err(late("the node has ended"));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+        let exit = tokio::time::timeout(TIMEOUT, self.cluster.wait_for_exit(|node| node.id == id));
+        exit.await.map_err(|_| timed_out(&format!("node {id} to exit")))??;
         Ok(())
     }
 
-    /// Starts a node again from its own configuration, with these keys over it, and waits until it is ready.
-    pub(super) async fn restart(&mut self, id: i32, set: &[(&str, String)]) -> Outcome {
-        let node = self.node(id)?.clone();
-        let program = std::env::current_exe().map_err(Failure::error)?;
-        let log = std::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(node.data.join("server.log"))
-            .map_err(Failure::error)?;
-        let mut command = of_our_keys_alone(program);
-        command.arg(&node.role).arg("--config").arg(&node.config);
-        command.arg("--supervisor").arg(std::process::id().to_string());
-        for (key, value) in set {
-            command.arg("-X").arg(format!("{key}={value}"));
-        }
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().map_err(Failure::error)?)
-            .stderr(log)
-            .process_group(0)
-            .spawn()
-            .map_err(Failure::error)?;
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.pid = child.id().unwrap_or_default();
-        }
-        self.again.insert(id, child);
-        let begun = Instant::now();
-        while node_http::call(&node.http, "GET", "/health/ready", "").await.is_err() {
-            if begun.elapsed() > PATIENCE {
-                return Err(late("the node is ready again"));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-        Ok(())
-    }
-
-    /// Stops everything and removes the folder.
-    pub(super) async fn end(mut self) {
-        for child in self.again.values_mut() {
-            let _ = child.start_kill();
-        }
-        if let Some(pid) = self.up.id() {
-            signal(pid, Signal::INT);
-        }
-        if tokio::time::timeout(PATIENCE, self.up.wait()).await.is_err() {
-            let _ = self.up.start_kill();
-        }
+    /// Starts a node with `overrides` on top of its configuration, and waits until it is ready.
+    pub(super) async fn restart(&mut self, id: i32, overrides: &[(&str, String)]) -> Outcome {
+        let node = self.node(id)?;
+        self.cluster.start(node, overrides)?;
+        Ok(self.cluster.wait_until_ready(node, TIMEOUT).await?)
     }
 }
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        // After an orderly end there is nobody left to kill.
-        if matches!(self.up.try_wait(), Ok(None)) {
-            self.nodes.values().for_each(|node| signal(node.pid, Signal::KILL));
-        }
-        for child in self.again.values_mut().chain([&mut self.up]) {
-            let _ = child.start_kill();
-        }
-        remove(&self.folder);
+        self.cluster.kill_all();
+        remove(self.cluster.data_dir());
     }
 }
 
-/// Killed nodes may write for another moment.
-pub(super) fn remove(folder: &Path) {
+/// Removes a directory, with retries because a process that was just killed may still write to it.
+pub(super) fn remove(directory: &Path) {
     for _ in 0..20 {
-        if std::fs::remove_dir_all(folder).is_ok() || !folder.exists() {
+        if std::fs::remove_dir_all(directory).is_ok() || !directory.exists() {
             return;
         }
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-fn late(what: &str) -> Failure {
-    Failure::of(Kind::TimedOut, format!("it did not come to be within {} s that {what}", PATIENCE.as_secs()))
-}
-
-/// A base port whose first ports are free in all ranges of `up`.
-pub(super) fn free_base() -> Outcome<u16> {
-    let is_free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let offset = rand::random_range(BASES);
-    let count = BASES.end - BASES.start;
-    let bases = (0..count).map(|step| (BASES.start + (offset + step) % count) * BASE_STEP);
-    let mut free = bases.filter(|base| {
-        (0..3).all(|i| [2 * i, 100 + i, 200 + i, 300 + i].iter().all(|offset| is_free(base + offset)))
-    });
-    free.next().ok_or_else(|| Failure::error("no free range of ports was found for a cluster"))
+fn timed_out(what: &str) -> Failure {
+    Failure::of(Kind::TimedOut, format!("timed out after {} s waiting for {what}", TIMEOUT.as_secs()))
 }

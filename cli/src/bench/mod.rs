@@ -14,7 +14,6 @@ mod lab;
 mod latency;
 mod load;
 mod machine;
-mod node_http;
 mod produce;
 mod report;
 mod topic;

@@ -1,17 +1,13 @@
 //! Asks the node beside us over HTTP, which nodes speak on loopback only.
 
-use std::time::Duration;
-
+use minikafka_cluster::{Http, HttpError};
 use serde_json::Value;
 
 use crate::args::Beside;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::up::health::get;
 
 /// `up` gives the HTTP of its first broker this distance from its Kafka port.
 const FROM_KAFKA: u16 = 200;
-/// Longest wait for an answer: the node itself waits half a second for others.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The JSON behind this path, from the node named, else from the first that answers where nodes usually listen.
 ///
@@ -22,9 +18,9 @@ pub(crate) fn ask(node: &Beside, path: &str) -> Outcome<Value> {
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let ports = ports(node)?;
     for port in &ports {
-        let answered = runtime.block_on(async { tokio::time::timeout(PATIENCE, get(*port, path)).await });
-        if let Ok(Ok(answer)) = answered {
-            return understand(&answer);
+        match runtime.block_on(Http::new(*port).get(path)) {
+            Err(HttpError::NoResponse { .. }) => {}
+            response => return response.map_err(|error| failure(&error)),
         }
     }
     let ports: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
@@ -50,15 +46,10 @@ fn ports(node: &Beside) -> Outcome<Vec<u16>> {
     Ok(ports)
 }
 
-fn understand(answer: &[u8]) -> Outcome<Value> {
-    let text = String::from_utf8_lossy(answer);
-    let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
+fn failure(error: &HttpError) -> Failure {
+    let HttpError::Status { status: 400, body, .. } = error else { return Failure::error(error) };
     let body: Value = serde_json::from_str(body).unwrap_or_default();
-    match head.split(' ').nth(1) {
-        Some("200") => Ok(body),
-        Some("400") => Err(Failure::usage(body["error"].as_str().unwrap_or("the question does not fit"))),
-        status => Err(Failure::error(format!("the node answers with HTTP status {}", status.unwrap_or("?")))),
-    }
+    Failure::usage(body["error"].as_str().unwrap_or("the node rejected the request"))
 }
 
 #[cfg(test)]
@@ -78,12 +69,11 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_understood() {
-        let of = |status: &str, body: &str| {
-            understand(format!("HTTP/1.1 {status} X\r\na: b\r\n\r\n{body}").as_bytes())
+    fn a_bad_request_is_a_usage_error() {
+        let of = |status, body: &str| {
+            failure(&HttpError::Status { url: String::new(), status, body: body.into() })
         };
-        assert_eq!(of("200", r#"{"a":1}"#).expect("fine")["a"], 1);
-        assert_eq!(of("400", r#"{"error":"no"}"#).expect_err("wrong").kind(), Kind::Usage);
-        assert_eq!(of("404", "").expect_err("absent").kind(), Kind::Error);
+        assert_eq!(of(400, r#"{"error":"no"}"#).kind(), Kind::Usage);
+        assert_eq!(of(404, "").kind(), Kind::Error);
     }
 }

@@ -1,11 +1,13 @@
 //! `minikafka health`: is the node beside us alive, is it ready, and if not, why. What a container's health check calls.
 
 use std::io::{self, Write};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
+
+use minikafka_cluster::{Health as Answer, Http};
 
 use crate::args::Health;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::up::health::{self, Health as Answer};
 
 /// Pace of asking again while waiting.
 const PACE: Duration = Duration::from_millis(100);
@@ -19,11 +21,13 @@ pub(crate) fn health(asked: &Health) -> Outcome {
     let port: u16 = port
         .parse()
         .map_err(|_| Failure::usage(format!("--at {}: HOST:PORT or a port is wanted", asked.at)))?;
+    let loopback = asked.at.parse::<SocketAddr>().ok().filter(|address| address.ip().is_loopback());
+    let address = loopback.unwrap_or((Ipv4Addr::LOCALHOST, port).into());
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let end = Instant::now() + asked.wait.unwrap_or_default();
     loop {
-        let answer = runtime.block_on(health::ask(port));
+        let answer = runtime.block_on(Http::at(address).health());
         let failure = match (answer, asked.live) {
             (Answer::Ready, _) => return say("ready"),
             (Answer::NotReady(_), true) => return say("alive"),
@@ -33,9 +37,7 @@ pub(crate) fn health(asked: &Health) -> Outcome {
             (Answer::NotReady(because), false) => {
                 Failure::of(Kind::Unhealthy, format!("not ready: {}", because.join("; ")))
             }
-            (Answer::Silent, _) => {
-                Failure::of(Kind::Unhealthy, format!("nobody answers on 127.0.0.1:{port}"))
-            }
+            (Answer::Unreachable, _) => Failure::of(Kind::Unhealthy, format!("nobody answers on {address}")),
         };
         if Instant::now() >= end {
             return Err(failure);

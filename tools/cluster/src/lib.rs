@@ -1,1 +1,25 @@
-//! Starts and supervises a local cluster of real processes.
+//! Starts and supervises a local cluster of real processes, for `minikafka up`, `bench` and `chaos`.
+//!
+//! [`Cluster::create`] validates a [`Spec`] and prepares the data directory. The caller then starts, signals
+//! and restarts nodes by id, and queries them through [`Http`].
+
+mod cluster;
+mod data_dir;
+mod environment;
+mod error;
+mod http;
+mod layout;
+mod ports;
+mod process;
+mod signals;
+
+pub use cluster::{Cluster, Spec};
+pub use data_dir::recorded_shape;
+pub use environment::Environment;
+pub use error::Error;
+pub use http::{Health, Http, HttpError};
+pub use layout::{HOST, Node, Role, Shape};
+pub use ports::PortRange;
+pub use process::Exit;
+pub use rustix::process::Signal;
+pub use signals::StopSignals;

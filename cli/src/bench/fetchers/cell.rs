@@ -108,10 +108,6 @@ impl Bench {
         Ok(Bench { lab, client, partitions: 0 })
     }
 
-    pub(super) async fn end(self) {
-        self.lab.end().await;
-    }
-
     /// Makes a topic with so many partitions, led by brokers 1 and 2 in turn, and writes what is to be caught up with.
     pub(super) async fn fill(&mut self, partitions: i32, volume_mb: u64) -> Outcome {
         if self.partitions > 0 {
@@ -226,7 +222,7 @@ impl Bench {
         for (index, leader) in LEADERS.into_iter().enumerate() {
             wanted[index] = log_bytes(&self.lab.node(leader)?.data)[index];
         }
-        let pid = self.lab.node(FOLLOWER)?.pid;
+        let pid = self.lab.pid(FOLLOWER)?;
         let (threads_before, machine_before, begun) = (fetcher_cpu(pid), machine_cpu(), Instant::now());
         for (leader, hold) in held {
             self.lab.clear_fault(leader, Some(hold)).await?;

@@ -19,7 +19,7 @@ pub(super) fn fetchers(asked: &Fetchers) -> Outcome {
     lab::run(async {
         let mut bench = Bench::start().await?;
         let measured = measure(asked, &mut bench).await;
-        bench.end().await;
+        drop(bench);
         let mut report = measured?;
         limit::explain(&mut report.cells);
         if !asked.json {

@@ -1,4 +1,4 @@
-//! The shape of a cluster under `up`: which nodes there are, where they listen, and the `.properties` file of each.
+//! The nodes of a local cluster: their ids, ports, directories and `.properties` files.
 
 use std::fmt::{self, Write};
 use std::path::{Path, PathBuf};
@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use minikafka_model::ClusterId;
 use serde::{Deserialize, Serialize};
 
-/// All nodes of `up` live on this address.
-pub(crate) const HOST: &str = "127.0.0.1";
-/// Id of the first controller, where controllers are processes of their own: brokers keep 1, 2, 3.
+/// The address on which all nodes listen.
+pub const HOST: &str = "127.0.0.1";
+/// The id of the first dedicated controller. Broker ids start at 1.
 const FIRST_CONTROLLER: u16 = 101;
-/// Where the ranges of ports begin, counted from the base port.
+/// Offsets of the port ranges from the base port.
 const CONTROLLERS_AT: u16 = 100;
 const BROKERS_HTTP_AT: u16 = 200;
 const CONTROLLERS_HTTP_AT: u16 = 300;
 
-/// What a process is.
+/// The roles that a process runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Role {
+pub enum Role {
     /// A broker.
     Broker,
     /// A controller.
@@ -28,8 +28,8 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The subcommand that runs it, and the first half of its folder's name.
-    pub(crate) const fn name(self) -> &'static str {
+    /// The subcommand that runs it, which is also the prefix of its directory name.
+    pub const fn name(self) -> &'static str {
         match self {
             Role::Broker => "broker",
             Role::Controller => "controller",
@@ -44,15 +44,15 @@ impl fmt::Display for Role {
     }
 }
 
-/// How many nodes of which kind. Written into the data directory: a cluster keeps its shape.
+/// The number of nodes of each role. It is fixed when the data directory is initialized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shape {
+pub struct Shape {
     /// Brokers (combined: nodes).
-    pub(crate) brokers: u16,
+    pub brokers: u16,
     /// Controllers (combined: the same nodes).
-    pub(crate) controllers: u16,
+    pub controllers: u16,
     /// Both roles in one process.
-    pub(crate) combined: bool,
+    pub combined: bool,
 }
 
 impl fmt::Display for Shape {
@@ -74,49 +74,49 @@ impl fmt::Display for Shape {
 
 /// One process of the cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct NodePlan {
-    /// What it is.
-    pub(crate) role: Role,
+pub struct Node {
+    /// The roles that it runs.
+    pub role: Role,
     /// `node.id`.
-    pub(crate) id: u16,
+    pub id: i32,
     /// Port for Kafka clients and for other brokers.
-    pub(crate) kafka: Option<u16>,
+    pub kafka: Option<u16>,
     /// Port for controllers and for brokers that follow the metadata.
-    pub(crate) controller: Option<u16>,
+    pub controller: Option<u16>,
     /// Port of its HTTP server.
-    pub(crate) http: u16,
-    /// Folder of its partitions and of `server.log`.
-    pub(crate) data: PathBuf,
+    pub http: u16,
+    /// The directory of its partitions and `server.log`.
+    pub data: PathBuf,
     /// Its `.properties` file.
-    pub(crate) config: PathBuf,
+    pub config: PathBuf,
 }
 
-impl NodePlan {
-    /// The file that takes its output.
-    pub(crate) fn log(&self) -> PathBuf {
+impl Node {
+    /// The file that receives its standard output and standard error.
+    pub fn log(&self) -> PathBuf {
         self.data.join("server.log")
     }
 
-    /// Each port with the key that asks for it.
+    /// Each port with the name of its listener.
     pub(crate) fn ports(&self) -> impl Iterator<Item = (u16, &'static str)> {
         let kafka = self.kafka.map(|port| (port, "Kafka"));
-        let controller = self.controller.map(|port| (port, "the controllers"));
+        let controller = self.controller.map(|port| (port, "controller"));
         kafka.into_iter().chain(controller).chain([(self.http, "HTTP")])
     }
 }
 
-impl fmt::Display for NodePlan {
+impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.role, self.id)
     }
 }
 
 /// The processes of a cluster, controllers first.
-pub(crate) fn nodes(shape: Shape, base: u16, data: &Path) -> Vec<NodePlan> {
+pub(crate) fn nodes(shape: Shape, base: u16, data: &Path) -> Vec<Node> {
     let node = |role: Role, id: u16, kafka, controller, http| {
         let name = format!("{role}-{id}");
         let config = data.join("config").join(format!("{name}.properties"));
-        NodePlan { role, id, kafka, controller, http, data: data.join(name), config }
+        Node { role, id: id.into(), kafka, controller, http, data: data.join(name), config }
     };
     let kafka = |i: u16| base + 2 * i;
     if shape.combined {
@@ -136,10 +136,10 @@ pub(crate) fn nodes(shape: Shape, base: u16, data: &Path) -> Vec<NodePlan> {
     controllers.chain(brokers).collect()
 }
 
-/// The `.properties` file of one node. `set` (from `-X`) comes last and wins over what stands above it.
+/// The `.properties` file of one node. Keys in `set` replace the generated ones.
 pub(crate) fn properties(
-    node: &NodePlan,
-    nodes: &[NodePlan],
+    node: &Node,
+    nodes: &[Node],
     cluster: &ClusterId,
     set: &[(String, String)],
 ) -> String {
@@ -174,11 +174,10 @@ pub(crate) fn properties(
         lines.retain(|(known, _)| known != key);
         lines.push((key.clone(), value.clone()));
     }
-    let mut text = format!(
-        "# {node}. Written by `minikafka up` at each start, so do not edit it: `-X key=value` sets a key for all nodes.\n"
-    );
+    let mut text =
+        format!("# {node}. Overwritten at every start. Use `-X key=value` to set a key for all nodes.\n");
     for (key, value) in lines {
-        writeln!(text, "{key}={}", value.replace('\\', "\\\\")).expect("a String takes all text");
+        writeln!(text, "{key}={}", value.replace('\\', "\\\\")).expect("writing to a String cannot fail");
     }
     text
 }
@@ -198,9 +197,9 @@ mod tests {
     const SEPARATE: Shape = Shape { brokers: 3, controllers: 3, combined: false };
 
     #[test]
-    fn three_and_three_stand_where_the_readme_says() {
+    fn the_default_ports_match_the_readme() {
         let nodes = nodes(SEPARATE, 9092, Path::new("/d"));
-        let ids: Vec<u16> = nodes.iter().map(|n| n.id).collect();
+        let ids: Vec<i32> = nodes.iter().map(|n| n.id).collect();
         assert_eq!(ids, [101, 102, 103, 1, 2, 3]);
         let kafka: Vec<u16> = nodes.iter().filter_map(|n| n.kafka).collect();
         assert_eq!(kafka, [9092, 9094, 9096]);

@@ -1,18 +1,17 @@
-//! What `up` says: lines for people, or one JSON object a line.
+//! The output of `up`: text, or one JSON object per line.
 
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use minikafka_cluster::{HOST, Node, Shape};
 use serde::Serialize;
-
-use super::layout::{HOST, NodePlan, Shape};
 
 /// One process as `--json` lists it.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Process {
     role: &'static str,
-    id: u16,
+    id: i32,
     pid: u32,
     /// `host:port` for Kafka clients.
     kafka: Option<String>,
@@ -20,14 +19,14 @@ pub(crate) struct Process {
     controller: Option<String>,
     /// `host:port` of the HTTP server.
     http: String,
-    /// Folder of partitions and `server.log`.
+    /// Directory of partitions and `server.log`.
     data: String,
     config: String,
     log: String,
 }
 
 impl Process {
-    pub(crate) fn new(node: &NodePlan, pid: u32) -> Process {
+    pub(crate) fn new(node: &Node, pid: u32) -> Process {
         let at = |port: u16| format!("{HOST}:{port}");
         Process {
             role: node.role.name(),
@@ -43,53 +42,43 @@ impl Process {
     }
 }
 
-/// Something worth saying.
+/// A change in the state of the cluster.
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
-pub(crate) enum News<'a> {
+pub(crate) enum Event<'a> {
     /// All processes are started.
     Starting { cluster_id: &'a str, shape: Shape, data: &'a Path, processes: &'a [Process] },
     /// A node is not ready, and says why.
-    Waiting { role: &'static str, id: u16, because: &'a [String] },
+    Waiting { role: &'static str, id: i32, because: &'a [String] },
     /// Every node is ready.
     Ready { ready_ms: u64, bootstrap: &'a str, data: &'a Path, processes: &'a [Process] },
-    /// A process has ended without having been asked to.
-    Ended { role: &'static str, id: u16, pid: u32, how: &'a str, log: &'a [String], restart: &'a str },
+    /// A process exited unexpectedly.
+    Ended { role: &'static str, id: i32, pid: u32, how: &'a str, log: &'a [String], restart: &'a str },
     /// Processes were asked to stop.
-    Stopping { role: &'static str, ids: &'a [u16] },
+    Stopping { role: &'static str, ids: &'a [i32] },
     /// A process is killed: it did not stop in time, or the user asked twice.
-    Killed { role: &'static str, id: u16 },
-    /// All processes have ended.
+    Killed { role: &'static str, id: i32 },
+    /// All processes have exited.
     Stopped { after_ms: u64 },
 }
 
-/// Where the news go.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Teller {
-    json: bool,
-}
-
-impl Teller {
-    pub(crate) fn new(json: bool) -> Teller {
-        Teller { json }
-    }
-
-    /// Says it. A closed standard output does not stop a cluster.
-    pub(crate) fn tell(self, news: &News<'_>) {
-        let text = if self.json {
-            serde_json::to_string(news)
+impl Event<'_> {
+    /// Prints the event. A closed standard output does not stop the cluster.
+    pub(crate) fn print(&self, json: bool) {
+        let text = if json {
+            serde_json::to_string(self)
                 .unwrap_or_else(|error| format!("{{\"event\":\"error\",\"text\":\"{error}\"}}"))
         } else {
-            in_words(news)
+            to_text(self)
         };
         let mut out = io::stdout().lock();
         let _ = writeln!(out, "{text}").and_then(|()| out.flush());
     }
 }
 
-fn in_words(news: &News<'_>) -> String {
-    match news {
-        News::Starting { cluster_id, shape, data, processes } => {
+fn to_text(event: &Event<'_>) -> String {
+    match event {
+        Event::Starting { cluster_id, shape, data, processes } => {
             let mut text = format!("minikafka cluster {cluster_id}: {shape}\ndata in {}\n", data.display());
             for process in *processes {
                 text.push_str(&line(process));
@@ -97,8 +86,8 @@ fn in_words(news: &News<'_>) -> String {
             text.push_str("waiting for all of them ...");
             text
         }
-        News::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
-        News::Ready { ready_ms, bootstrap, .. } => {
+        Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
+        Event::Ready { ready_ms, bootstrap, .. } => {
             let first = bootstrap.split(',').next().unwrap_or(bootstrap);
             let seconds = Duration::from_millis(*ready_ms).as_secs_f64();
             let copies = bootstrap.split(',').count().min(3);
@@ -113,7 +102,7 @@ fn in_words(news: &News<'_>) -> String {
                  Ctrl-C stops the cluster; the data stays"
             )
         }
-        News::Ended { role, id, pid, how, log, restart } => {
+        Event::Ended { role, id, pid, how, log, restart } => {
             let mut text = format!("{role} {id} (pid {pid}) {how}; its last lines:\n");
             for line in *log {
                 text.push_str("  | ");
@@ -124,13 +113,13 @@ fn in_words(news: &News<'_>) -> String {
             text.push_str(restart);
             text
         }
-        News::Stopping { role, ids } => {
-            let ids: Vec<String> = ids.iter().map(u16::to_string).collect();
+        Event::Stopping { role, ids } => {
+            let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
             let plural = if ids.len() == 1 { "" } else { "s" };
             format!("stopping {role}{plural} {} (Ctrl-C again kills)", ids.join(", "))
         }
-        News::Killed { role, id } => format!("killing {role} {id}"),
-        News::Stopped { after_ms } => {
+        Event::Killed { role, id } => format!("killing {role} {id}"),
+        Event::Stopped { after_ms } => {
             format!("stopped after {:.2} s", Duration::from_millis(*after_ms).as_secs_f64())
         }
     }
@@ -159,14 +148,14 @@ mod tests {
             config: "/d/config/broker-1.properties".to_owned(),
             log: "/d/broker-1/server.log".to_owned(),
         }];
-        let news = News::Ready {
+        let event = Event::Ready {
             ready_ms: 812,
             bootstrap: "127.0.0.1:9092",
             data: Path::new("/d"),
             processes: &processes,
         };
         let value: serde_json::Value =
-            serde_json::from_str(&serde_json::to_string(&news).expect("JSON")).expect("JSON again");
+            serde_json::from_str(&serde_json::to_string(&event).expect("JSON")).expect("JSON again");
         assert_eq!(value["event"], "ready");
         assert_eq!(value["processes"][0]["http"], "127.0.0.1:9292");
         assert_eq!(value["processes"][0]["kafka"], "127.0.0.1:9092");
@@ -175,13 +164,13 @@ mod tests {
 
     #[test]
     fn the_ready_line_shows_how_to_try_it() {
-        let news = News::Ready {
+        let event = Event::Ready {
             ready_ms: 812,
             bootstrap: "127.0.0.1:19092,127.0.0.1:19094",
             data: Path::new("/d"),
             processes: &[],
         };
-        let text = in_words(&news);
+        let text = to_text(&event);
         assert!(text.starts_with("ready after 0.81 s"), "{text}");
         assert!(text.contains("produce orders -b 127.0.0.1:19092"), "{text}");
     }

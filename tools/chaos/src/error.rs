@@ -1,0 +1,23 @@
+//! The errors that end a run.
+
+use std::io;
+use std::time::Duration;
+
+/// Why a run could not start or continue.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages document the variants and their fields")]
+pub enum Error {
+    #[error(transparent)]
+    Cluster(#[from] minikafka_cluster::Error),
+    #[error(transparent)]
+    ClientConfig(#[from] minikafka_client::ConfigError),
+    #[error("cannot inject a fault: {0}")]
+    Inject(#[from] minikafka_cluster::HttpError),
+    #[error("cannot listen on a loopback port: {0}")]
+    Proxy(io::Error),
+    #[error("no recovery within {timeout:?}: {reason}")]
+    NotRecovered { timeout: Duration, reason: String },
+    #[error("interrupted before the final check")]
+    Interrupted,
+}

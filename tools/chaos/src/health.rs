@@ -1,0 +1,272 @@
+//! Decides from the nodes' `/v1/state` whether the cluster has fully recovered.
+//!
+//! Nodes can have stale views, so the cluster counts as healthy only if they all agree.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures::future::try_join_all;
+use minikafka_client::{Admin, ClusterView, PartitionView};
+use minikafka_cluster::{Cluster, Http, Node};
+use minikafka_model::Offset;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::error::Error;
+use crate::recorder::Recorder;
+use crate::workload::Workload;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Describes what a wait is still waiting for.
+#[derive(Debug)]
+pub(crate) struct Pending(pub(crate) String);
+
+impl<E: std::error::Error> From<E> for Pending {
+    fn from(error: E) -> Self {
+        Self(error.to_string())
+    }
+}
+
+pub(crate) fn require(condition: bool, otherwise: std::fmt::Arguments<'_>) -> Result<(), Pending> {
+    if condition { Ok(()) } else { Err(Pending(otherwise.to_string())) }
+}
+
+/// Repeats `check` until it succeeds or the timeout has passed.
+pub(crate) async fn poll<T>(
+    timeout: Duration,
+    check: impl AsyncFn() -> Result<T, Pending>,
+) -> Result<T, Error> {
+    let started = Instant::now();
+    loop {
+        match check().await {
+            Ok(value) => return Ok(value),
+            Err(Pending(reason)) if started.elapsed() > timeout => {
+                return Err(Error::NotRecovered { timeout, reason });
+            }
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct NodeState {
+    broker: Option<Broker>,
+    controller: Option<Controller>,
+    raft: Option<Raft>,
+    #[serde(default)]
+    replicas: Vec<Replica>,
+    /// Absent in builds that have no scrub.
+    pub(crate) scrub_passes: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Broker {
+    id: i32,
+    broker_epoch: Option<i64>,
+    fenced: bool,
+    metadata_offset: Option<i64>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Controller {
+    active: bool,
+    brokers: Vec<Broker>,
+    directory: Option<String>,
+    metadata_offset: Option<i64>,
+    partitions: u64,
+}
+
+#[derive(Debug, Deserialize)]
+struct Raft {
+    term: i64,
+    voters: Vec<Voter>,
+    waiting_for: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Voter {
+    id: i32,
+    counts: bool,
+    directory: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Replica {
+    topic: String,
+    partition: i32,
+    pub(crate) leader: Option<i32>,
+    pub(crate) isr: Vec<i32>,
+    pub(crate) log_start_offset: Option<i64>,
+    pub(crate) log_end_offset: Option<i64>,
+    high_watermark: Option<i64>,
+    offline_reason: Option<String>,
+    repair: Option<IgnoredAny>,
+}
+
+impl NodeState {
+    pub(crate) async fn fetch(node: &Node) -> Result<Self, Pending> {
+        Http::new(node.http).get("/v1/state").await.map_err(|error| Pending(format!("{node}: {error}")))
+    }
+
+    pub(crate) fn replica(&self, topic: &str, partition: i32) -> Option<&Replica> {
+        self.replicas.iter().find(|replica| replica.topic == topic && replica.partition == partition)
+    }
+}
+
+/// The state of every node, by id.
+pub(crate) struct Snapshot(BTreeMap<i32, NodeState>);
+
+impl Snapshot {
+    /// The replicas of a partition with their brokers, leader first.
+    pub(crate) fn replicas(&self, topic: &str, partition: i32) -> Vec<(i32, &Replica)> {
+        let mut replicas: Vec<_> =
+            self.0.iter().filter_map(|(id, state)| Some((*id, state.replica(topic, partition)?))).collect();
+        replicas.sort_by_key(|(id, replica)| replica.leader != Some(*id));
+        replicas
+    }
+
+    /// Checks that all controllers vote, all brokers are unfenced, and all have the latest metadata.
+    fn check_nodes(&self) -> Result<(), Pending> {
+        let controllers = self
+            .0
+            .iter()
+            .filter_map(|(id, state)| Some((*id, state.controller.as_ref()?, state.raft.as_ref()?)));
+        let Some((_, active, quorum)) = controllers.clone().find(|(_, controller, _)| controller.active)
+        else {
+            return Err(Pending("no controller is active".to_owned()));
+        };
+        require(
+            controllers.clone().count() == quorum.voters.len(),
+            format_args!("a controller is starting"),
+        )?;
+        for (id, controller, raft) in controllers {
+            if let Some(reason) = &raft.waiting_for {
+                return Err(Pending(format!("controller {id} is waiting: {reason}")));
+            }
+            let votes =
+                |voter: &Voter| voter.id == id && voter.counts && voter.directory == controller.directory;
+            require(quorum.voters.iter().any(votes), format_args!("controller {id} is not a voter"))?;
+            let ours = (raft.term, controller.metadata_offset, controller.partitions);
+            let theirs = (quorum.term, active.metadata_offset, active.partitions);
+            require(ours == theirs, format_args!("controller {id} disagrees with the active controller"))?;
+        }
+        for Broker { id, broker_epoch, fenced, metadata_offset } in
+            self.0.values().flat_map(|state| &state.broker)
+        {
+            let registered =
+                |other: &Broker| other.id == *id && other.broker_epoch == *broker_epoch && !other.fenced;
+            require(!fenced && active.brokers.iter().any(registered), format_args!("broker {id} is fenced"))?;
+            require(
+                *metadata_offset >= active.metadata_offset,
+                format_args!("broker {id} has stale metadata"),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn check_topics(&self, view: &ClusterView) -> Result<(), Pending> {
+        for (name, topic) in &view.topics {
+            topic.partitions.values().try_for_each(|partition| self.check_partition(name, partition))?;
+        }
+        self.0.values().flat_map(|state| &state.replicas).try_for_each(|Replica { topic, .. }| {
+            require(
+                view.topics.contains_key(topic),
+                format_args!("deleted topic {topic} still has a replica"),
+            )
+        })
+    }
+
+    fn check_partition(&self, topic: &str, view: &PartitionView) -> Result<(), Pending> {
+        let name = format!("{topic}-{}", view.index);
+        let replicas = self.replicas(topic, view.index.0);
+        let assigned: Vec<i32> = view.replicas.iter().map(|id| id.0).collect();
+        let complete =
+            |ids: &[i32]| ids.len() == assigned.len() && assigned.iter().all(|id| ids.contains(id));
+        for (id, replica) in &replicas {
+            if let Some(reason) = &replica.offline_reason {
+                return Err(Pending(format!("{name} is offline on broker {id}: {reason}")));
+            }
+            require(replica.repair.is_none(), format_args!("{name} is under repair on broker {id}"))?;
+        }
+        for (id, Replica { leader, isr, .. }) in &replicas {
+            let agreed = leader.is_some() && *leader == view.leader.map(|id| id.0);
+            require(agreed, format_args!("{name} has no current leader on broker {id}"))?;
+            require(complete(isr), format_args!("{name} has ISR {isr:?} of replicas {assigned:?}"))?;
+        }
+        let hosts: Vec<i32> = replicas.iter().map(|(id, _)| *id).collect();
+        require(complete(&hosts), format_args!("{name} is assigned to {assigned:?} but hosted on {hosts:?}"))
+    }
+}
+
+pub(crate) struct Monitor<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) workload: &'a Workload<'a>,
+    pub(crate) recorder: &'a Mutex<Recorder>,
+    pub(crate) admin: Admin,
+    pub(crate) timeout: Duration,
+}
+
+impl Monitor<'_> {
+    /// Waits until all voters are present, all ISRs are full and no repair or admin operation is pending.
+    pub(crate) async fn healthy(&self) -> Result<Snapshot, Error> {
+        poll(self.timeout, async || self.check().await).await
+    }
+
+    /// Waits until the cluster is healthy and has acknowledged another write.
+    pub(crate) async fn serving(&self) -> Result<(), Error> {
+        let acknowledged = || self.recorder.lock().verdict.acknowledged;
+        let before = acknowledged();
+        self.healthy().await?;
+        poll(self.timeout, async || {
+            require(acknowledged() > before, format_args!("no write is acknowledged"))
+        })
+        .await
+    }
+
+    /// Waits until the cluster is healthy and all replicas and consumers have reached the end of the log.
+    pub(crate) async fn converged(&self) -> Result<Snapshot, Error> {
+        poll(self.timeout, async || {
+            let snapshot = self.check().await?;
+            for partition in self.recorder.lock().live_partitions() {
+                let name = format!("{}-{}", partition.topic, partition.index);
+                let replicas = snapshot.replicas(&partition.topic, partition.index);
+                let Replica { log_start_offset: start, log_end_offset: end, .. } = *replicas[0].1;
+                for (id, replica) in replicas {
+                    require(
+                        replica.high_watermark == end,
+                        format_args!("{name} is not fully committed on broker {id}"),
+                    )?;
+                }
+                let position = partition.position;
+                require(
+                    start.max(Some(position)) >= end,
+                    format_args!("the consumer of {name} is stuck at offset {position}"),
+                )?;
+            }
+            Ok(snapshot)
+        })
+        .await
+    }
+
+    async fn check(&self) -> Result<Snapshot, Pending> {
+        // Read first, so that the snapshot reflects every operation that counts as finished.
+        let unfinished = self.workload.unfinished();
+        let nodes = self.cluster.nodes();
+        let states = try_join_all(nodes.iter().map(NodeState::fetch)).await?;
+        let snapshot = Snapshot(nodes.iter().map(|node| node.id).zip(states).collect());
+        snapshot.check_nodes()?;
+        snapshot.check_topics(&self.admin.describe_all_topics().await?)?;
+        if let Some(reason) = unfinished {
+            return Err(Pending(reason));
+        }
+        for partition in self.recorder.lock().live_partitions() {
+            let Some(&(_, leader)) = snapshot.replicas(&partition.topic, partition.index).first() else {
+                return Err(Pending(format!("topic {} has disappeared", partition.topic)));
+            };
+            partition.log_start(Offset(leader.log_start_offset.unwrap_or(0)));
+        }
+        Ok(snapshot)
+    }
+}

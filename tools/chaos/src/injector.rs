@@ -1,0 +1,275 @@
+//! Performs the faults of the schedule on the running cluster.
+//!
+//! The fault budget is enforced here: data is destroyed on one node only, in a healthy cluster, and nothing
+//! else happens until the cluster is healthy again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::{Duration, Instant};
+
+use futures::future::try_join_all;
+use minikafka_cluster::{Cluster, Error as ClusterError, HOST, Health, Http, HttpError, Node, Role, Signal};
+use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec};
+use parking_lot::Mutex;
+
+use crate::damage::{self, Damage};
+use crate::error::Error;
+use crate::event::Event;
+use crate::health::{Monitor, NodeState, Pending, Replica, poll, require};
+use crate::proxy::Proxy;
+use crate::schedule::{Fault, Shutdown};
+use crate::topics::PAIR;
+
+/// The longest wait for a state that makes a fault more effective. The fault proceeds without it.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time that a leader gets to acknowledge writes that only it holds.
+const SOLE_LEADER_MS: u64 = 300;
+
+async fn sleep_ms(millis: u64) {
+    tokio::time::sleep(Duration::from_millis(millis)).await;
+}
+
+pub(crate) struct Injector<'a> {
+    cluster: &'a Cluster,
+    monitor: &'a Monitor<'a>,
+    report: &'a dyn Fn(&Event<'_>),
+    started: Instant,
+    /// The links between controllers, by source and destination.
+    proxies: BTreeMap<(i32, i32), Proxy>,
+    /// The nodes that are expected to be running.
+    running: Mutex<BTreeSet<i32>>,
+}
+
+impl<'a> Injector<'a> {
+    pub(crate) async fn new(monitor: &'a Monitor<'a>, report: &'a dyn Fn(&Event<'_>)) -> Result<Self, Error> {
+        let cluster = monitor.cluster;
+        let mut proxies = BTreeMap::new();
+        for (from, _) in voters(cluster) {
+            for (to, port) in voters(cluster).filter(|(to, _)| *to != from) {
+                proxies.insert((from, to), Proxy::start(port).await.map_err(Error::Proxy)?);
+            }
+        }
+        Ok(Self { cluster, monitor, report, started: Instant::now(), proxies, running: Mutex::default() })
+    }
+
+    /// Starts a node and waits for its HTTP server. It cannot become ready while other faults last.
+    pub(crate) async fn start(&self, node: &Node) -> Result<(), Error> {
+        let voters = voters(self.cluster).map(|(id, port)| {
+            format!("{id}@{HOST}:{}", self.proxies.get(&(node.id, id)).map_or(port, |proxy| proxy.port))
+        });
+        self.cluster.start(node, &[("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))])?;
+        self.running.lock().insert(node.id);
+        poll(self.monitor.timeout, async || {
+            let health = Http::new(node.http).health().await;
+            require(health != Health::Unreachable, format_args!("{node} does not respond after its start"))
+        })
+        .await
+    }
+
+    /// Completes when a node exits that should be running.
+    pub(crate) async fn unexpected_exit(&self) -> Error {
+        match self.cluster.wait_for_exit(|node| self.running.lock().contains(&node.id)).await {
+            Ok(exit) => ClusterError::Exited(Box::new(exit)).into(),
+            Err(error) => error.into(),
+        }
+    }
+
+    /// Performs a fault after a delay, and returns when the fault has ended.
+    pub(crate) async fn perform(&self, delay_ms: u64, fault: &Fault) -> Result<(), Error> {
+        sleep_ms(delay_ms).await;
+        let node = |id: &i32| self.cluster.node(*id);
+        match fault {
+            Fault::Restart { node: id, how, down_ms } => {
+                self.count(fault, None);
+                self.shut_down(node(id)?, *how).await?;
+                sleep_ms(*down_ms).await;
+                self.start(node(id)?).await?;
+            }
+            Fault::Pause { node: id, for_ms } => {
+                self.count(fault, None);
+                self.cluster.signal(node(id)?, Signal::STOP);
+                sleep_ms(*for_ms).await;
+                self.cluster.signal(node(id)?, Signal::CONT);
+            }
+            Fault::Inject { node: id, spec } => {
+                self.inject(node(id)?, spec).await?;
+                self.count(fault, None);
+                sleep_ms(spec.for_ms).await;
+            }
+            Fault::CutQuorum { from, to, for_ms } => {
+                self.count(fault, None);
+                self.proxies[&(*from, *to)].cut_until(sleep_ms(*for_ms)).await;
+            }
+            Fault::RestartAll { how, order } => {
+                self.count(fault, None);
+                self.restart_all(*how, order).await?;
+            }
+            Fault::RestartLeader => self.restart_leader(fault).await?,
+            Fault::KillLeader => self.kill_leader(fault).await?,
+            Fault::Wipe { node: id, how } => self.destroy(fault, node(id)?, Some(*how), None).await?,
+            Fault::DamageBroker { node: id, how, damage } => {
+                self.destroy(fault, node(id)?, *how, Some(damage)).await?;
+            }
+            Fault::DamageController { node: id, how, damage } => {
+                self.destroy(fault, node(id)?, Some(*how), Some(damage)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&self, fault: &Fault, detail: Option<String>) {
+        let verdict = &mut self.monitor.recorder.lock().verdict;
+        verdict.faults += 1;
+        *verdict.faults_by_kind.entry(fault.kind()).or_default() += 1;
+        (self.report)(&Event::Fault {
+            number: verdict.faults,
+            elapsed_ms: self.started.elapsed().as_millis() as u64,
+            acknowledged: verdict.acknowledged,
+            kind: fault.kind(),
+            fault: fault.to_string(),
+            detail,
+        });
+    }
+
+    async fn inject(&self, node: &Node, spec: &FaultSpec) -> Result<(), Error> {
+        let response =
+            poll(self.monitor.timeout, async || match Http::new(node.http).set_fault(spec).await {
+                Err(error @ HttpError::NoResponse { .. }) => Err(error.into()),
+                response => Ok(response),
+            });
+        response.await??;
+        Ok(())
+    }
+
+    async fn shut_down(&self, node: &Node, how: Shutdown) -> Result<(), Error> {
+        self.running.lock().remove(&node.id);
+        let was_running = self.cluster.pid(node).is_some();
+        self.cluster.signal(node, if how == Shutdown::Kill { Signal::KILL } else { Signal::TERM });
+        let timeout = self.monitor.timeout;
+        let exit =
+            tokio::time::timeout(timeout, self.cluster.wait_for_exit(|other| other.id == node.id)).await;
+        let exit =
+            exit.map_err(|_| Error::NotRecovered { timeout, reason: format!("{node} does not shut down") })??;
+        if was_running && (how == Shutdown::Kill || exit.status.success()) {
+            return Ok(());
+        }
+        Err(ClusterError::Exited(Box::new(exit)).into())
+    }
+
+    async fn restart_all(&self, how: Shutdown, order: &[(i32, u64)]) -> Result<(), Error> {
+        // A controlled shutdown needs the controllers, so they stop last.
+        let nodes = self.cluster.nodes().iter();
+        let (last, first): (Vec<_>, _) =
+            nodes.partition(|node| how == Shutdown::Stop && node.role == Role::Controller);
+        for nodes in [first, last] {
+            try_join_all(nodes.into_iter().map(|node| self.shut_down(node, how))).await?;
+        }
+        for (id, delay_ms) in order {
+            sleep_ms(*delay_ms).await;
+            self.start(self.cluster.node(*id)?).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for a healthy cluster, and returns the leader and the follower of the `pair` topic.
+    async fn pair(&self, fault: &Fault) -> Result<(&Node, &Node), Error> {
+        let snapshot = self.monitor.healthy().await?;
+        let [(leader, _), (follower, _), ..] = snapshot.replicas(PAIR, 0)[..] else {
+            let reason = format!("topic {PAIR} has no follower");
+            return Err(Error::NotRecovered { timeout: self.monitor.timeout, reason });
+        };
+        self.count(fault, Some(format!("leader {leader}, follower {follower}")));
+        Ok((self.cluster.node(leader)?, self.cluster.node(follower)?))
+    }
+
+    /// The leader appends batches that it cannot commit, and must recognize their retries after a restart.
+    async fn restart_leader(&self, fault: &Fault) -> Result<(), Error> {
+        let (leader, follower) = self.pair(fault).await?;
+        self.cluster.signal(follower, Signal::STOP);
+        wait_for_pair(leader, |replica| replica.isr == [leader.id]).await;
+        self.shut_down(leader, Shutdown::Stop).await?;
+        self.start(leader).await?;
+        wait_for_pair(leader, |replica| replica.leader == Some(leader.id)).await;
+        self.cluster.signal(follower, Signal::CONT);
+        Ok(())
+    }
+
+    /// A follower takes over without the leader's last records. None of them may have been acknowledged,
+    /// which `acks=1` and unclean elections do not ensure.
+    async fn kill_leader(&self, fault: &Fault) -> Result<(), Error> {
+        let (leader, follower) = self.pair(fault).await?;
+        let cut = FaultSpec {
+            kind: Traffic::Replication,
+            peer: follower.id.to_string(),
+            direction: Direction::Both,
+            action: Action::Drop,
+            delay_ms: 0,
+            for_ms: 2 * SETUP_TIMEOUT.as_millis() as u64,
+        };
+        self.inject(leader, &cut).await?;
+        wait_for_pair(leader, |replica| replica.isr == [leader.id]).await;
+        sleep_ms(SOLE_LEADER_MS).await;
+        self.shut_down(leader, Shutdown::Kill).await?;
+        wait_for_pair(follower, |replica| replica.leader == Some(follower.id)).await;
+        self.start(leader).await
+    }
+
+    /// Applies `damage` to a node, or wipes the node if there is none, and waits for the repair.
+    async fn destroy(
+        &self,
+        fault: &Fault,
+        node: &Node,
+        how: Option<Shutdown>,
+        damage: Option<&Damage>,
+    ) -> Result<(), Error> {
+        self.monitor.healthy().await?;
+        if let Some(how) = how {
+            self.shut_down(node, how).await?;
+        }
+        let failed = ClusterError::at(&node.data);
+        match damage.map(|damage| damage.apply(&node.data)) {
+            None => {
+                damage::wipe(node).map_err(failed)?;
+                self.count(fault, None);
+            }
+            Some(Ok(Some(detail))) => self.count(fault, Some(detail)),
+            Some(Ok(None)) => {}
+            // A running broker may rename or remove the chosen file.
+            Some(Err(error)) if how.is_none() && error.kind() == io::ErrorKind::NotFound => {}
+            Some(Err(error)) => return Err(failed(error).into()),
+        }
+        if how.is_some() {
+            self.start(node).await?;
+        }
+        if matches!(fault, Fault::DamageBroker { .. }) {
+            self.monitor.healthy().await?;
+            self.wait_for_scrub(node).await?;
+        }
+        self.monitor.healthy().await.map(drop)
+    }
+
+    /// Waits for a complete scrub, because damage that nobody has read yet does not show in a node's state.
+    async fn wait_for_scrub(&self, node: &Node) -> Result<(), Error> {
+        let passes = async || Ok::<_, Pending>(NodeState::fetch(node).await?.scrub_passes);
+        // The pass in progress may already be past the damaged file.
+        let target = poll(self.monitor.timeout, passes).await?.map(|count| count + 2);
+        poll(self.monitor.timeout, async || {
+            require(passes().await? >= target, format_args!("{node} does not finish a scrub"))
+        })
+        .await
+    }
+}
+
+/// The id and the port of each controller.
+pub(crate) fn voters(cluster: &Cluster) -> impl Iterator<Item = (i32, u16)> {
+    cluster.nodes().iter().filter_map(|node| Some((node.id, node.controller?)))
+}
+
+/// Waits up to [`SETUP_TIMEOUT`] for a condition on a broker's replica of the `pair` topic.
+async fn wait_for_pair(node: &Node, condition: impl Fn(&Replica) -> bool) {
+    let _ = poll(SETUP_TIMEOUT, async || {
+        let state = NodeState::fetch(node).await?;
+        require(state.replica(PAIR, 0).is_some_and(&condition), format_args!("{PAIR} has not changed"))
+    })
+    .await;
+}

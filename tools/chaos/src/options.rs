@@ -1,0 +1,86 @@
+//! The parameters of a run.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::Serialize;
+
+/// A kind of fault that a schedule can contain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FaultKind {
+    /// SIGKILL, then a restart.
+    Kill,
+    /// SIGTERM, then a restart.
+    Stop,
+    /// SIGSTOP, then SIGCONT.
+    Pause,
+    /// Traffic between nodes is dropped or held in one direction.
+    Cut,
+    /// A broker's appends are delayed.
+    SlowDisk,
+    /// All nodes go down and start again in some order.
+    RestartAll,
+    /// A leader restarts cleanly while pipelined batches wait for a paused follower.
+    RestartLeader,
+    /// A leader is killed while it is ahead of its follower.
+    KillLeader,
+    /// A node restarts with an empty data directory.
+    Wipe,
+    /// A file of a partition is corrupted, truncated or deleted.
+    DamageBroker,
+    /// A controller's log, snapshot or vote file is corrupted, truncated or deleted.
+    DamageController,
+}
+
+impl FaultKind {
+    /// Every kind, with its name on the command line.
+    pub const ALL: [(Self, &'static str); 11] = [
+        (Self::Kill, "kill"),
+        (Self::Stop, "stop"),
+        (Self::Pause, "pause"),
+        (Self::Cut, "cut"),
+        (Self::SlowDisk, "slow-disk"),
+        (Self::RestartAll, "restart-all"),
+        (Self::RestartLeader, "restart-leader"),
+        (Self::KillLeader, "kill-leader"),
+        (Self::Wipe, "wipe"),
+        (Self::DamageBroker, "damage-broker"),
+        (Self::DamageController, "damage-controller"),
+    ];
+}
+
+/// What to run, and for how long.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The `minikafka` executable that runs the nodes.
+    pub program: PathBuf,
+    /// The run creates a directory of its own in this one.
+    pub parent_dir: PathBuf,
+    /// Determines the schedule.
+    pub seed: u64,
+    /// Faults continue for at least this long.
+    pub min_duration: Duration,
+    /// Faults continue until this many were injected.
+    pub min_faults: u64,
+    /// Faults continue until this many writes were acknowledged.
+    pub min_writes: u64,
+    /// The limit on records per second, over all producers.
+    pub rate: u32,
+    /// Restricts the schedule to these kinds. Empty means all.
+    pub only: Vec<FaultKind>,
+    /// Runs three combined nodes instead of separate brokers and controllers.
+    pub combined: bool,
+    /// Produces with `acks=all` and idempotence, or else with `acks=1`.
+    pub acks_all: bool,
+    /// Enables unclean leader elections, with `min.insync.replicas=1`.
+    pub unclean_elections: bool,
+    /// The time that the cluster gets to recover once no fault is active.
+    pub recovery_timeout: Duration,
+    /// Keeps the recovered cluster running until a stop signal arrives.
+    pub hold: bool,
+    /// Keeps the directory even if the run passes.
+    pub keep: bool,
+    /// Additional configuration for all nodes.
+    pub settings: Vec<(String, String)>,
+}

@@ -1,0 +1,144 @@
+//! Collects what the clients observe, and defines the values that they write.
+
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use minikafka_history::{Anomaly, History, RecordId, Report};
+use minikafka_model::Offset;
+
+use crate::topics::TopicSpec;
+use crate::verdict::Verdict;
+
+/// Allows for small adjustments of the system clock when deciding whether a record had expired.
+const CLOCK_TOLERANCE: Duration = Duration::from_millis(500);
+
+/// The timestamp of `age` ago, in milliseconds since the epoch.
+pub(crate) fn timestamp(age: Duration) -> i64 {
+    (SystemTime::now() - age).duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}
+
+/// Encodes record ids with a tag of their partition, so that a misplaced record does not decode.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Codec(u16);
+
+impl Codec {
+    pub(crate) fn encode(self, id: RecordId) -> [u8; 8] {
+        (u64::from(self.0) << 48 | u64::from(id.producer) << 32 | u64::from(id.sequence)).to_be_bytes()
+    }
+
+    pub(crate) fn decode(self, value: Option<&[u8]>) -> RecordId {
+        match value.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes) {
+            Some(n) if n >> 48 == u64::from(self.0) => {
+                RecordId { producer: (n >> 32) as u16, sequence: n as u32 }
+            }
+            _ => RecordId::MALFORMED,
+        }
+    }
+}
+
+pub(crate) struct Partition {
+    pub(crate) topic: String,
+    pub(crate) index: i32,
+    pub(crate) codec: Codec,
+    pub(crate) history: History,
+    /// The next offset of the consumer that follows the end of the log.
+    pub(crate) position: i64,
+    pub(crate) deleted: bool,
+    retention: Option<Duration>,
+    /// The first acknowledged offset of each timestamp that is not known to have expired.
+    unexpired: VecDeque<(i64, Offset)>,
+    log_start: Offset,
+}
+
+impl Partition {
+    pub(crate) fn new(topic: &TopicSpec, index: i32) -> Self {
+        let name = format!("{}-{index}", topic.name);
+        Self {
+            topic: topic.name.clone(),
+            index,
+            codec: Codec(BuildHasherDefault::<DefaultHasher>::new().hash_one(&name) as u16),
+            history: History::new(name),
+            position: 0,
+            deleted: false,
+            retention: topic.retention,
+            unexpired: VecDeque::new(),
+            log_start: Offset(0),
+        }
+    }
+
+    pub(crate) fn acknowledged(&mut self, offset: Offset, id: RecordId, timestamp: i64) {
+        self.history.acknowledged(offset, id);
+        if self.retention.is_some() && self.unexpired.back().is_none_or(|(last, _)| *last != timestamp) {
+            self.unexpired.push_back((timestamp, offset));
+        }
+    }
+
+    /// Tells the history what retention may have deleted by now, given that some log starts at `start`.
+    pub(crate) fn expire(&mut self, start: Offset) {
+        let Some(retention) = self.retention else { return };
+        let cutoff = timestamp(retention.saturating_sub(CLOCK_TOLERANCE));
+        while self.unexpired.pop_front_if(|(timestamp, _)| *timestamp < cutoff).is_some() {}
+        self.history.expire_before(self.unexpired.front().map_or(start, |(_, offset)| *offset));
+        self.log_start = self.log_start.max(start);
+    }
+
+    /// Records the log start offset of the leader.
+    pub(crate) fn log_start(&mut self, start: Offset) {
+        self.expire(start);
+        self.history.log_start(start);
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Recorder {
+    /// Never shrinks, so that clients can keep indexes into it.
+    pub(crate) partitions: Vec<Partition>,
+    /// The counts and findings so far.
+    pub(crate) verdict: Verdict,
+}
+
+impl Recorder {
+    pub(crate) fn live_partitions(&mut self) -> impl Iterator<Item = &mut Partition> {
+        self.partitions.iter_mut().filter(|partition| !partition.deleted)
+    }
+
+    /// Checks all histories and decides the outcome.
+    pub(crate) fn check(&self) -> Verdict {
+        let anomalies = Anomaly::ALL.map(|kind| (kind, Default::default())).into();
+        let mut report = Report { anomalies, ..Report::default() };
+        self.partitions.iter().for_each(|partition| partition.history.check(&mut report));
+        let Report { acknowledged, verified, anomalies } = report;
+        let expired = self.partitions.iter().map(|partition| partition.log_start.0.unsigned_abs()).sum();
+        let verdict = Verdict { acknowledged, verified, anomalies, expired, ..self.verdict.clone() };
+        Verdict { outcome: verdict.decide(), ..verdict }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_decodes_only_in_its_own_partition() {
+        let [ours, other] = [0, 1].map(|index| Partition::new(&TopicSpec::temporary(0), index).codec);
+        let id = RecordId { producer: 3, sequence: 70_000 };
+        assert_eq!(ours.decode(Some(&ours.encode(id))), id);
+        assert_eq!(other.decode(Some(&ours.encode(id))), RecordId::MALFORMED);
+        assert_eq!(ours.decode(Some(b"short")), RecordId::MALFORMED);
+    }
+
+    #[test]
+    fn only_records_older_than_the_retention_may_be_deleted() {
+        for (retention, lost) in [(Some(Duration::from_hours(1)), 1), (None, 3)] {
+            let mut partition = Partition::new(&TopicSpec { retention, ..TopicSpec::temporary(0) }, 0);
+            for (sequence, hours) in (0..).zip([3, 2, 0]) {
+                let id = RecordId { producer: 0, sequence };
+                partition.acknowledged(Offset(sequence.into()), id, timestamp(Duration::from_hours(hours)));
+            }
+            partition.log_start(Offset(3));
+            let verdict = Recorder { partitions: vec![partition], ..Recorder::default() }.check();
+            assert_eq!(verdict.anomalies[&Anomaly::Lost].count, lost);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The phases of a run: start, faults, recovery, final check and verdict.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::sync::Arc;
+use std::time::{Instant, SystemTime};
+
+use futures::future::try_join_all;
+use minikafka_cluster::{Cluster, Environment, Error as ClusterError, PortRange, Shape, Spec, StopSignals};
+use minikafka_model::{BrokerId, Offset};
+use parking_lot::Mutex;
+use tokio::sync::SetOnce;
+
+use crate::error::Error;
+use crate::event::Event;
+use crate::health::{Monitor, Snapshot};
+use crate::injector::{Injector, voters};
+use crate::options::Options;
+use crate::recorder::Recorder;
+use crate::replica_log;
+use crate::schedule::Schedule;
+use crate::verdict::{Outcome, Verdict};
+use crate::workload::Workload;
+
+/// Short timers and small files, so that every background task runs many times between faults.
+const NODE_SETTINGS: [(&str, &str); 17] = [
+    ("auto.create.topics.enable", "false"),
+    ("broker.heartbeat.interval.ms", "200"),
+    ("broker.session.timeout.ms", "1200"),
+    ("leader.imbalance.check.interval.seconds", "5"),
+    ("log.flush.offset.checkpoint.interval.ms", "2000"),
+    ("log.initial.task.delay.ms", "200"),
+    ("log.retention.check.interval.ms", "500"),
+    ("log.segment.bytes", "1048576"),
+    ("log.segment.delete.delay.ms", "1000"),
+    ("metadata.log.max.record.bytes.between.snapshots", "4096"),
+    ("minikafka.lab.faults.enable", "true"),
+    ("minikafka.log.scrub.bytes.per.second", "268435456"),
+    ("minikafka.log.scrub.interval.ms", "1000"),
+    ("replica.fetch.backoff.ms", "100"),
+    ("replica.fetch.wait.max.ms", "250"),
+    ("replica.high.watermark.checkpoint.interval.ms", "1000"),
+    ("replica.lag.time.max.ms", "1000"),
+];
+
+/// The cluster must recover after this many rounds. In between, faults hit nodes that are still recovering.
+const ROUNDS_PER_RECOVERY: u64 = 3;
+
+/// Performs a run and passes its progress to `on_event`. No process outlives the call.
+///
+/// SIGINT, SIGTERM or SIGHUP ends the faults early, and a second signal skips the final check. Poll this on
+/// the main thread (see [`Cluster::start`]).
+///
+/// # Errors
+/// Fails only if the run cannot be set up. Later problems are part of the verdict.
+pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Verdict, Error> {
+    let started = Instant::now();
+    let signals = StopSignals::install()?;
+    let shape = Shape { brokers: 3, controllers: 3, combined: options.combined };
+    let ports = PortRange::reserve(shape)?;
+    let cluster = Cluster::create(spec(options, shape, &ports), |message| {
+        on_event(&Event::Warning { message: &message });
+    })?;
+    let directory = cluster.data_dir();
+    let log = File::create(directory.join("chaos.log")).map_err(ClusterError::at(directory))?;
+    let report = |event: &Event<'_>| {
+        let _ = writeln!(&log, "[{}] {event}", minikafka_node::log_time(SystemTime::now()));
+        on_event(event);
+    };
+
+    let recorder = Arc::default();
+    let result = Box::pin(supervise(options, &cluster, &recorder, signals, &report)).await;
+    cluster.kill_all();
+    let mut recorder = recorder.lock();
+    if let Err(error) = result.and_then(|snapshot| read_final_logs(&cluster, &snapshot, &mut recorder)) {
+        let verdict = &mut recorder.verdict;
+        verdict.interrupted = matches!(error, Error::Interrupted);
+        match error {
+            Error::Cluster(ClusterError::Exited(exit)) => verdict.node_exits.add(1, exit),
+            Error::NotRecovered { .. } => verdict.recovery_failures.add(1, error),
+            _ => verdict.aborted = Some(error.to_string()),
+        }
+    }
+
+    let mut verdict = recorder.check();
+    verdict.seed = options.seed;
+    verdict.elapsed_ms = started.elapsed().as_millis() as u64;
+    if options.keep || verdict.outcome != Outcome::Passed || fs::remove_dir_all(directory).is_err() {
+        verdict.directory = Some(directory.to_owned());
+    }
+    report(&Event::Verdict(&verdict));
+    Ok(verdict)
+}
+
+fn spec(options: &Options, shape: Shape, ports: &PortRange) -> Spec {
+    let durability = match options.unclean_elections {
+        true => [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")],
+        false => [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "false")],
+    };
+    let defaults = NODE_SETTINGS.into_iter().chain(durability).map(|(key, value)| (key.into(), value.into()));
+    let name = format!("minikafka-chaos-{}-{:08x}", options.seed, rand::random::<u32>());
+    Spec {
+        program: options.program.clone(),
+        shape,
+        base_port: ports.base(),
+        data_dir: options.parent_dir.join(name),
+        fresh: false,
+        settings: defaults.chain(options.settings.iter().cloned()).collect(),
+        environment: Environment::Isolated,
+    }
+}
+
+/// Runs the faults and the workload until the cluster has converged, a node exits or the user aborts.
+async fn supervise(
+    options: &Options,
+    cluster: &Cluster,
+    recorder: &Arc<Mutex<Recorder>>,
+    mut signals: StopSignals,
+    report: &dyn Fn(&Event<'_>),
+) -> Result<Snapshot, Error> {
+    let workload = &Workload::new(options, cluster.bootstrap(), recorder.clone());
+    let admin = workload.client(&[])?.admin();
+    let monitor = Monitor { cluster, workload, recorder, admin, timeout: options.recovery_timeout };
+    let injector = Injector::new(&monitor, report).await?;
+    let stop = SetOnce::new();
+    let phases = async {
+        try_join_all(cluster.nodes().iter().map(|node| injector.start(node))).await?;
+        monitor.serving().await?;
+        report(&Event::Ready {
+            seed: options.seed,
+            bootstrap: &cluster.bootstrap(),
+            directory: cluster.data_dir(),
+        });
+        inject_faults(options, &monitor, &injector, &stop).await?;
+        monitor.serving().await?;
+        workload.drain();
+        let holding = options.hold && !stop.initialized();
+        report(&Event::Recovered { holding });
+        if holding {
+            stop.wait().await;
+        }
+        monitor.converged().await
+    };
+    let second_signal = async {
+        signals.recv().await;
+        let _ = stop.set(());
+        report(&Event::Stopping);
+        signals.recv().await;
+    };
+    tokio::select! {
+        result = phases => result,
+        error = injector.unexpected_exit() => Err(error),
+        Err(error) = workload.administer() => Err(error),
+        () = second_signal => Err(Error::Interrupted),
+    }
+}
+
+async fn inject_faults(
+    options: &Options,
+    monitor: &Monitor<'_>,
+    injector: &Injector<'_>,
+    stop: &SetOnce<()>,
+) -> Result<(), Error> {
+    let started = Instant::now();
+    let finished = || {
+        let verdict = &monitor.recorder.lock().verdict;
+        let long_enough = started.elapsed() >= options.min_duration
+            && verdict.faults >= options.min_faults
+            && verdict.acknowledged >= options.min_writes;
+        long_enough || stop.initialized() || verdict.fatal_client_errors.count > 0
+    };
+    let controllers = voters(monitor.cluster).map(|(id, _)| id).collect();
+    let mut schedule = Schedule::new(options.seed, controllers, options.only.clone());
+    for number in (1..).take_while(|_| !finished()) {
+        let round = schedule.next_round();
+        if let Some(operation) = round.admin {
+            monitor.workload.submit(operation);
+        }
+        try_join_all(round.faults.iter().map(|(delay_ms, fault)| injector.perform(*delay_ms, fault))).await?;
+        if number % ROUNDS_PER_RECOVERY == 0 {
+            monitor.serving().await?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the log of every replica to the histories. The nodes must have exited.
+fn read_final_logs(cluster: &Cluster, snapshot: &Snapshot, recorder: &mut Recorder) -> Result<(), Error> {
+    let Recorder { partitions, verdict } = recorder;
+    for partition in partitions.iter_mut().filter(|partition| !partition.deleted) {
+        let name = format!("{}-{}", partition.topic, partition.index);
+        for (id, replica) in snapshot.replicas(&partition.topic, partition.index) {
+            match replica_log::read(&cluster.node(id)?.data.join(&name), partition.codec) {
+                Ok(log) => {
+                    // A log may start within a segment, and retention may have run since the snapshot.
+                    let start = log.start.max(Offset(replica.log_start_offset.unwrap_or(0)));
+                    let records = log.records.into_iter().skip_while(|(offset, _)| *offset < start);
+                    partition.expire(start);
+                    partition.history.final_log(BrokerId(id), start, records);
+                    verdict.replicas_checked += 1;
+                }
+                Err(error) => verdict.recovery_failures.add(1, error),
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! Reads a topic while it is being written.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use minikafka_client::{Client, Error, Offset, Start};
+
+use super::context::TopicContext;
+use crate::recorder::Recorder;
+
+/// The ids of the two consumers in the history.
+const TAIL: u32 = 0;
+const REREAD: u32 = 1;
+
+const REREAD_INTERVAL: Duration = Duration::from_millis(500);
+const REREAD_RECORDS: usize = 200;
+const REREAD_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Reads every partition from its beginning and follows its end.
+pub(super) async fn tail(topic: TopicContext, client: Client) {
+    let starts: Vec<_> = (0..topic.slots.len() as i32).map(|index| (index, Offset(0))).collect();
+    consume(&topic, &client, TAIL, &starts, usize::MAX).await;
+}
+
+/// Reads from random old offsets again and again, which exercises the indexes and reads from disk.
+pub(super) async fn reread(topic: TopicContext, client: Client) {
+    for slot in topic.slots.clone().cycle() {
+        tokio::time::sleep(REREAD_INTERVAL).await;
+        let start = {
+            let partition = &mut topic.recorder.lock().partitions[slot];
+            partition.history.seek(REREAD);
+            (partition.index, Offset(rand::random_range(0..=partition.position)))
+        };
+        let _ =
+            tokio::time::timeout(REREAD_TIMEOUT, consume(&topic, &client, REREAD, &[start], REREAD_RECORDS))
+                .await;
+    }
+}
+
+async fn consume(topic: &TopicContext, client: &Client, id: u32, starts: &[(i32, Offset)], limit: usize) {
+    let name = &topic.spec.name;
+    let consumer = client.consumer().start();
+    let positions = consumer.positions();
+    starts.iter().for_each(|(index, offset)| positions.assign(name, *index, Start::At(*offset)));
+    let mut items = consumer.take(limit);
+    while let Some(item) = items.next().await {
+        // A large fetch must not keep the other tasks of this thread waiting.
+        tokio::task::coop::consume_budget().await;
+        let Recorder { partitions, verdict } = &mut *topic.recorder.lock();
+        let partitions = &mut partitions[topic.slots.clone()];
+        match item {
+            _ if partitions[0].deleted => {}
+            Ok(record) => {
+                let partition = &mut partitions[record.partition.0 as usize];
+                partition.history.consumed(
+                    id,
+                    record.offset,
+                    partition.codec.decode(record.value.as_deref()),
+                );
+                verdict.consumed += 1;
+                if id == TAIL {
+                    partition.position = record.offset.0 + 1;
+                }
+            }
+            // In these two cases the history decides whether records are missing.
+            Err(Error::OffsetOutOfRange { partition, .. })
+                if topic.spec.retention.is_some() || topic.unclean_elections =>
+            {
+                partitions[partition as usize].history.seek(id);
+                positions.seek(name, partition, Start::Earliest);
+            }
+            Err(Error::LogTruncation { partition, .. }) if topic.unclean_elections => {
+                partitions[partition as usize].history.seek(id);
+            }
+            Err(error) if error.is_retriable() => {}
+            Err(error) => verdict.fatal_client_errors.add(1, error),
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The data directory of a cluster.
+//!
+//! It contains a manifest with the cluster id and shape, a lock file, the generated `.properties` files and
+//! one directory per node. Any other file belongs to the user and is never changed.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use minikafka_model::{ClusterId, Uuid};
+use minikafka_node::{DirLock, LOCK_FILE};
+use rustix::fs::FlockOperation;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::layout::{Node, Role, Shape};
+
+const MANIFEST: &str = "minikafka-up.json";
+const LOCK: &str = "minikafka-up.lock";
+const CONFIG: &str = "config";
+/// The newest manifest format that this build reads.
+const FORMAT: u32 = 1;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Manifest {
+    format: u32,
+    cluster_id: ClusterId,
+    #[serde(flatten)]
+    shape: Shape,
+}
+
+/// Returns the shape of the cluster in a directory, or `None` if the directory is missing or empty.
+pub fn recorded_shape(directory: &Path) -> Result<Option<Shape>, Error> {
+    Ok(read_manifest(directory)?.map(|manifest| manifest.shape))
+}
+
+fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
+    #[derive(Deserialize)]
+    struct Version {
+        format: u32,
+    }
+    let names = match entry_names(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        names => names.map_err(Error::at(directory))?,
+    };
+    if !names.iter().any(|name| name == MANIFEST) {
+        return match names.into_iter().find(|name| name != LOCK) {
+            None => Ok(None),
+            Some(entry) => Err(Error::ForeignDirectory { path: directory.to_owned(), entry }),
+        };
+    }
+    let path = directory.join(MANIFEST);
+    let bytes = fs::read(&path).map_err(Error::at(&path))?;
+    let malformed = |source| Error::MalformedManifest { path: path.clone(), source };
+    let Version { format } = serde_json::from_slice(&bytes).map_err(malformed)?;
+    if format > FORMAT {
+        return Err(Error::NewerManifest { path, found: format, supported: FORMAT });
+    }
+    serde_json::from_slice(&bytes).map(Some).map_err(malformed)
+}
+
+/// A data directory that is locked until this value is dropped.
+#[derive(Debug)]
+pub(crate) struct DataDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl DataDir {
+    /// Creates the directory if necessary and locks it. Fails if a supervisor or a node is using it.
+    pub(crate) fn lock(directory: &Path) -> Result<Self, Error> {
+        read_manifest(directory)?;
+        let failed = Error::at(directory);
+        fs::create_dir_all(directory).map_err(failed)?;
+        let path = directory.canonicalize().map_err(failed)?;
+        let mut lock = OpenOptions::new().append(true).create(true).open(path.join(LOCK)).map_err(failed)?;
+        if rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
+            let pid = fs::read_to_string(path.join(LOCK)).ok().and_then(|text| text.trim().parse().ok());
+            return Err(Error::Locked { path, pid });
+        }
+        lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(failed)?;
+        for name in entry_names(&path).map_err(failed)? {
+            let node = path.join(&name);
+            if is_node_directory(&name) && node.join(LOCK_FILE).exists() {
+                DirLock::take(&node).map_err(Error::NodeRunning)?;
+            }
+        }
+        Ok(Self { path, _lock: lock })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Removes an earlier cluster. Removes nothing if the directory also contains other files.
+    pub(crate) fn clear(&self) -> Result<(), Error> {
+        let failed = Error::at(&self.path);
+        let mut names = entry_names(&self.path).map_err(failed)?;
+        names.retain(|name| name != LOCK && name != MANIFEST);
+        if let Some(foreign) = names.iter().find(|name| *name != CONFIG && !is_node_directory(name)) {
+            return Err(Error::ForeignFile(self.path.join(foreign)));
+        }
+        for name in names {
+            fs::remove_dir_all(self.path.join(name)).map_err(failed)?;
+        }
+        // The manifest goes last, so that the directory is still recognized after an interruption.
+        match fs::remove_file(self.path.join(MANIFEST)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the cluster id, after writing a manifest with a new one if the directory has none.
+    pub(crate) fn initialize(&self, shape: Shape) -> Result<ClusterId, Error> {
+        if let Some(manifest) = read_manifest(&self.path)? {
+            return Ok(manifest.cluster_id);
+        }
+        let cluster_id = loop {
+            if let Some(uuid) = Uuid::from_random(rand::random()) {
+                break ClusterId(uuid.to_string());
+            }
+        };
+        let manifest = Manifest { format: FORMAT, cluster_id, shape };
+        let text = serde_json::to_string_pretty(&manifest).expect("a manifest is valid JSON") + "\n";
+        write_atomically(&self.path.join(MANIFEST), &text)?;
+        Ok(manifest.cluster_id)
+    }
+
+    /// Creates a node's directory and writes its `.properties` file.
+    pub(crate) fn add_node(&self, node: &Node, properties: &str) -> Result<(), Error> {
+        for directory in [&node.data, &self.path.join(CONFIG)] {
+            fs::create_dir_all(directory).map_err(Error::at(directory))?;
+        }
+        write_atomically(&node.config, properties)
+    }
+}
+
+fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
+    let temporary = path.with_extension("tmp");
+    let write = || {
+        let mut file = File::create(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    };
+    write().map_err(Error::at(path))
+}
+
+fn entry_names(path: &Path) -> io::Result<Vec<String>> {
+    let mut names = fs::read_dir(path)?
+        .map(|entry| entry.map(|entry| entry.file_name().to_string_lossy().into_owned()))
+        .collect::<io::Result<Vec<String>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+fn is_node_directory(name: &str) -> bool {
+    name.split_once('-').is_some_and(|(role, id)| {
+        [Role::Broker, Role::Controller, Role::Node].map(Role::name).contains(&role)
+            && !id.is_empty()
+            && id.bytes().all(|byte| byte.is_ascii_digit())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHAPE: Shape = Shape { brokers: 3, controllers: 3, combined: false };
+
+    #[test]
+    fn the_id_and_shape_persist() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("data");
+        assert_eq!(recorded_shape(&path).unwrap(), None);
+        let data = DataDir::lock(&path).unwrap();
+        assert_eq!(recorded_shape(&path).unwrap(), None);
+        let id = data.initialize(SHAPE).unwrap();
+        assert_eq!(recorded_shape(&path).unwrap(), Some(SHAPE));
+        assert_eq!(data.initialize(SHAPE).unwrap(), id);
+    }
+
+    #[test]
+    fn a_running_supervisor_or_node_blocks_the_lock() {
+        let directory = tempfile::tempdir().unwrap();
+        let lock = || DataDir::lock(directory.path());
+        let first = lock().unwrap();
+        first.initialize(SHAPE).unwrap();
+        assert!(matches!(lock(), Err(Error::Locked { pid, .. }) if pid == Some(std::process::id())));
+        drop(first);
+        let node = directory.path().join("broker-1");
+        fs::create_dir(&node).unwrap();
+        let running = DirLock::take(&node).unwrap();
+        assert!(matches!(lock(), Err(Error::NodeRunning(_))));
+        drop(running);
+        lock().unwrap();
+    }
+
+    #[test]
+    fn foreign_files_are_never_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let [photo, node, manifest] =
+            ["cat.jpg", "broker-1", MANIFEST].map(|name| directory.path().join(name));
+        let data = DataDir::lock(directory.path()).unwrap();
+        data.initialize(SHAPE).unwrap();
+        fs::write(&photo, "a cat").unwrap();
+        fs::create_dir(&node).unwrap();
+        assert!(matches!(data.clear(), Err(Error::ForeignFile(_))));
+        assert!(photo.exists() && node.exists());
+        fs::remove_file(&photo).unwrap();
+        data.clear().unwrap();
+        assert!(!node.exists() && !manifest.exists());
+        fs::write(&photo, "a cat").unwrap();
+        assert!(matches!(DataDir::lock(directory.path()), Err(Error::ForeignDirectory { .. })));
+    }
+
+    #[test]
+    fn a_newer_manifest_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(MANIFEST), r#"{"format": 2, "shape": "round"}"#).unwrap();
+        assert!(matches!(recorded_shape(directory.path()), Err(Error::NewerManifest { found: 2, .. })));
+    }
+}

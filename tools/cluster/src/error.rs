@@ -1,0 +1,56 @@
+//! Errors from creating and supervising a cluster.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use minikafka_node::DirLockError;
+
+use crate::process::Exit;
+
+/// Why a cluster or one of its nodes could not be started or stopped.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages document the variants and their fields")]
+pub enum Error {
+    #[error("{}", .0.join("\n       "))]
+    Config(Vec<String>),
+    #[error("cannot access {path}: {source}")]
+    Io { path: PathBuf, source: io::Error },
+    #[error("data directory {path} was not created by `minikafka up`: it contains {entry}")]
+    ForeignDirectory { path: PathBuf, entry: String },
+    #[error("nothing was removed, because {0} was not created by `minikafka up`")]
+    ForeignFile(PathBuf),
+    #[error("{path} is malformed: {source}")]
+    MalformedManifest { path: PathBuf, source: serde_json::Error },
+    #[error("{path} has format {found}, written by a newer minikafka; this one reads up to {supported}")]
+    NewerManifest { path: PathBuf, found: u32, supported: u32 },
+    #[error(
+        "data directory {path} is in use by another `minikafka up`{}",
+        pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
+    )]
+    Locked { path: PathBuf, pid: Option<u32> },
+    #[error("a node of an earlier cluster is still running: {0}")]
+    NodeRunning(DirLockError),
+    #[error("cannot use port {port} ({listener} listener of {node}): {source}")]
+    Port { port: u16, listener: &'static str, node: String, source: io::Error },
+    #[error("found no free range of ports for a cluster")]
+    NoFreePorts,
+    #[error("the cluster has no node {0}")]
+    UnknownNode(i32),
+    #[error("cannot start {node} with {program}: {source}")]
+    Spawn { node: String, program: PathBuf, source: io::Error },
+    #[error("{0}")]
+    Exited(Box<Exit>),
+    #[error("{node} was not ready after {timeout:?}: {reason}")]
+    NotReady { node: String, timeout: Duration, reason: String },
+    #[error("cannot install a signal handler: {0}")]
+    SignalHandler(io::Error),
+}
+
+impl Error {
+    /// Returns a function that attaches `path` to an I/O error.
+    pub fn at(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+}

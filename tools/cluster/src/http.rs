@@ -1,0 +1,167 @@
+//! A client for the HTTP server of a node on this machine.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Bytes;
+use hyper::{Method, Request, header};
+use hyper_util::rt::TokioIo;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_BODY_BYTES: usize = 64 << 20;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why an HTTP request failed.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages document the variants and their fields")]
+pub enum HttpError {
+    #[error("no response from {url}: {source}")]
+    NoResponse { url: String, source: BoxError },
+    #[error("{url} responded with HTTP status {status}: {body}")]
+    Status { url: String, status: u16, body: String },
+    #[error("invalid JSON for {url}: {source}")]
+    Json { url: String, source: serde_json::Error },
+}
+
+/// The result of a readiness check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Health {
+    /// The node serves requests.
+    Ready,
+    /// The node is running but not ready, for these reasons.
+    NotReady(Vec<String>),
+    /// No node responded.
+    Unreachable,
+}
+
+/// Sends requests to a loopback port, each on a new connection.
+#[derive(Debug, Clone, Copy)]
+pub struct Http {
+    address: SocketAddr,
+    timeout: Duration,
+}
+
+impl Http {
+    /// Creates a client for 127.0.0.1, with a timeout of five seconds per request.
+    pub fn new(port: u16) -> Self {
+        Self::at((Ipv4Addr::LOCALHOST, port).into())
+    }
+
+    /// Creates a client for another local address, such as `[::1]`.
+    pub fn at(address: SocketAddr) -> Self {
+        Self { address, timeout: TIMEOUT }
+    }
+
+    /// Fetches and parses a JSON document.
+    pub async fn get<T: DeserializeOwned>(self, path: &str) -> Result<T, HttpError> {
+        self.request(Method::GET, path, String::new()).await
+    }
+
+    /// Checks whether the node is ready.
+    pub async fn health(self) -> Health {
+        #[derive(Default, Deserialize)]
+        struct Body {
+            because: Vec<String>,
+        }
+        match (Self { timeout: HEALTH_TIMEOUT, ..self }).get::<IgnoredAny>("/health/ready").await {
+            Ok(_) | Err(HttpError::Json { .. }) => Health::Ready,
+            Err(HttpError::Status { status: 503, body, .. }) => {
+                Health::NotReady(serde_json::from_str::<Body>(&body).unwrap_or_default().because)
+            }
+            Err(_) => Health::Unreachable,
+        }
+    }
+
+    /// Injects a fault, in the format of [`minikafka_node::FaultSpec`], and returns its id.
+    pub async fn set_fault(self, fault: &impl Serialize) -> Result<u64, HttpError> {
+        #[derive(Deserialize)]
+        struct Created {
+            id: u64,
+        }
+        let path = "/v1/faults";
+        let body =
+            serde_json::to_string(fault).map_err(|source| HttpError::Json { url: self.url(path), source })?;
+        Ok(self.request::<Created>(Method::POST, path, body).await?.id)
+    }
+
+    /// Removes one fault, or all of them.
+    pub async fn clear_faults(self, id: Option<u64>) -> Result<(), HttpError> {
+        let path = id.map_or_else(|| "/v1/faults".to_owned(), |id| format!("/v1/faults?id={id}"));
+        self.request::<IgnoredAny>(Method::DELETE, &path, String::new()).await.map(drop)
+    }
+
+    fn url(self, path: &str) -> String {
+        format!("http://{}{path}", self.address)
+    }
+
+    async fn request<T: DeserializeOwned>(
+        self,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<T, HttpError> {
+        let url = self.url(path);
+        let response = tokio::time::timeout(self.timeout, self.exchange(method, path, body)).await;
+        match response.unwrap_or_else(|_| Err(format!("timed out after {:?}", self.timeout).into())) {
+            Ok((200, body)) => {
+                serde_json::from_slice(&body).map_err(|source| HttpError::Json { url, source })
+            }
+            Ok((status, body)) => {
+                Err(HttpError::Status { url, status, body: String::from_utf8_lossy(&body).into() })
+            }
+            Err(source) => Err(HttpError::NoResponse { url, source }),
+        }
+    }
+
+    async fn exchange(self, method: Method, path: &str, body: String) -> Result<(u16, Bytes), BoxError> {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, self.address.to_string())
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::CONNECTION, "close")
+            .body(body)?;
+        let stream = TcpStream::connect(self.address).await?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        // The task ends when the request completes or is dropped. Its errors surface in the response.
+        tokio::spawn(connection);
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        Ok((head.status.as_u16(), Limited::new(body, MAX_BODY_BYTES).collect().await?.to_bytes()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::layout::HOST;
+
+    #[tokio::test]
+    async fn health_follows_the_response() {
+        for (response, expected) in [
+            ("HTTP/1.1 200 OK\r\n\r\n{}", Health::Ready),
+            ("HTTP/1.1 503 No\r\n\r\n{\"because\":[\"fenced\"]}", Health::NotReady(vec!["fenced".into()])),
+            ("HTTP/1.1 404 No\r\n\r\n", Health::Unreachable),
+            ("SSH-2.0", Health::Unreachable),
+            ("", Health::Unreachable),
+        ] {
+            let listener = TcpListener::bind((HOST, 0)).await.unwrap();
+            let server = async {
+                let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+                lines.get_mut().write_all(response.as_bytes()).await.unwrap();
+            };
+            let (health, ()) =
+                tokio::join!(Http::new(listener.local_addr().unwrap().port()).health(), server);
+            assert_eq!(health, expected, "{response}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The child process of one node.
+
+use std::fmt;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::environment::Environment;
+use crate::layout::Node;
+
+/// Limits on the excerpt of the log that is reported with an exit.
+const TAIL_BYTES: u64 = 64 * 1024;
+const TAIL_LINES: usize = 8;
+
+/// A child process that is killed and reaped when dropped.
+#[derive(Debug)]
+pub(crate) struct Process(Child);
+
+impl Process {
+    /// Starts a node in its own process group, so that Ctrl-C reaches only the supervisor.
+    pub(crate) fn spawn(
+        program: &Path,
+        node: &Node,
+        environment: Environment,
+        overrides: &[(&str, String)],
+    ) -> io::Result<Self> {
+        let log = OpenOptions::new().create(true).append(true).open(node.log())?;
+        let mut command = Command::new(program);
+        for variable in environment.hidden_variables() {
+            command.env_remove(variable);
+        }
+        command.arg(node.role.name()).arg("--config").arg(&node.config);
+        command.arg("--supervisor").arg(std::process::id().to_string());
+        for (key, value) in overrides {
+            command.arg("-X").arg(format!("{key}={value}"));
+        }
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn().map(Self)
+    }
+
+    pub(crate) fn running_pid(&mut self) -> Option<u32> {
+        matches!(self.0.try_wait(), Ok(None)).then(|| self.0.id())
+    }
+
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        // Until the child is reaped its pid cannot be reused, and signalling it cannot fail.
+        if self.running_pid().is_some() {
+            let _ = kill_process(Pid::from_child(&self.0), signal);
+        }
+    }
+
+    pub(crate) fn exit(&mut self, node: &Node) -> Option<Exit> {
+        let status = self.0.try_wait().ok()??;
+        Some(Exit { node: node.clone(), pid: self.0.id(), status, last_lines: last_lines(&node.log()) })
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+        let _ = self.0.wait();
+    }
+}
+
+/// A node's process has exited.
+#[derive(Debug, Clone)]
+pub struct Exit {
+    /// The node that the process ran.
+    pub node: Node,
+    /// The id that the process had.
+    pub pid: u32,
+    /// The exit code or the signal.
+    pub status: ExitStatus,
+    /// The end of the node's log.
+    pub last_lines: Vec<String>,
+}
+
+impl Exit {
+    /// Describes the status. `up --json` publishes this text, so it must stay stable.
+    pub fn how(&self) -> String {
+        match (self.status.code(), self.status.signal()) {
+            (Some(code), _) => format!("has ended with exit code {code}"),
+            (None, Some(signal)) => format!("was ended by signal {signal}{}", signal_name(signal)),
+            (None, None) => "has ended".to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.node, self.how())?;
+        self.last_lines.iter().try_for_each(|line| write!(f, "\n  | {line}"))
+    }
+}
+
+fn signal_name(signal: i32) -> &'static str {
+    match signal {
+        6 => " (SIGABRT)",
+        9 => " (SIGKILL)",
+        11 => " (SIGSEGV)",
+        15 => " (SIGTERM)",
+        _ => "",
+    }
+}
+
+/// The last lines of a log, or none if it cannot be read.
+fn last_lines(path: &Path) -> Vec<String> {
+    let tail = || -> io::Result<Vec<u8>> {
+        let mut file = File::open(path)?;
+        let len = file.metadata()?.len();
+        file.seek(SeekFrom::Start(len.saturating_sub(TAIL_BYTES)))?;
+        let mut bytes = Vec::new();
+        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    };
+    let text = tail().unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let lines: Vec<String> = text.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect();
+    lines[lines.len().saturating_sub(TAIL_LINES)..].to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_lines_of_a_log() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("server.log");
+        assert!(last_lines(&path).is_empty());
+        let text: String = (0..100).map(|n| format!("line {n}\n\n")).collect();
+        std::fs::write(&path, text).expect("written");
+        let lines = last_lines(&path);
+        assert_eq!(lines.len(), TAIL_LINES);
+        assert_eq!(lines.last().map(String::as_str), Some("line 99"));
+    }
+}
