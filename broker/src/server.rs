@@ -304,7 +304,7 @@ impl Broker {
             match service.logs.close(&*service, epoch.get()) {
                 Ok(true) => tracing::info!("Closed all logs"),
                 Ok(false) => {
-                    tracing::warn!("Not all logs are intact or recovered; the next start checks them")
+                    tracing::warn!("Not all logs are intact or recovered; the next start checks them");
                 }
                 Err(error) => tracing::error!("Cannot close the logs cleanly: {error}"),
             }

@@ -270,9 +270,9 @@ impl Faults {
         self.strongest(FaultKind::Fetching, None, Direction::Both, true).map(|(_, _, until)| until)
     }
 
-    /// Completes when the table of faults changes.
-    pub async fn changed(&self) {
-        self.changed.notified().await;
+    /// Completes when the table of faults changes after this call, even if that is before the first poll.
+    pub fn changed(&self) -> impl Future<Output = ()> {
+        self.changed.notified()
     }
 
     /// How much longer an append takes.
@@ -369,6 +369,14 @@ mod tests {
         assert!(!waiting.is_finished());
         faults.clear(None);
         assert_eq!(waiting.await.expect("the task lives"), Ok(()));
+    }
+
+    #[test]
+    fn a_change_before_the_first_poll_is_not_missed() {
+        let faults = Faults::new();
+        let changed = faults.changed();
+        faults.clear(None);
+        assert_eq!(futures::FutureExt::now_or_never(changed), Some(()));
     }
 
     #[test]

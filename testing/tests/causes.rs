@@ -16,7 +16,7 @@ struct Scene {
     producer: Producer,
 }
 
-/// Three nodes and a topic with these replicas that wants two copies. One record is stored, so that everything is known to the client.
+/// Three nodes and a topic with these replicas that wants two copies. Two records are stored, so that everything is known to the client.
 async fn scene(replicas: &[i32], delivery_timeout_ms: &str) -> Scene {
     let cluster = TestCluster::start(3).await.expect("it starts");
     let builder = cluster.client().set("delivery.timeout.ms", delivery_timeout_ms);
@@ -26,6 +26,8 @@ async fn scene(replicas: &[i32], delivery_timeout_ms: &str) -> Scene {
     for (_, made) in client.admin().create_topics(&[topic], false).await.expect("answered") {
         made.expect("created");
     }
+    // The first write starts fetchers and allocates producer ids, so it must not run under the short timeout.
+    write(&cluster.client().build().expect("a client").producer()).await.expect("all is well");
     let producer = client.producer();
     write(&producer).await.expect("all is well");
     Scene { cluster, client, producer }
@@ -123,10 +125,10 @@ async fn a_follower_is_alive_but_slow() {
     assert_eq!(error.kafka_code(), Some(ErrorCode::RequestTimedOut), "{error}");
     assert_eq!(error.persisted(), Persisted::Maybe, "{error}");
     // And this time it was stored: "maybe" is no "no".
-    let mut consumer = client.consumer().assign(TOPIC, 0, minikafka_client::Start::At(Offset(1))).start();
+    let mut consumer = client.consumer().assign(TOPIC, 0, minikafka_client::Start::At(Offset(2))).start();
     let next = futures::StreamExt::next(&mut consumer);
     let record =
         tokio::time::timeout(PATIENCE, next).await.expect("in time").expect("goes on").expect("a record");
-    assert_eq!(record.offset.0, 1);
+    assert_eq!(record.offset.0, 2);
     assert_eq!(isr(&client).await.len(), 3);
 }

@@ -93,6 +93,7 @@ impl Fetcher {
 
     /// Fetches until it is told to end.
     pub(super) async fn run(mut self) {
+        let faults = Arc::clone(&self.service.faults);
         let mut backoff = FIRST_BACKOFF;
         loop {
             let (commands, stop) = self.inbox.take();
@@ -104,12 +105,13 @@ impl Fetcher {
                 self.inbox.news().await;
                 continue;
             }
-            if let Some(until) = self.service.faults.fetching_stopped() {
+            let faults_changed = faults.changed();
+            if let Some(until) = faults.fetching_stopped() {
                 self.tell("fetching is stopped by a fault of the lab");
                 self.traffic.stop(true);
                 tokio::select! {
                     () = sleep_until(Instant::from_std(until)) => {}
-                    () = self.service.faults.changed() => {}
+                    () = faults_changed => {}
                     () = self.inbox.news() => {}
                 }
                 continue;
