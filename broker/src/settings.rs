@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use minikafka_model::config::Resolved;
 use minikafka_model::{BrokerId, ControllerId};
+use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
 use minikafka_replication::RecentBudget;
 
@@ -48,7 +49,7 @@ pub enum Spread {
 pub struct BrokerSettings {
     /// `node.id`.
     pub id: BrokerId,
-    /// The cluster it belongs to, where the configuration names one; else the directory says, or the controllers.
+    /// `minikafka.cluster.id`. Required for a new data directory.
     pub cluster_id: Option<String>,
     /// `broker.rack`.
     pub rack: Option<String>,
@@ -183,8 +184,9 @@ impl BrokerSettings {
                 _ => Spread::Even,
             },
             replica_fetch_wait: config.millis("replica.fetch.wait.max.ms"),
-            replica_fetch_response_max_bytes: config.size("replica.fetch.response.max.bytes"),
-            replica_fetch_max_bytes: config.size("replica.fetch.max.bytes"),
+            // A limit of 0 still returns one batch (KIP-74), but a leader reads nothing for a request of 0.
+            replica_fetch_response_max_bytes: config.size("replica.fetch.response.max.bytes").max(1),
+            replica_fetch_max_bytes: config.size("replica.fetch.max.bytes").max(1),
             replica_fetch_outstanding: config.size("minikafka.replica.fetch.max.outstanding"),
             replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
             recent: RecentBudget::default(),
@@ -223,10 +225,6 @@ fn first_retention_check(config: &Resolved) -> Duration {
     config.millis(KEY).min(limit)
 }
 
-fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
 fn idle(ms: i64) -> Duration {
     // Kafka: a negative number is for ever.
     u64::try_from(ms).map_or(FOR_EVER, Duration::from_millis)
@@ -261,12 +259,12 @@ fn controllers(config: &Resolved) -> Result<Vec<ControllerAddress>, SettingsErro
         .voters()
         .map_err(SettingsError)?
         .into_iter()
-        .map(|voter| ControllerAddress { id: Some(voter.id), address: address(&voter.host, voter.port) });
+        .map(|voter| ControllerAddress { id: Some(voter.id), address: host_port(&voter.host, voter.port) });
     let bootstrap = config
         .bootstrap_controllers()
         .map_err(SettingsError)?
         .into_iter()
-        .map(|(host, port)| ControllerAddress { id: None, address: address(&host, port) });
+        .map(|(host, port)| ControllerAddress { id: None, address: host_port(&host, port) });
     let all: Vec<ControllerAddress> = voters.chain(bootstrap).collect();
     if all.is_empty() {
         let keys = "controller.quorum.voters or controller.quorum.bootstrap.servers";

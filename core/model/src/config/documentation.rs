@@ -8,7 +8,8 @@ use super::{broker_key, broker_keys, topic_keys};
 #[rustfmt::skip]
 const DESCRIPTIONS: &[(&str, &str)] = &[
     ("advertised.listeners",
-     "The addresses given to clients and other brokers, each NAME://host:port. Defaults to listeners."),
+     "The addresses given to clients and other brokers, each NAME://host:port. Defaults to listeners, with \
+      the machine's host name for an empty host."),
     ("auto.create.topics.enable", "Whether a Metadata request may create a missing topic."),
     ("auto.leader.rebalance.enable",
      "Whether the controller returns leadership to each partition's preferred replica once it is in sync."),
@@ -113,7 +114,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("log.segment.bytes", "The default of segment.bytes."),
     ("log.segment.delete.delay.ms", "The default of file.delete.delay.ms."),
     ("max.compaction.lag.ms", "The longest time that a record remains uncompacted."),
-    ("max.connections", "The maximum number of open client connections to a broker."),
+    ("max.connections",
+     "The maximum number of open client connections to a broker. Replication is not counted."),
     ("max.decompressed.message.bytes", "The maximum decompressed size of a batch."),
     ("max.incremental.fetch.session.cache.slots",
      "The maximum number of client fetch sessions on a broker; 0 disables sessions."),
@@ -140,11 +142,12 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
       factor. A new cluster stores the controller's value as a dynamic default, which overrides static \
       values from then on."),
     ("minikafka.cluster.id",
-     "The cluster id (also CLUSTER_ID in the environment). If unset, it comes from the data directory or \
-      the controllers."),
+     "The cluster id (also CLUSTER_ID in the environment). Required for a new data directory, and \
+      must match an existing one."),
     ("minikafka.front.threads", "The number of network threads, which serve clients and followers."),
     ("minikafka.http.listen",
-     "The host:port of the HTTP server (health, state, events, metrics). If unset, there is none."),
+     "The address of the HTTP server (health, state, events, metrics): host:port, or :port for all \
+      interfaces. If unset, there is none."),
     ("minikafka.lab.faults.enable",
      "Enables /v1/faults, which cuts or delays links and slows disks. For exercises and tests only."),
     ("minikafka.log.format", "The format of log lines: text in Kafka's style, or one JSON object per line."),
@@ -190,7 +193,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "How long a leader holds a follower's fetch when there are no new records."),
     ("replica.high.watermark.checkpoint.interval.ms", "How often high watermarks are checkpointed."),
     ("replica.lag.time.max.ms", "A follower is removed from the ISR after this long without catching up."),
-    ("request.timeout.ms", "The timeout of requests that a broker forwards to the controller."),
+    ("request.timeout.ms",
+     "How long a broker waits for the controller when it auto-creates a topic. A forwarded client request \
+      may take this long or one minute, whichever is longer."),
     ("retention.bytes", "The partition size above which the oldest segments are deleted; -1 for no limit."),
     ("retention.ms", "A segment is deleted when its newest record is older than this; -1 for no limit."),
     ("segment.bytes", "The maximum size of a segment file."),

@@ -132,9 +132,10 @@ impl Resolved {
             });
             synonyms.extend(found);
         }
-        let found = of_brokers.iter().filter(|(name, _)| self.is_given(name)).filter_map(|(name, unit)| {
-            let value = self.text(name)?.to_owned();
-            Some((Synonym { name, value, source: ConfigSource::StaticBroker }, *unit))
+        let found = of_brokers.iter().filter(|(name, _)| self.is_given(name)).map(|(name, unit)| {
+            // An empty value counts: an empty `log.cleanup.policy` turns retention off.
+            let value = self.text(name).unwrap_or_default().to_owned();
+            (Synonym { name, value, source: ConfigSource::StaticBroker }, *unit)
         });
         synonyms.extend(found);
         let defaults = of_brokers.iter().filter_map(|(name, unit)| {

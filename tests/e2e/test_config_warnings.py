@@ -1,0 +1,107 @@
+"""Setting a key or mode that has no effect gives a warning with the reason."""
+
+import subprocess
+
+import pytest
+from clients import BROKER, TOPIC, ask, configure
+from cluster import BINARY
+from config_support import Log, create_topic, restart, small_cluster, wait
+
+
+@pytest.fixture(scope="module")
+def c():
+    with small_cluster() as running:
+        yield running
+
+
+def stderr_of(c, *arguments):
+    command = [BINARY, *arguments, "-b", c.bootstrap]
+    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stderr
+
+
+def warnings(node, *parts):
+    return [line for line in node.log().splitlines() if all(part in line for part in ("WARN", *parts))]
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "reason"),
+    [
+        ("cleanup.policy", "compact", "compaction is not implemented"),
+        ("cleanup.policy", "delete, compact", "compaction is not implemented"),
+        ("delete.retention.ms", "86400000", "compaction is not implemented"),
+        ("remote.storage.enable", "true", "tiered storage"),
+        ("compression.lz4.level", "3", "only one level"),
+        ("min.insync.replicas", "2", "the effective minimum is 1"),
+    ],
+)
+def test_topic_settings(c, topic, key, value, reason):
+    broker = c.brokers[1]
+    assert reason in stderr_of(c, "topic", "create", topic, "--config", f"{key}={value}")
+    wait("the broker knows the topic", lambda: c.partition(topic))
+    assert reason in stderr_of(c, "configs", "set", "--topic", topic, f"{key}={value}")
+    resource = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": [{"Name": key, "Value": value}]}
+    ask(broker, "AlterConfigs", 2, {"Resources": [resource]})
+    wait("one warning per request", lambda: len(warnings(broker, f"topic {topic}: {key}", reason)) == 3)
+
+
+@pytest.mark.parametrize(
+    ("target", "setting", "reason"),
+    [
+        ("--all-brokers", "log.cleaner.threads=2", "compaction is not implemented"),
+        ("--all-brokers", "log.cleanup.policy=compact", "grows without limit"),
+        ("--all-brokers", "retention.ms=1", "no broker key"),
+        ("--all-brokers", "log.roll.ms=-1", "below 1"),
+        ("--all-brokers", "num.recovery.threads.per.data.dir=3", "restart"),
+        ("--broker=1", "listeners=PLAINTEXT://127.0.0.1:0", "restart"),
+        ("--broker=1", "unclean.leader.election.enable=true", "per-broker"),
+        ("--broker=1", "ssl.key.password=hunter2", "TLS"),
+    ],
+)
+def test_dynamic_broker_settings(c, target, setting, reason):
+    key = setting.split("=")[0]
+    assert reason in stderr_of(c, "configs", "set", target, setting)
+    wait("the warning", lambda: warnings(c.brokers[1], key, reason))
+    assert stderr_of(c, "configs", "unset", target, key) == ""
+    assert "hunter2" not in c.brokers[1].log()
+
+
+def test_only_applied_settings_without_effect_are_logged(c, topic):
+    broker = c.brokers[1]
+    assert create_topic(broker, topic, {"cleanup.policy": "compact"}, validate_only=True)["ErrorCode"] == 0
+    assert stderr_of(c, "topic", "create", topic, "--config", "cleanup.policy=delete") == ""
+    assert stderr_of(c, "configs", "set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1") == ""
+    assert stderr_of(c, "configs", "set", "--topic", topic, "cleanup.policy=compact", "--validate-only")
+    assert configure(broker, TOPIC, topic, delete_retention_ms="soon")[0] != 0
+    append, subtract = 2, 3
+    for operation in (subtract, append):
+        change = {"Name": "cleanup.policy", "ConfigOperation": operation, "Value": "compact"}
+        resource = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": [change]}
+        ask(broker, "IncrementalAlterConfigs", 1, {"Resources": [resource]})
+    assert len(wait("the warning for the append", lambda: warnings(broker, topic))) == 1
+
+
+def test_an_inherited_minimum_above_the_replication_factor(c, topic):
+    log = Log(c)
+    log.alter(BROKER, "", {"min.insync.replicas": 2})
+    printed = stderr_of(c, "topic", "create", topic)
+    log.alter(BROKER, "", {"min.insync.replicas": 1})
+    assert "the effective minimum is 1" in printed
+    wait("the warning", lambda: warnings(log.broker, topic, "the effective minimum is 1"))
+
+
+def test_a_static_value_that_a_dynamic_one_overrides(c):
+    restart(c.brokers[1], {"min.insync.replicas": 3})
+    wait("the warning", lambda: warnings(c.brokers[1], "min.insync.replicas=3", "dynamic value 1"))
+
+
+def test_static_settings(monkeypatch):
+    with small_cluster() as c:
+        monkeypatch.setenv("KAFKA_LOG_CLEANUP_POLICY", "compact")
+        for node in c.nodes:
+            with open(node.config, "a") as file:
+                file.write("log.cleaner.enable=true\ncompression.gzip.level=1\n")
+            restart(node, {"num.io.threads": 2, "num.recovery.threads.per.data.dir": 4})
+            assert warnings(node, node.config, "log.cleaner.enable has no effect", "compaction")
+            assert warnings(node, "KAFKA_LOG_CLEANUP_POLICY", "compaction")
+            assert warnings(node, "command line", "num.io.threads has no effect")
+            assert len(warnings(node, "no effect")) == 3
