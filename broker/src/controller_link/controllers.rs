@@ -266,9 +266,7 @@ async fn connect(address: &str) -> Result<Client, String> {
     let channel = connected
         .map_err(|_| format!("no connection within {CONNECT_TIMEOUT:?}"))?
         .map_err(|error| root_cause(&error))?;
-    Ok(ClusterClient::new(channel)
-        .max_decoding_message_size(MESSAGE_LIMIT)
-        .max_encoding_message_size(MESSAGE_LIMIT))
+    Ok(ClusterClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT))
 }
 
 /// The innermost error says what happened ("Connection refused"); the outer ones only "transport error".
