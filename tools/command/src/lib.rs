@@ -1,0 +1,1 @@
+//! What all commands share: failures and exit codes, connection flags, output formats.

@@ -1,0 +1,1 @@
+//! Imitations of Kafka's command-line tools.
