@@ -5,6 +5,7 @@ pub mod config;
 mod error_code;
 mod ids;
 pub mod metric;
+pub mod properties;
 mod reason;
 mod time;
 mod trace;
