@@ -1,23 +1,36 @@
-//! Deterministic simulation of a whole cluster: three controllers over the real Raft and the real mind, three brokers over the real
-//! replicas and logs, behind a simulated network, disk and clock; clients that write and read, and a ledger that looks after every step.
+//! Deterministic simulation of a cluster.
 //!
-//! A run depends on its seed alone: the same seed gives the same steps and the same hash. `minikafka-sim --seed N` repeats one.
+//! Controllers run `minikafka-quorum`, and brokers run `minikafka-log-manager` and `minikafka-replication`.
+//! The simulator replaces only threads, sockets, disks and clocks. Clients write and read while faults are
+//! injected, invariants are checked after every step, and at the end the cluster must recover completely.
+//!
+//! A run depends only on its [`Setup`]. `minikafka-sim --seed N` repeats one.
 
+/// Returns a violation with the given message unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
+        if !$condition {
+            return Err(format!($($message)+));
+        }
+    };
+}
+
+mod admin;
 mod broker;
+mod checker;
 mod client;
-mod control;
-mod dice;
-mod disk;
+mod cluster;
+mod context;
+mod controller;
+mod coverage;
 mod faults;
-mod fetcher;
-mod ledger;
+mod liveness;
 mod message;
 mod net;
-mod outbox;
 mod records;
-mod rules;
+mod setup;
 mod world;
 
-pub use faults::Power;
-pub use ledger::Counts;
-pub use world::{Outcome, Setup, World};
+pub use coverage::{Counts, Coverage, Event, Fault};
+pub use setup::{Bug, Power, Setup};
+pub use world::{Outcome, World};

@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
-use minikafka_sim::{Power, Setup, World};
+use minikafka_sim::{Coverage, Power, Setup, World};
 
 const USAGE: &str = "minikafka-sim --seed N            one seed, with the last steps if it fails
 minikafka-sim --seeds FIRST COUNT  a campaign
   --break-budget   power fails on all brokers: the checker must see the loss
-  --trace          print every step that is kept";
+  --trace          print the last steps of a seed that passes
+  --coverage       print how often each fault and event occurred";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -25,13 +26,15 @@ fn main() -> ExitCode {
         }
     };
     let (mut failed, mut void, mut steps) = (0_u64, 0_u64, 0_u64);
-    for seed in first..first + count {
+    let mut total = Coverage::default();
+    for seed in first..first.saturating_add(count) {
         let mut setup = Setup::of_seed(seed);
         if has("--break-budget") {
             setup.power = Power::FailsEverywhere;
         }
         setup.trace = count == 1;
-        let outcome = World::run(&setup);
+        let (outcome, coverage) = World::new(&setup).simulate();
+        total.add(&coverage);
         steps += outcome.steps;
         void += u64::from(outcome.void());
         if let Some(broken) = &outcome.broken {
@@ -49,6 +52,10 @@ fn main() -> ExitCode {
                 outcome.counts, outcome.losses, outcome.hash
             );
         }
+    }
+    if has("--coverage") {
+        total.faults.iter().for_each(|(fault, count)| println!("{count:>10} fault {fault:?}"));
+        total.events.iter().for_each(|(event, count)| println!("{count:>10} event {event:?}"));
     }
     println!("{count} seeds, {steps} steps, {void} void, {failed} failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -1,136 +1,159 @@
-//! What travels between the nodes of a simulated cluster.
+//! The messages between simulated nodes.
 
 use std::sync::Arc;
 
-use minikafka_metadata::Image;
+use minikafka_control::Command;
+use minikafka_history::RecordId;
+use minikafka_metadata::Position;
+use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ControllerId, ErrorCode, IncarnationId, LeaderEpoch, Offset, TopicPartition,
+    BrokerEpoch, BrokerId, ControllerId, ErrorCode, LeaderEpoch, MetadataOffset, Offset, TopicPartition,
+    WallMs,
 };
-use minikafka_replication::{
-    FetchedAnswer, Heartbeat, HeartbeatAnswer, IsrAnswer, IsrProposal, LeaderBounds, SessionRequest, StreamId,
-};
+use minikafka_quorum::{FeedEntry, FeedSnapshot};
+use minikafka_replication::{Acks, FetchedAnswer, LeaderBounds, SessionRequest, StreamId};
 
-/// A party of the simulation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+use crate::records::Record;
+
+/// A network address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Node {
-    /// A broker.
     Broker(BrokerId),
-    /// A controller.
     Controller(ControllerId),
-    /// A producer or consumer.
-    Client(u32),
+    Client(u16),
 }
 
-/// A write of a client.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A Produce request with one record.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Write {
-    /// Into which partition.
-    pub(crate) partition: TopicPartition,
-    /// Names the attempt.
-    pub(crate) request: u64,
-    /// The record's value.
-    pub(crate) value: String,
-    /// Sequence of an idempotent producer; without one the write asks for acks=1.
-    pub(crate) sequence: Option<i32>,
+    pub(crate) at: TopicPartition,
+    pub(crate) id: RecordId,
+    pub(crate) timestamp: WallMs,
+    pub(crate) stamp: Option<ProducerStamp>,
+    pub(crate) acks: Acks,
 }
 
-/// One message.
+/// The offset of a write, or the error with the leader epoch of the broker that returned it.
+pub(crate) type WriteResult = Result<Offset, (ErrorCode, Option<LeaderEpoch>)>;
+
+#[derive(Debug, Clone)]
+pub(crate) enum ReadResult {
+    Records(Vec<Record>),
+    OutOfRange { log_start: Offset },
+    Failed,
+}
+
+/// One partition of a response to a follower.
+#[derive(Debug, Clone)]
+pub(crate) struct FetchedPartition {
+    pub(crate) at: TopicPartition,
+    pub(crate) generation: u64,
+    /// The epoch of the request. Only the checker uses it.
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) response: FetchedAnswer,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum FeedItem {
+    Entry(Arc<FeedEntry>),
+    Snapshot(FeedSnapshot),
+    /// The offset after the last committed entry.
+    Progress(MetadataOffset),
+}
+
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
-    /// Between controllers.
-    Raft(minikafka_raft::Message),
-    /// The process at the other end closed the connection.
-    PeerClosed,
-    /// There is a connection with a process at the other end.
-    PeerOpened,
-    /// A follower opens its stream.
-    OpenStream { stream: StreamId, broker_epoch: BrokerEpoch },
-    /// A stream is gone, for either end.
-    StreamClosed { stream: StreamId },
-    /// A request on a stream.
-    Fetch { stream: StreamId, request: SessionRequest },
-    /// An answer on a stream, to the oldest request.
-    Fetched { stream: StreamId, partitions: Vec<(TopicPartition, u64, FetchedAnswer)> },
-    /// A follower out of range asks for its leader's bounds.
-    AskBounds { partition: TopicPartition, leader_epoch: LeaderEpoch, generation: u64 },
-    /// The bounds.
-    Bounds { partition: TopicPartition, generation: u64, bounds: Result<LeaderBounds, ErrorCode> },
-    /// A broker registers.
-    Register { incarnation: IncarnationId, attempt: u64, previous_epoch: Option<BrokerEpoch> },
-    /// The answer to a registration.
-    Registered { incarnation: IncarnationId, attempt: u64, answer: Result<BrokerEpoch, ErrorCode> },
-    /// A broker's heartbeat.
-    Heartbeat { number: u64, heartbeat: Heartbeat },
-    /// The answer to a heartbeat.
-    HeartbeatAnswered { number: u64, answer: Result<HeartbeatAnswer, ErrorCode> },
-    /// A leader proposes an ISR.
-    AlterIsr { number: u64, broker_epoch: BrokerEpoch, partition: TopicPartition, proposal: IsrProposal },
-    /// What became of it.
-    IsrAltered { number: u64, partition: TopicPartition, proposal: IsrProposal, answer: IsrAnswer },
-    /// Committed metadata.
-    Metadata(Arc<Image>),
-    /// A client asks who leads.
-    WhoLeads { partition: TopicPartition },
-    /// The leader by the broker's image.
-    Leads { leader: Option<BrokerId> },
-    /// A client writes.
-    Produce(Write),
-    /// The answer: the offset, or an error.
-    Produced { request: u64, answer: Result<Offset, ErrorCode> },
-    /// A consumer reads.
-    Consume { partition: TopicPartition, request: u64, position: Offset },
-    /// The records that it may see, or an error.
-    Consumed { request: u64, answer: Result<Vec<Seen>, ErrorCode> },
-}
+    /// Tells either end that a stream is gone.
+    StreamClosed {
+        stream: StreamId,
+    },
 
-/// A record as it was read.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen {
-    /// Its offset.
-    pub(crate) offset: Offset,
-    /// The leader epoch it was written in.
-    pub(crate) epoch: LeaderEpoch,
-    /// Its value.
-    pub(crate) value: String,
+    // Between controllers.
+    Raft(minikafka_raft::Message),
+    PeerOpened,
+    PeerClosed,
+
+    // Between a broker and a controller.
+    Request {
+        call: u64,
+        command: Box<Command>,
+    },
+    Response {
+        call: u64,
+        result: Box<Result<minikafka_control::Answer, ErrorCode>>,
+    },
+    FollowMetadata {
+        stream: StreamId,
+        applied: Option<Position>,
+    },
+    Metadata {
+        stream: StreamId,
+        item: FeedItem,
+    },
+
+    // Between a follower and a leader.
+    OpenStream {
+        stream: StreamId,
+        broker_epoch: BrokerEpoch,
+    },
+    Fetch {
+        stream: StreamId,
+        request: SessionRequest,
+    },
+    Fetched {
+        stream: StreamId,
+        partitions: Vec<FetchedPartition>,
+    },
+    GetBounds {
+        stream: StreamId,
+        at: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        generation: u64,
+    },
+    Bounds {
+        stream: StreamId,
+        at: TopicPartition,
+        generation: u64,
+        bounds: Result<LeaderBounds, ErrorCode>,
+    },
+
+    // Between a client and a broker.
+    FindLeader(TopicPartition),
+    Leader(BrokerId),
+    Produce {
+        stream: StreamId,
+        write: Write,
+    },
+    Produced {
+        stream: StreamId,
+        id: RecordId,
+        result: WriteResult,
+    },
+    Consume {
+        at: TopicPartition,
+        position: Offset,
+    },
+    Consumed {
+        position: Offset,
+        result: ReadResult,
+    },
 }
 
 impl Message {
-    /// Whether it belongs to a stream: in order, and never lost or doubled without the stream being lost too.
+    /// The stream that carries the message. A stream delivers in order, and fails when it loses a message.
     pub(crate) fn stream(&self) -> Option<StreamId> {
         match self {
-            Message::OpenStream { stream, .. }
-            | Message::StreamClosed { stream }
+            Message::StreamClosed { stream }
+            | Message::FollowMetadata { stream, .. }
+            | Message::Metadata { stream, .. }
+            | Message::OpenStream { stream, .. }
             | Message::Fetch { stream, .. }
-            | Message::Fetched { stream, .. } => Some(*stream),
+            | Message::Fetched { stream, .. }
+            | Message::GetBounds { stream, .. }
+            | Message::Bounds { stream, .. }
+            | Message::Produce { stream, .. }
+            | Message::Produced { stream, .. } => Some(*stream),
             _ => None,
-        }
-    }
-
-    /// A number for the trace hash.
-    pub(crate) fn kind(&self) -> u64 {
-        match self {
-            Message::Raft(_) => 20,
-            Message::PeerClosed => 21,
-            Message::PeerOpened => 22,
-            Message::OpenStream { .. } => 1,
-            Message::StreamClosed { .. } => 2,
-            Message::Fetch { .. } => 3,
-            Message::Fetched { .. } => 4,
-            Message::AskBounds { .. } => 5,
-            Message::Bounds { .. } => 6,
-            Message::Register { .. } => 7,
-            Message::Registered { .. } => 8,
-            Message::Heartbeat { .. } => 9,
-            Message::HeartbeatAnswered { .. } => 10,
-            Message::AlterIsr { .. } => 11,
-            Message::IsrAltered { .. } => 12,
-            Message::Metadata(_) => 13,
-            Message::WhoLeads { .. } => 14,
-            Message::Leads { .. } => 15,
-            Message::Produce(_) => 16,
-            Message::Produced { .. } => 17,
-            Message::Consume { .. } => 18,
-            Message::Consumed { .. } => 19,
         }
     }
 }

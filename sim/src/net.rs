@@ -1,97 +1,52 @@
-//! The network: delays, loss, doubling, cut links in one direction or both. Streams keep their order, and a lost message of a
-//! stream is the loss of the stream.
+//! The network: delay, loss, duplication, and links that are cut in one direction or both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::Mono;
 use minikafka_replication::StreamId;
 
-use crate::dice::Dice;
+use crate::context::Context;
 use crate::message::{Message, Node};
 
-/// What becomes of a message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It arrives at these moments: once, twice, or never.
-    Arrives(Vec<Mono>),
-    /// Its stream is lost; both ends hear of it at these moments.
-    StreamLost(StreamId, Mono, Mono),
+pub(crate) enum Delivery {
+    Lost,
+    At(Mono),
+    Twice(Mono, Mono),
+    /// The message is lost and its stream fails.
+    StreamFailed(StreamId),
 }
 
-/// The links between all nodes.
-#[derive(Debug, Default)]
-pub(crate) struct Net {
-    /// Links that carry nothing, from one node to another.
-    cut: BTreeSet<(Node, Node)>,
-    /// Extra delay, in microseconds.
-    pub(crate) slow: u64,
-    /// How many messages in a thousand are lost.
-    pub(crate) loss: u64,
-    last: BTreeMap<(Node, Node), Mono>,
-    /// Streams that lost a message: nothing more arrives on them.
-    dead: BTreeSet<StreamId>,
+#[derive(Default)]
+pub(crate) struct Network {
+    /// Directed links that carry nothing.
+    pub(crate) cut: BTreeSet<(Node, Node)>,
+    pub(crate) max_extra_delay_micros: u64,
+    pub(crate) loss_percent: u64,
+    last_arrival: BTreeMap<(Node, Node), Mono>,
+    failed: BTreeSet<StreamId>,
 }
 
-impl Net {
-    /// Cuts the link from one node to another, in this direction.
-    pub(crate) fn cut(&mut self, from: Node, to: Node) {
-        self.cut.insert((from, to));
-    }
-
-    /// Heals every link.
-    pub(crate) fn heal(&mut self) {
-        self.cut.clear();
-        self.slow = 0;
-        self.loss = 0;
-    }
-
-    /// Decides what becomes of a message sent now.
-    pub(crate) fn fate(
-        &mut self,
-        now: Mono,
-        from: Node,
-        to: Node,
-        message: &Message,
-        dice: &mut Dice,
-    ) -> Fate {
-        let delay = dice.range(50, 500) + if self.slow > 0 { dice.range(0, self.slow) } else { 0 };
-        let lost = self.cut.contains(&(from, to)) || dice.permille(self.loss);
-        let arrival = Mono(now.0 + delay);
-        if let Some(stream) = message.stream() {
-            let closes = matches!(message, Message::StreamClosed { .. });
-            if self.dead.contains(&stream) && !closes {
-                return Fate::Arrives(Vec::new());
+impl Network {
+    pub(crate) fn route(&mut self, cx: &Context, from: Node, to: Node, message: &Message) -> Delivery {
+        let arrival = Mono(cx.now().0 + cx.range(50..500 + self.max_extra_delay_micros));
+        let lost = self.cut.contains(&(from, to)) || cx.chance(self.loss_percent);
+        match (message.stream(), message) {
+            (Some(stream), _) if self.failed.contains(&stream) => Delivery::Lost,
+            (Some(stream), _) if lost => {
+                self.failed.insert(stream);
+                Delivery::StreamFailed(stream)
             }
-            if lost && !closes {
-                self.dead.insert(stream);
-                // Noticed by keep-alive, at either end after a while.
-                let notice = |dice: &mut Dice| Mono(now.0 + dice.range(1_000, 1_500_000));
-                return Fate::StreamLost(stream, notice(dice), notice(dice));
+            _ if lost => Delivery::Lost,
+            (Some(_), _) | (_, Message::Raft(_) | Message::PeerOpened | Message::PeerClosed) => {
+                let last = self.last_arrival.entry((from, to)).or_default();
+                *last = arrival.max(*last);
+                Delivery::At(*last)
             }
-            let last = self.last.entry((from, to)).or_default();
-            *last = arrival.max(Mono(last.0 + 1));
-            return Fate::Arrives(vec![*last]);
-        }
-        if lost {
-            return Fate::Arrives(Vec::new());
-        }
-        if matches!(message, Message::Raft(_) | Message::PeerClosed | Message::PeerOpened) {
-            // One connection for each pair: in order, but what is lost is lost alone.
-            let last = self.last.entry((from, to)).or_default();
-            *last = arrival.max(Mono(last.0 + 1));
-            return Fate::Arrives(vec![*last]);
-        }
-        // Only what is safe to receive twice is doubled by a network: clients' requests are not, their retries are.
-        let doubled = self.loss > 0
-            && matches!(
-                message,
-                Message::AlterIsr { .. } | Message::Heartbeat { .. } | Message::IsrAltered { .. }
-            )
-            && dice.permille(100);
-        if doubled {
-            Fate::Arrives(vec![arrival, Mono(arrival.0 + dice.range(1, 50_000))])
-        } else {
-            Fate::Arrives(vec![arrival])
+            // The RPC client resends a request whose connection broke.
+            (_, Message::Request { .. }) if self.loss_percent > 0 && cx.chance(10) => {
+                Delivery::Twice(arrival, arrival.after(cx.millis(0..50)))
+            }
+            _ => Delivery::At(arrival),
         }
     }
 }

@@ -1,57 +1,56 @@
-//! Record batches of the simulation: one record a batch, whose value is a word.
+//! Encodes and decodes the workload's records. Each batch holds one, whose value is its id.
 
 use bytes::Bytes;
+use minikafka_history::RecordId;
 use minikafka_model::batch::{
-    Batch, BatchBuilder, BatchHeader, BatchRefusal, CheckRules, Checked, CompressionType, ProducerStamp,
-    Records, split_batches,
+    BatchBuilder, BatchHeader, CompressionType, ProducerStamp, Records, split_batches,
 };
-use minikafka_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMs};
-use minikafka_storage::{Log, ReadLimit};
+use minikafka_model::{LeaderEpoch, Offset, WallMs};
+use minikafka_storage::{Log, LogError, ReadLimit};
 
-use crate::message::Seen;
+/// A record as it is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) offset: Offset,
+    pub(crate) epoch: Option<LeaderEpoch>,
+    pub(crate) timestamp: WallMs,
+    pub(crate) id: RecordId,
+}
 
-/// A batch with one record as a client sends it, checked; `producer` is the id and the sequence of an idempotent producer.
-pub(crate) fn batch(
-    value: &str,
-    producer: Option<(i64, i32)>,
-    now: WallMs,
-) -> Result<Batch<Checked>, BatchRefusal> {
+pub(crate) fn encode(id: RecordId, timestamp: WallMs, stamp: Option<ProducerStamp>) -> Bytes {
+    let value = u64::from(id.producer) << 32 | u64::from(id.sequence);
     let mut builder = BatchBuilder::new();
-    builder.push(now.0, None, Some(value.as_bytes()), &[]);
-    let stamp = producer.map(|(id, sequence)| ProducerStamp {
-        id: ProducerId(id),
-        epoch: ProducerEpoch(0),
-        sequence: Sequence(sequence),
-    });
-    let bytes = builder.finish(CompressionType::None, stamp).expect("nothing to compress");
-    Batch::from_client(bytes)?.check(&CheckRules::default(), now)
+    builder.push(timestamp.0, None, Some(&value.to_be_bytes()), &[]);
+    builder.finish(CompressionType::None, stamp).expect("nothing is compressed")
 }
 
-/// The records of stored batches.
-pub(crate) fn seen(records: &Bytes) -> Vec<Seen> {
-    let mut all = Vec::new();
-    for bytes in split_batches(records.clone()) {
-        let bytes = bytes.expect("whole batches");
-        let epoch = BatchHeader::parse(&bytes).expect("a header").leader_epoch.unwrap_or(LeaderEpoch(-1));
-        for record in Records::of(&bytes).expect("records") {
-            let record = record.expect("a record");
-            let value = String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned();
-            all.push(Seen { offset: record.offset, epoch, value });
-        }
-    }
-    all
+pub(crate) fn decode(batches: Bytes) -> impl Iterator<Item = Record> {
+    split_batches(batches)
+        .map(|batch| batch.ok().as_ref().and_then(decode_batch).expect("a log served a malformed batch"))
 }
 
-/// Every record of a log from one offset up to another.
-pub(crate) fn records(log: &Log, from: Offset, upto: Offset) -> Vec<Seen> {
+fn decode_batch(batch: &Bytes) -> Option<Record> {
+    let header = BatchHeader::parse(batch).ok()?;
+    let record = Records::of(batch).ok()?.next()?.ok()?;
+    let value = u64::from_be_bytes(record.value?[..].try_into().ok()?);
+    let id = RecordId { producer: (value >> 32) as u16, sequence: value as u32 };
+    Some(Record {
+        offset: record.offset,
+        epoch: header.leader_epoch,
+        timestamp: WallMs(header.max_timestamp),
+        id,
+    })
+}
+
+/// Reads the records that the log holds in `from..upto`.
+pub(crate) fn read(log: &Log, from: Offset, upto: Offset) -> Result<Vec<Record>, LogError> {
     let reader = log.reader();
-    let (mut at, mut all) = (from.max(reader.start_offset()), Vec::new());
-    while at < upto {
-        let limit = ReadLimit { max_bytes: 1 << 20, upto, at_least_one: true };
-        let read = reader.read(at, limit).expect("readable");
+    let (mut next, mut records) = (from.max(reader.start_offset()), Vec::new());
+    while next < upto {
+        let read = reader.read(next, ReadLimit { max_bytes: 1 << 20, upto, at_least_one: true })?;
         let Some(end) = read.end else { break };
-        all.extend(seen(&read.records).into_iter().filter(|record| record.offset >= at));
-        at = end;
+        records.extend(decode(read.records));
+        next = end;
     }
-    all
+    Ok(records)
 }

@@ -1,65 +1,60 @@
-//! The standard run: a hundred seeds, a seed run twice, and runs that break the fault budget.
+//! The standard seeds, determinism, and runs that exceed the fault budget.
 
-use minikafka_sim::{Outcome, Power, Setup, World};
+use minikafka_sim::{Coverage, Event, Fault, Outcome, Power, Setup, World};
 
-/// At most so many of a hundred seeds may prove nothing.
-const MOST_VOID: usize = 20;
+const SEEDS: u64 = 200;
 
-fn check(outcome: &Outcome) {
-    if let Some(broken) = &outcome.broken {
-        panic!(
-            "seed {}: {broken}\nrepeat it: cargo run -p minikafka-sim -- --seed {}",
-            outcome.seed, outcome.seed
-        );
+fn run(setup: &Setup) -> (Outcome, Coverage) {
+    let (outcome, coverage) = World::new(setup).simulate();
+    assert_eq!(outcome.broken, None, "seed {0}: cargo run -p minikafka-sim -- --seed {0}", setup.seed);
+    (outcome, coverage)
+}
+
+/// Whether records were lost although no topic permitted it.
+fn loses_records(setup: &Setup) -> bool {
+    let (outcome, coverage) = run(setup);
+    outcome.losses > 0 && !coverage.events.contains_key(&Event::UncleanElection)
+}
+
+#[test]
+fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
+    let (mut total, mut void) = (Coverage::default(), 0);
+    for seed in 1..=SEEDS {
+        let (outcome, coverage) = run(&Setup::of_seed(seed));
+        total.add(&coverage);
+        void += u64::from(outcome.void());
     }
-}
-
-#[test]
-fn a_hundred_seeds_keep_every_promise() {
-    let outcomes: Vec<Outcome> = (1..=100).map(|seed| World::run(&Setup::of_seed(seed))).collect();
-    outcomes.iter().for_each(check);
-    let void: Vec<u64> =
-        outcomes.iter().filter(|outcome| outcome.void()).map(|outcome| outcome.seed).collect();
-    let sum = |of: fn(&Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
-    println!(
-        "100 seeds: {} steps, {} acknowledged writes, {} elections, {} truncations, {} faults; void: {void:?}",
-        sum(|o| o.steps),
-        sum(|o| o.counts.acknowledged),
-        sum(|o| o.counts.elections),
-        sum(|o| o.counts.truncations),
-        sum(|o| o.counts.faults),
-    );
-    assert!(void.len() <= MOST_VOID, "too little happened in the seeds {void:?}");
-    assert!(sum(|o| o.counts.truncations) > 20, "hardly a log was cut");
-}
-
-#[test]
-fn a_seed_run_twice_is_the_same_run() {
-    for seed in [7, 8, 9] {
-        let (one, other) = (World::run(&Setup::of_seed(seed)), World::run(&Setup::of_seed(seed)));
-        assert_eq!((one.hash, one.steps, one.counts), (other.hash, other.steps, other.counts), "seed {seed}");
+    for fault in Fault::ALL {
+        assert!(total.faults.contains_key(fault), "{fault:?} was never injected");
     }
-    assert_ne!(World::run(&Setup::of_seed(7)).hash, World::run(&Setup::of_seed(8)).hash);
+    for event in Event::ALL {
+        assert!(total.events.contains_key(event), "{event:?} never occurred");
+    }
+    assert!(void <= SEEDS / 5, "too little happened in {void} of {SEEDS} runs");
 }
 
 #[test]
-fn beyond_the_fault_budget_the_loss_is_seen() {
-    let lost = (1..=10)
-        .map(|seed| {
-            let outcome = World::run(&Setup { power: Power::FailsEverywhere, ..Setup::of_seed(seed) });
-            check(&outcome);
-            outcome.losses
-        })
-        .filter(|losses| *losses > 0)
-        .count();
-    assert!(lost >= 8, "power failed everywhere, and a loss was seen in {lost} of 10 runs");
+fn a_run_depends_only_on_its_seed() {
+    let summary = |seed, trace| {
+        let (outcome, coverage) = run(&Setup { trace, ..Setup::of_seed(seed) });
+        (outcome.hash, outcome.steps, coverage)
+    };
+    for seed in 1..=6 {
+        assert_eq!(summary(seed, false), summary(seed, true), "seed {seed}");
+    }
+    assert_ne!(summary(1, false).0, summary(3, false).0);
 }
 
-/// What ELR is for: the storms of the odd seeds, which lose nothing there.
 #[test]
-fn without_elr_a_power_loss_in_a_storm_is_seen_to_lose() {
-    let storm = |seed| Setup { elr: false, power: Power::FailsInStorms, ..Setup::of_seed(seed) };
-    let lost =
-        (1..=120).map(|seed| World::run(&storm(seed))).inspect(check).find(|outcome| outcome.losses > 0);
-    assert!(lost.is_some(), "no loss was seen in 120 runs");
+fn a_power_loss_on_all_brokers_is_seen_to_lose_records() {
+    let setup = |seed| Setup { power: Power::FailsEverywhere, ..Setup::of_seed(seed) };
+    let lost = (1..=10).filter(|seed| loses_records(&setup(*seed))).count();
+    assert!(lost >= 8, "only {lost} of 10 runs lost records");
+}
+
+/// The odd standard seeds survive the same faults with ELR.
+#[test]
+fn without_elr_a_power_loss_among_other_faults_is_seen_to_lose_records() {
+    let setup = |seed| Setup { elr: false, power: Power::FailsInStorms, ..Setup::of_seed(seed) };
+    assert!((1..=1000).any(|seed| loses_records(&setup(seed))));
 }

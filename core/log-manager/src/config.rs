@@ -55,6 +55,16 @@ pub enum SeededBug {
     RepairWhileElectable,
 }
 
+impl SeededBug {
+    /// Every bug.
+    pub const ALL: &[SeededBug] = &[
+        SeededBug::RetentionBeforeMetadata,
+        SeededBug::RetentionOnStaleMetadata,
+        SeededBug::DamagedReplicaStays,
+        SeededBug::RepairWhileElectable,
+    ];
+}
+
 impl LogManagerConfig {
     pub(crate) fn has(&self, bug: SeededBug) -> bool {
         cfg!(feature = "seeded-bugs") && self.seeded == Some(bug)

@@ -1,0 +1,54 @@
+//! The topics of a run, and the administrator's commands.
+
+use minikafka_control::{
+    Command, ConfigOp, CreateTopics, DeleteTopics, IncrementalAlterConfigs, NamedResource, NewTopic,
+    PartitionName, ReassignPartitions, Reassignment, TopicSelector,
+};
+use minikafka_model::{BrokerId, PartitionIndex};
+
+use crate::context::Context;
+
+/// Keeps records for ever, although their timestamps are past the default retention.
+pub(crate) const ARCHIVE: &str = "archive";
+pub(crate) const ARCHIVE_AGE_MS: i64 = 8 * 24 * 3_600_000;
+/// May have retention and unclean elections, and may be deleted and created again.
+pub(crate) const EVENTS: &str = "events";
+pub(crate) const REPLICATION_FACTOR: usize = 3;
+
+pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
+    let events = name == EVENTS;
+    let configs = [
+        ("min.insync.replicas", &*cx.setup.config.min_insync_replicas.to_string()),
+        ("internal.segment.bytes", cx.pick(&["1024", "4096"])),
+        ("retention.ms", if events { cx.pick(&["-1", "1500", "4000"]) } else { "-1" }),
+        ("unclean.leader.election.enable", if events && cx.chance(20) { "true" } else { "false" }),
+    ]
+    .map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
+    let topic = NewTopic {
+        name: name.to_owned(),
+        partitions: Some(if events && cx.chance(20) { 2 } else { 1 }),
+        replication_factor: Some(REPLICATION_FACTOR as i32),
+        assignments: Vec::new(),
+        configs: configs.into(),
+    };
+    Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
+}
+
+pub(crate) fn delete_topic(name: &str) -> Command {
+    Command::DeleteTopics(DeleteTopics {
+        topics: vec![TopicSelector { name: Some(name.to_owned()), id: None }],
+    })
+}
+
+pub(crate) fn set_config(topic: &str, key: &str, value: i64) -> Command {
+    let change = (key.to_owned(), ConfigOp::Set(Some(value.to_string())));
+    let resources = vec![(NamedResource::Topic(topic.to_owned()), vec![change])];
+    Command::IncrementalAlterConfigs(IncrementalAlterConfigs { resources, validate_only: false })
+}
+
+/// `None` cancels a reassignment.
+pub(crate) fn reassign(topic: &str, replicas: Option<Vec<BrokerId>>) -> Command {
+    let at = PartitionName { topic: topic.to_owned(), partition: PartitionIndex(0) };
+    let partitions = vec![Reassignment { at, replicas }];
+    Command::ReassignPartitions(ReassignPartitions { partitions, allow_replication_factor_change: true })
+}

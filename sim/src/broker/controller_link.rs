@@ -1,0 +1,265 @@
+//! A broker's traffic with the controllers: registration, heartbeats, ISR changes and the metadata feed.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::time::Duration;
+
+use minikafka_control::{
+    AlterPartition, Answer, BrokerIdentity, Command, Heartbeat, IsrMember, NewIsr, RegisterBroker,
+};
+use minikafka_log_manager::{RegisteredImage, Runtime};
+use minikafka_metadata::{Delta, Listener, decode_records, decode_snapshot};
+use minikafka_model::{BrokerEpoch, ControllerId, ErrorCode, IncarnationId, Mono, TopicPartition, Uuid};
+use minikafka_replication::{
+    BrokerLifecycle, HeartbeatAnswer, IsrAnswer, IsrProposal, LifecycleEffect, OwnRegistration, StreamId,
+};
+
+use super::Broker;
+use crate::context::{Context, Timer};
+use crate::coverage::Event;
+use crate::message::{FeedItem, Message, Node};
+use crate::setup::ms;
+
+const CALL_TIMEOUT: Duration = ms(400);
+const FEED_TIMEOUT: Duration = ms(1200);
+const RETRY_BACKOFF: Duration = ms(80);
+
+enum Call {
+    Register { attempt: u64 },
+    Heartbeat,
+    AlterPartition(TopicPartition, IsrProposal),
+}
+
+pub(super) struct Link {
+    incarnation: IncarnationId,
+    pub(super) epoch: Option<BrokerEpoch>,
+    /// The first one is presumed to be active.
+    voters: Vec<ControllerId>,
+    calls: BTreeMap<u64, (ControllerId, Call)>,
+    feed: Option<(ControllerId, StreamId)>,
+    /// When to open a new feed, unless the current one delivers something first.
+    feed_deadline: Mono,
+    logs_open: bool,
+    ready: bool,
+}
+
+impl Link {
+    pub(super) fn new(cx: &Context, voters: Vec<ControllerId>) -> Link {
+        Link {
+            incarnation: IncarnationId(Uuid(cx.random())),
+            epoch: None,
+            voters: cx.shuffled(voters),
+            calls: BTreeMap::new(),
+            feed: None,
+            feed_deadline: cx.now(),
+            logs_open: false,
+            ready: false,
+        }
+    }
+
+    fn avoid(&mut self, controller: ControllerId) {
+        if self.voters[0] == controller {
+            self.voters.rotate_left(1);
+        }
+    }
+}
+
+impl Broker {
+    pub(super) fn receive_from_controller(&mut self, message: Message) {
+        let current = message.stream() == self.link.feed.map(|(_, stream)| stream);
+        match message {
+            Message::Response { call, result } => self.complete_call(call, result.map_err(Some)),
+            Message::Metadata { item, .. } if current => {
+                self.link.feed_deadline = self.cx.now().after(FEED_TIMEOUT);
+                self.receive_metadata(item).unwrap_or_else(|error| self.cx.exit(error));
+            }
+            Message::StreamClosed { .. } if current => {
+                self.link.feed_deadline = self.cx.now().after(RETRY_BACKOFF);
+                self.check_feed();
+            }
+            _ => {}
+        }
+    }
+
+    fn call(&mut self, kind: Call, command: Command) {
+        let (call, controller) = (self.cx.next_id(), self.link.voters[0]);
+        self.link.calls.insert(call, (controller, kind));
+        self.cx.send(Node::Controller(controller), Message::Request { call, command: Box::new(command) });
+        self.cx.after(CALL_TIMEOUT, Timer::CallTimeout(call));
+    }
+
+    /// `Err(None)` is a timeout.
+    pub(super) fn complete_call(&mut self, id: u64, result: Result<Answer, Option<ErrorCode>>) {
+        let Some((controller, call)) = self.link.calls.remove(&id) else { return };
+        if matches!(result, Err(None | Some(ErrorCode::NotController))) {
+            self.link.avoid(controller);
+        }
+        match call {
+            Call::Register { attempt } => {
+                let result = result.map(|response| match response {
+                    Answer::Registered(epoch) => epoch,
+                    other => unreachable!("{other:?} for a registration"),
+                });
+                self.update_lifecycle(|it, now, out| it.registered(now, attempt, result, out));
+            }
+            Call::Heartbeat => {
+                let result = result.map(|response| match response {
+                    Answer::Heartbeat(it) => HeartbeatAnswer {
+                        caught_up: it.caught_up,
+                        fenced: it.fenced,
+                        should_shut_down: it.should_shut_down,
+                    },
+                    other => unreachable!("{other:?} for a heartbeat"),
+                });
+                self.update_lifecycle(|it, now, out| it.heartbeat_answered(now, result, out));
+            }
+            Call::AlterPartition(at, proposal) => {
+                let timed_out = matches!(result, Err(None));
+                let response = isr_response(result.ok());
+                if response == IsrAnswer::TryAgain && !timed_out {
+                    // The replica would retry at once, so the call is left to time out.
+                    self.link.calls.insert(id, (controller, Call::AlterPartition(at, proposal)));
+                } else if let Some(handle) = self.rt.get(at) {
+                    self.rt
+                        .update(&handle, |it, out| it.isr_answered(self.cx.now(), &proposal, response, out));
+                }
+            }
+        }
+    }
+
+    pub(super) fn alter_partition(&mut self, at: TopicPartition, proposal: IsrProposal) {
+        let Some(epoch) = self.link.epoch else { return };
+        let item = NewIsr {
+            at,
+            leader_epoch: proposal.leader_epoch,
+            partition_epoch: proposal.partition_epoch,
+            isr: proposal.isr.iter().map(|(&broker, &epoch)| IsrMember { broker, epoch }).collect(),
+            recovering: false,
+        };
+        let request = AlterPartition { from: BrokerIdentity { broker: self.id, epoch }, items: vec![item] };
+        self.call(Call::AlterPartition(at, proposal), Command::AlterPartition(request));
+    }
+
+    pub(super) fn update_lifecycle(
+        &mut self,
+        input: impl FnOnce(&mut BrokerLifecycle, Mono, &mut Vec<LifecycleEffect>),
+    ) {
+        let mut effects = Vec::new();
+        input(&mut self.lifecycle, self.cx.now(), &mut effects);
+        for effect in effects {
+            match effect {
+                LifecycleEffect::Register { attempt } => {
+                    self.call(Call::Register { attempt }, self.registration());
+                }
+                LifecycleEffect::SendHeartbeat(it) => {
+                    let heartbeat = Heartbeat {
+                        from: BrokerIdentity { broker: self.id, epoch: it.broker_epoch },
+                        metadata_offset: it.metadata_offset,
+                        want_fence: it.want_fence,
+                        want_shut_down: it.want_shut_down,
+                        offline_log_dirs: Vec::new(),
+                    };
+                    self.call(Call::Heartbeat, Command::Heartbeat(heartbeat));
+                }
+                LifecycleEffect::Registered { broker_epoch } => self.link.epoch = Some(broker_epoch),
+                LifecycleEffect::SeesItself => {
+                    self.link.logs_open = true;
+                    self.apply_to_logs(&Delta::default());
+                }
+                LifecycleEffect::ShutDownNow(_) => self.close(),
+                LifecycleEffect::GiveUp { last } => self.cx.exit(format_args!("cannot register: {last:?}")),
+                LifecycleEffect::RegistrationFailed { .. }
+                | LifecycleEffect::HeartbeatRefused { .. }
+                | LifecycleEffect::Unfenced
+                | LifecycleEffect::Fenced => {}
+            }
+        }
+        if let Some(wake) = self.lifecycle.next_wake() {
+            self.rt.timers.set(&self.cx, wake, Timer::Tick);
+        }
+    }
+
+    fn registration(&self) -> Command {
+        let identity = self.rt.logs.identity();
+        Command::RegisterBroker(RegisterBroker {
+            broker: self.id,
+            cluster: identity.cluster.clone(),
+            incarnation: self.link.incarnation,
+            listeners: vec![Listener {
+                name: "PLAINTEXT".to_owned(),
+                host: format!("broker-{}", self.id),
+                port: 9092,
+                security_protocol: "PLAINTEXT".to_owned(),
+            }],
+            rack: None,
+            log_dirs: vec![identity.directory],
+            previous_epoch: identity.previous_epoch,
+        })
+    }
+
+    pub(super) fn check_feed(&mut self) {
+        let (cx, link) = (&self.cx, &mut self.link);
+        if link.feed_deadline <= cx.now() {
+            if let Some((controller, _)) = link.feed {
+                link.avoid(controller);
+            }
+            let (controller, stream) = *link.feed.insert((link.voters[0], StreamId(cx.next_id())));
+            link.feed_deadline = cx.now().after(FEED_TIMEOUT);
+            cx.send(
+                Node::Controller(controller),
+                Message::FollowMetadata { stream, applied: self.image.position() },
+            );
+        }
+        self.rt.timers.set(cx, link.feed_deadline, Timer::Feed);
+    }
+
+    fn receive_metadata(&mut self, item: FeedItem) -> Result<(), Box<dyn Error>> {
+        match item {
+            FeedItem::Entry(entry) => {
+                let delta = self.image.apply(entry.at, &decode_records(&entry.records)?)?;
+                self.image_changed(&delta);
+            }
+            FeedItem::Snapshot(snapshot) => {
+                self.cx.count(Event::BrokerLoadedSnapshot);
+                let old = std::mem::replace(&mut self.image, decode_snapshot(&snapshot.image)?);
+                self.image_changed(&Delta::between(&old, &self.image));
+            }
+            FeedItem::Progress(end) => {
+                if self.link.logs_open && self.image.offset().is_some_and(|applied| applied.next() >= end) {
+                    self.rt.logs.metadata_is_current(self.cx.now());
+                    if !std::mem::replace(&mut self.link.ready, true) {
+                        self.update_lifecycle(BrokerLifecycle::ready);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn image_changed(&mut self, delta: &Delta) {
+        if self.link.logs_open {
+            self.apply_to_logs(delta);
+        }
+        let Some(offset) = self.image.offset() else { return };
+        let own = self
+            .image
+            .broker(self.id)
+            .map(|it| OwnRegistration { broker_epoch: it.epoch, fenced: it.fenced });
+        self.update_lifecycle(|it, now, out| it.metadata(now, offset, own, out));
+    }
+
+    fn apply_to_logs(&self, delta: &Delta) {
+        let image = self.link.epoch.and_then(|epoch| RegisteredImage::new(&self.image, epoch));
+        let image = image.expect("the broker has seen its registration");
+        self.rt.logs.apply(&self.rt, image, delta).unwrap_or_else(|error| self.cx.exit(error));
+    }
+}
+
+fn isr_response(response: Option<Answer>) -> IsrAnswer {
+    let Some(Answer::AlteredPartitions(mut items)) = response else { return IsrAnswer::TryAgain };
+    items.remove(0).outcome.map_or_else(IsrAnswer::of_code, |it| IsrAnswer::Accepted {
+        isr: it.isr.into_iter().collect(),
+        leader_epoch: it.leader_epoch,
+        partition_epoch: it.partition_epoch,
+    })
+}

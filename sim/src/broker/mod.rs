@@ -1,0 +1,149 @@
+//! A broker process: connects the production log manager and replicas to the simulated network.
+
+mod controller_link;
+mod replication;
+mod requests;
+mod runtime;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use minikafka_log_manager::{LogEvent, Runtime};
+use minikafka_metadata::Image;
+use minikafka_model::{BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
+use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig};
+use minikafka_storage::{DirectoryError, SimDisk};
+
+use crate::context::{Context, Input, Observation, Timer};
+use crate::coverage::Event;
+use crate::message::Node;
+use crate::setup::{SESSION, cluster_id, ms};
+pub(crate) use runtime::Hosted;
+use runtime::{Deferred, SimRuntime};
+
+pub(crate) struct Broker {
+    cx: Rc<Context>,
+    pub(crate) id: BrokerId,
+    pub(crate) rt: SimRuntime,
+    pub(crate) lifecycle: BrokerLifecycle,
+    /// The metadata applied so far.
+    pub(crate) image: Image,
+    pub(crate) exited: bool,
+    /// Whether appends are expected to fail. Only the checker uses it.
+    pub(crate) disk_exhausted: bool,
+    link: controller_link::Link,
+    streams: replication::Streams,
+    parked: BTreeMap<Ticket, requests::Parked>,
+}
+
+impl Broker {
+    pub(crate) fn start(
+        cx: &Rc<Context>,
+        id: BrokerId,
+        voters: Vec<ControllerId>,
+        disk: &SimDisk,
+    ) -> Result<Broker, DirectoryError> {
+        let rt = SimRuntime::open(cx, id, disk)?;
+        let config = LifecycleConfig {
+            heartbeat_interval: ms(300),
+            session_timeout: SESSION,
+            registration_timeout: ms(3_600_000),
+            shutdown_timeout: ms(2000),
+        };
+        rt.wake();
+        rt.timers.set(cx, cx.now(), Timer::Feed);
+        Ok(Broker {
+            cx: Rc::clone(cx),
+            id,
+            rt,
+            lifecycle: BrokerLifecycle::new(config, cx.now()),
+            image: Image::empty(cluster_id()),
+            exited: false,
+            disk_exhausted: false,
+            link: controller_link::Link::new(cx, voters),
+            streams: replication::Streams::default(),
+            parked: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) fn step(&mut self, input: Input) {
+        match input {
+            Input::Message(Node::Broker(peer), message) => self.receive_from_broker(peer, message),
+            Input::Message(Node::Controller(_), message) => self.receive_from_controller(message),
+            Input::Message(client, message) => self.receive_from_client(client, &message),
+            Input::Timer(timer) => self.timer(timer),
+            Input::Terminate => self.update_lifecycle(BrokerLifecycle::shut_down),
+        }
+        while let Some(deferred) = self.rt.next_deferred() {
+            match deferred {
+                Deferred::Effect(handle, effect) => self.perform(handle.at, effect),
+                Deferred::Resign(at, resignation) => self.alter_partition(at, resignation),
+                Deferred::Event(event) => self.report(event),
+            }
+        }
+    }
+
+    fn timer(&mut self, timer: Timer) {
+        self.rt.timers.fired(&self.cx, timer);
+        match timer {
+            Timer::Tick => self.update_lifecycle(BrokerLifecycle::tick),
+            Timer::Feed => self.check_feed(),
+            Timer::CallTimeout(call) => self.complete_call(call, Err(None)),
+            Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.tick(&self.rt), timer),
+            Timer::Replica(at) => {
+                if let Some(handle) = self.rt.get(at) {
+                    self.rt.update(&handle, |replica, out| replica.tick(self.cx.now(), out));
+                }
+            }
+            Timer::UpdateFetcher(at) => self.update_fetcher(at),
+            Timer::Fetcher(leader) => self.fetch(leader),
+            Timer::Serve(stream) => self.serve(stream),
+            Timer::EpochsWritten(id) => self.write_epochs(id),
+            Timer::Sync => unreachable!("only controllers set it"),
+        }
+    }
+
+    fn perform(&mut self, at: TopicPartition, effect: Effect) {
+        match effect {
+            Effect::Produced { ticket, done } => self.complete_write(ticket, &done),
+            Effect::WakeFetch { ticket } => self.complete_read(ticket),
+            Effect::WakeStream { stream } => self.wake_stream(stream, at),
+            Effect::ProposeIsr(proposal) => self.alter_partition(at, proposal),
+            // Proposals are sent at once, so none is waiting to be withdrawn.
+            Effect::WithdrawIsr => {}
+            Effect::AskChanged => {
+                let delay = self.cx.millis(0..self.cx.pick(&[1, 1, 100]));
+                self.cx.after(delay, Timer::UpdateFetcher(at));
+            }
+            Effect::Emit(event) => self.cx.observe(Observation::Replica(at, event)),
+            other => unreachable!("{other:?} is performed by the runtime"),
+        }
+    }
+
+    fn report(&self, event: LogEvent) {
+        self.cx.log(format_args!("broker {}: {event}", self.id));
+        match &event {
+            LogEvent::SegmentDeleted { .. } => self.cx.count(Event::SegmentDeleted),
+            LogEvent::StrayLog { .. } => self.cx.count(Event::StrayLogSetAside),
+            LogEvent::StorageUnavailable { .. } => self.cx.count(Event::StorageUnavailable),
+            LogEvent::RepairBlocked { .. } => self.cx.count(Event::RepairBlocked),
+            LogEvent::RepairCompleted { .. } => self.cx.count(Event::RepairCompleted),
+            LogEvent::ReplicaDamaged { topic, partition, .. }
+            | LogEvent::RepairStarted { topic, partition, .. } => {
+                if let Some(topic) = self.image.topic_id(topic) {
+                    let at = TopicPartition { topic, partition: PartitionIndex(*partition) };
+                    self.cx.observe(Observation::Log(at, event));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn close(&mut self) {
+        self.exited = true;
+        match self.rt.logs.close(&self.rt, self.link.epoch) {
+            Ok(true) => self.cx.count(Event::CleanShutdown),
+            unclean => self.cx.log(format_args!("broker {}: unclean shutdown: {unclean:?}", self.id)),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Handles the requests of producers and consumers.
+
+use minikafka_history::RecordId;
+use minikafka_log_manager::Runtime;
+use minikafka_model::batch::Batch;
+use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
+use minikafka_replication::{
+    ConsumerAnswer, ConsumerAsk, Produce, ProduceDone, ProduceRefusal, Produced, ReadLimit, StreamId,
+};
+
+use super::Broker;
+use crate::coverage::Event;
+use crate::message::{Message, Node, ReadResult, Write};
+use crate::records;
+use crate::setup::ms;
+
+/// A request that waits for the high watermark.
+pub(super) enum Parked {
+    Write { client: Node, stream: StreamId, id: RecordId },
+    Read { client: Node, at: TopicPartition, position: Offset },
+}
+
+impl Broker {
+    pub(super) fn receive_from_client(&mut self, client: Node, message: &Message) {
+        match *message {
+            Message::FindLeader(at) => {
+                if let Some(leader) = self.image.partition(at).and_then(|state| state.leader) {
+                    self.cx.send(client, Message::Leader(leader));
+                }
+            }
+            Message::Produce { stream, write } => self.produce(client, stream, write),
+            Message::Consume { at, position } => self.consume(client, at, position),
+            _ => {}
+        }
+    }
+
+    fn produce(&mut self, client: Node, stream: StreamId, write: Write) {
+        let (now, ticket, id) = (self.cx.clocks(), Ticket(self.cx.next_id()), write.id);
+        let respond = |result| self.cx.send(client, Message::Produced { stream, id, result });
+        let Some(handle) = self.rt.get(write.at) else {
+            return respond(Err((ErrorCode::NotLeaderOrFollower, None)));
+        };
+        let batch = Batch::from_client(records::encode(id, write.timestamp, write.stamp))
+            .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
+        let produce = Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(ms(1000)) };
+        let (before, produced) =
+            self.rt.update(&handle, |it, out| (it.bounds(), it.produce(now, produce, out)));
+        let replica = handle.replica.borrow();
+        if !matches!(produced, Produced::Refused(_)) && before == replica.bounds() {
+            self.cx.count(Event::RetryDeduplicated);
+        }
+        match produced {
+            Produced::Done(written) => respond(Ok(written.base_offset)),
+            Produced::Waiting(_) => {
+                self.parked.insert(ticket, Parked::Write { client, stream, id });
+            }
+            Produced::Refused(refusal) => {
+                let code = match refusal {
+                    ProduceRefusal::NotServed(reason) => reason.code(),
+                    ProduceRefusal::NotEnoughReplicas(_) => ErrorCode::NotEnoughReplicas,
+                    ProduceRefusal::NotWritten { .. } => ErrorCode::KafkaStorageError,
+                    ProduceRefusal::Producer { refusal, .. } => refusal.code(),
+                    other => unreachable!("a valid batch was rejected: {other:?}"),
+                };
+                respond(Err((code, replica.leader().map(|(_, epoch)| epoch))));
+            }
+        }
+    }
+
+    pub(super) fn complete_write(&mut self, ticket: Ticket, done: &ProduceDone) {
+        if let Some(Parked::Write { client, stream, id }) = self.parked.remove(&ticket) {
+            let result = match done.code() {
+                ErrorCode::None => Ok(done.written().base_offset),
+                code => Err((code, None)),
+            };
+            self.cx.send(client, Message::Produced { stream, id, result });
+        }
+    }
+
+    fn consume(&mut self, client: Node, at: TopicPartition, position: Offset) {
+        let respond = |result| self.cx.send(client, Message::Consumed { position, result });
+        let Some(handle) = self.rt.get(at) else { return respond(ReadResult::Failed) };
+        let limit = ReadLimit { max_bytes: 4000, at_least_one: true };
+        let request =
+            ConsumerAsk { leader_epoch: None, position, last_epoch: None, follower_may_serve: true, limit };
+        let response = handle.replica.borrow().consumer_fetch(&request);
+        match response {
+            ConsumerAnswer::Read { plan, .. } => respond(match plan.run() {
+                Ok(read) => ReadResult::Records(read.batches.into_iter().flat_map(records::decode).collect()),
+                Err(error) => {
+                    self.rt.logs.replica_error(&self.rt, &handle, &error);
+                    ReadResult::Failed
+                }
+            }),
+            ConsumerAnswer::Empty { .. } => {
+                let ticket = Ticket(self.cx.next_id());
+                if handle.replica.borrow_mut().park(ticket, position) {
+                    self.parked.insert(ticket, Parked::Read { client, at, position });
+                }
+            }
+            ConsumerAnswer::OutOfRange(bounds) if handle.replica.borrow().leads() => {
+                respond(ReadResult::OutOfRange { log_start: bounds.log_start });
+            }
+            _ => respond(ReadResult::Failed),
+        }
+    }
+
+    pub(super) fn complete_read(&mut self, ticket: Ticket) {
+        if let Some(Parked::Read { client, at, position }) = self.parked.remove(&ticket) {
+            self.consume(client, at, position);
+        }
+    }
+}

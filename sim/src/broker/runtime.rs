@@ -1,0 +1,199 @@
+//! The log manager's [`Runtime`], on one thread.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_log_manager::{LogEvent, LogManager, LogManagerConfig, NewReplica, Runtime, TopicSettings};
+use minikafka_model::{BrokerId, DirectoryId, Now, TopicPartition, Uuid};
+use minikafka_replication::{Effect, IsrProposal, Replica};
+use minikafka_storage::{DirectoryError, Log, LogDirectory, MetaProperties, SimDisk};
+
+use crate::context::{Context, Timer, Timers};
+use crate::setup::{Bug, DATA_DIR, NODE_CONFIG, cluster_id, ms};
+
+pub(crate) struct Hosted {
+    /// Distinguishes this replica from earlier ones of the same partition and broker.
+    pub(crate) instance: u64,
+    pub(crate) at: TopicPartition,
+    pub(crate) replica: RefCell<Replica>,
+    pub(crate) settings: RefCell<Arc<TopicSettings>>,
+}
+
+pub(crate) type Handle = Rc<Hosted>;
+
+/// Work that the broker does once the log manager has returned.
+pub(super) enum Deferred {
+    Effect(Handle, Effect),
+    Resign(TopicPartition, IsrProposal),
+    Event(LogEvent),
+}
+
+pub(crate) struct SimRuntime {
+    cx: Rc<Context>,
+    pub(crate) logs: LogManager<Handle>,
+    pub(crate) replicas: RefCell<BTreeMap<TopicPartition, Handle>>,
+    pub(super) deferred: RefCell<VecDeque<Deferred>>,
+    pub(super) timers: Timers,
+}
+
+fn config(cx: &Context, broker: BrokerId) -> LogManagerConfig {
+    let mut config = LogManagerConfig {
+        broker,
+        defaults: Arc::clone(&NODE_CONFIG),
+        replica: cx.setup.config.clone(),
+        high_watermark_checkpoint_interval: cx.millis(1000..4000),
+        recovery_point_checkpoint_interval: cx.millis(1000..6000),
+        flush_interval: ms(1000),
+        retention_check_interval: ms(500),
+        initial_task_delay: ms(500),
+        producer_id_expiration: Duration::from_secs(24 * 3600),
+        producer_id_expiration_interval: ms(5000),
+        recovery_threads: 1,
+        scrub_interval: ms(1500),
+        scrub_bytes_per_second: 1 << 20,
+        spare_descriptors: 1,
+        seeded: None,
+    };
+    if let Some(Bug::LogManager(bug)) = cx.bug {
+        config.seeded = Some(bug);
+    }
+    #[cfg(feature = "seeded-bugs")]
+    if let Some(Bug::Replication(bug)) = cx.bug {
+        config.replica.seeded = Some(bug);
+    }
+    config
+}
+
+impl SimRuntime {
+    pub(super) fn open(cx: &Rc<Context>, id: BrokerId, disk: &SimDisk) -> Result<SimRuntime, DirectoryError> {
+        #[cfg(feature = "seeded-bugs")]
+        if cx.bug == Some(Bug::SnapshotKeepsLastBatchOnly) {
+            disk.seed_last_batch_only();
+        }
+        let path = Path::new(DATA_DIR);
+        if LogDirectory::read_meta(disk, path)?.is_none() {
+            let directory = DirectoryId(Uuid(cx.random()));
+            LogDirectory::format(
+                disk,
+                path,
+                &MetaProperties { cluster: cluster_id(), node: id.0, directory },
+            )?;
+        }
+        Ok(SimRuntime {
+            cx: Rc::clone(cx),
+            logs: LogManager::open(
+                Arc::new(disk.clone()),
+                path,
+                Some(&cluster_id()),
+                config(cx, id),
+                cx.now(),
+            )?,
+            replicas: RefCell::default(),
+            deferred: RefCell::default(),
+            timers: Timers::default(),
+        })
+    }
+
+    pub(crate) fn get(&self, at: TopicPartition) -> Option<Handle> {
+        self.replicas.borrow().get(&at).cloned()
+    }
+
+    pub(super) fn next_deferred(&self) -> Option<Deferred> {
+        self.deferred.borrow_mut().pop_front()
+    }
+
+    pub(super) fn perform_one(&self, handle: &Handle, effect: Effect) {
+        match effect {
+            Effect::WriteEpochs { leader_epoch, checkpoint } => {
+                let (_, effects) = self.logs.write_epochs(self, handle, leader_epoch, &checkpoint);
+                effects.into_iter().for_each(|effect| self.perform_one(handle, effect));
+            }
+            Effect::SaveEpochs(_)
+            | Effect::SyncDue(_)
+            | Effect::RemoveFiles(_)
+            | Effect::LogFailed { .. } => {
+                self.logs.schedule(self, handle.at, &handle.settings.borrow(), effect);
+            }
+            _ => self.deferred.borrow_mut().push_back(Deferred::Effect(Rc::clone(handle), effect)),
+        }
+    }
+}
+
+impl Runtime for SimRuntime {
+    type Handle = Handle;
+
+    fn now(&self) -> Now {
+        self.cx.clocks()
+    }
+
+    fn random(&self) -> u128 {
+        self.cx.random()
+    }
+
+    fn add(&self, replicas: Vec<NewReplica>) -> Vec<Handle> {
+        let add = |NewReplica { replica, settings, .. }| {
+            let (instance, at) = (self.cx.next_id(), replica.partition());
+            let handle = Rc::new(Hosted { instance, at, replica: replica.into(), settings: settings.into() });
+            self.replicas.borrow_mut().insert(at, Rc::clone(&handle));
+            handle
+        };
+        replicas.into_iter().map(add).collect()
+    }
+
+    fn remove(&self, partitions: &[TopicPartition]) {
+        self.replicas.borrow_mut().retain(|at, _| !partitions.contains(at));
+    }
+
+    fn configure(&self, handle: &Handle, settings: Arc<TopicSettings>) {
+        handle.settings.replace(settings);
+    }
+
+    fn lock<T>(
+        &self,
+        handle: &Handle,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> (T, Vec<Effect>) {
+        let (mut replica, mut effects) = (handle.replica.borrow_mut(), Vec::new());
+        let result = input(&mut replica, &mut effects);
+        if let Some(wake) = replica.next_wake() {
+            self.timers.set(&self.cx, wake, Timer::Replica(handle.at));
+        }
+        if replica.writable_log().is_some_and(Log::needs_next_segment) {
+            self.logs.prepare_next_segment(self, handle.at);
+        }
+        (result, effects)
+    }
+
+    fn perform(&self, effects: Vec<(Handle, Vec<Effect>)>) {
+        for (handle, effects) in effects {
+            effects.into_iter().for_each(|effect| self.perform_one(&handle, effect));
+        }
+    }
+
+    /// Clients cannot see a step in progress, so there is nothing to publish early.
+    fn leaders_ready(&self) {}
+
+    fn resign(&self, at: TopicPartition, resignation: IsrProposal) {
+        self.deferred.borrow_mut().push_back(Deferred::Resign(at, resignation));
+    }
+
+    fn wake(&self) {
+        self.timers.set(&self.cx, self.cx.now().after(self.cx.millis(0..30)), Timer::LogManager);
+    }
+
+    fn emit(&self, event: LogEvent) {
+        self.deferred.borrow_mut().push_back(Deferred::Event(event));
+    }
+
+    fn directory_failed(&self, reason: &str) {
+        self.cx.exit(reason);
+    }
+
+    fn parallel<T: Sync, U: Send>(&self, items: &[T], _: usize, work: impl Fn(&T) -> U + Sync) -> Vec<U> {
+        items.iter().map(work).collect()
+    }
+}

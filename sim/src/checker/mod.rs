@@ -1,0 +1,264 @@
+//! Checks invariants after every step, and feeds the history checker that `minikafka chaos` also uses.
+
+mod durability;
+mod fencing;
+mod quorum;
+mod retention;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use minikafka_history::{Anomaly, History, Report};
+use minikafka_log_manager::LogEvent;
+use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
+use minikafka_model::{BrokerId, Offset, TopicId, TopicPartition};
+use minikafka_raft::Entry;
+use minikafka_replication::{Replica, ReplicaEvent};
+
+use crate::broker::Broker;
+use crate::context::{Checked, ClientEvent, Context, Observation};
+use crate::coverage::Event;
+use crate::records::Record;
+use durability::Durability;
+use fencing::Fencing;
+use quorum::QuorumChecker;
+pub(crate) use retention::MAX_STALENESS;
+
+struct Partition {
+    name: String,
+    durability: Durability,
+    fencing: Fencing,
+    /// Set by an unclean election that the topic allows, or by a fault beyond the budget.
+    may_lose: bool,
+    has_lost: bool,
+}
+
+impl Partition {
+    fn check(&mut self, check: impl FnOnce(&mut Durability) -> Checked) -> Checked {
+        if !self.has_lost
+            && let Err(violation) = check(&mut self.durability)
+        {
+            ensure!(self.may_lose, "{}: {violation}", self.name);
+            self.has_lost = true;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) struct Checker {
+    cx: Rc<Context>,
+    pub(crate) quorum: QuorumChecker,
+    /// Includes the partitions of deleted topics.
+    partitions: BTreeMap<TopicPartition, Partition>,
+    /// The broker that has lost data and has not recovered yet.
+    pub(crate) impaired: Option<BrokerId>,
+    beyond_budget: bool,
+}
+
+/// A numeric key that every simulated topic sets.
+pub(crate) fn topic_number(image: &Image, topic: TopicId, key: &str) -> Option<i64> {
+    image.config(ConfigResource::Topic(topic), key)?.parse().ok()
+}
+
+impl Checker {
+    pub(crate) fn new(cx: &Rc<Context>) -> Checker {
+        Checker {
+            cx: Rc::clone(cx),
+            quorum: QuorumChecker::new(),
+            partitions: BTreeMap::new(),
+            impaired: None,
+            beyond_budget: false,
+        }
+    }
+
+    fn partition(&mut self, at: TopicPartition) -> &mut Partition {
+        self.partitions.get_mut(&at).expect("nodes know only committed partitions")
+    }
+
+    /// From now on losses are counted, and no longer fail the run.
+    pub(crate) fn exceed_budget(&mut self) {
+        self.beyond_budget = true;
+        self.partitions.values_mut().for_each(|it| it.may_lose = true);
+    }
+
+    pub(crate) fn expect_damage(&mut self, broker: BrokerId, at: TopicPartition) {
+        self.partition(at).durability.damaged.insert(broker);
+    }
+
+    pub(crate) fn losses(&self) -> u64 {
+        self.partitions.values().filter(|it| it.has_lost).count() as u64
+    }
+
+    /// Returns the partitions that the entry created.
+    pub(crate) fn committed(&mut self, entry: Entry) -> Checked<Vec<TopicPartition>> {
+        let delta = self.quorum.committed(entry)?;
+        delta.topics_deleted.keys().for_each(|_| self.cx.count(Event::TopicDeleted));
+        for (at, change) in &delta.partitions {
+            self.partition_changed(*at, change)?;
+        }
+        for (at, partition) in &mut self.partitions {
+            if delta.configs.contains(&ConfigResource::Topic(at.topic))
+                && let Some(retention_ms) = topic_number(&self.quorum.image, at.topic, "retention.ms")
+            {
+                partition.durability.retention.set(self.cx.now(), retention_ms);
+                if delta.topics_created.is_empty() {
+                    self.cx.count(Event::ConfigChanged);
+                }
+            }
+        }
+        Ok(delta.partitions.iter().filter(|(_, it)| it.before.is_none()).map(|(at, _)| *at).collect())
+    }
+
+    fn partition_changed(
+        &mut self,
+        at: TopicPartition,
+        PartitionDelta { before, after }: &PartitionDelta,
+    ) -> Checked {
+        let (image, impaired) = (&self.quorum.image, self.impaired);
+        let Some(before) = before else {
+            let name = format!("{}-{}", image.topics()[&at.topic].name, at.partition);
+            if self.partitions.values().any(|it| it.name == name) {
+                self.cx.count(Event::TopicRecreated);
+            }
+            let (durability, fencing) = (Durability::new(&name), Fencing::default());
+            self.partitions.insert(
+                at,
+                Partition { name, durability, fencing, may_lose: self.beyond_budget, has_lost: false },
+            );
+            return Ok(());
+        };
+        let unclean = image.config(ConfigResource::Topic(at.topic), "unclean.leader.election.enable");
+        if unclean == Some("true") && after.recovery == Recovery::Recovering && after.leader != before.leader
+        {
+            self.cx.count(Event::UncleanElection);
+            self.partition(at).may_lose = true;
+        }
+        if after.leader.is_some_and(|leader| before.elr.contains(&leader)) {
+            self.cx.count(Event::ElectionFromElr);
+        }
+        if !before.adding.is_empty()
+            && !after.is_reassigning()
+            && before.adding.iter().all(|id| after.isr.contains(id))
+        {
+            self.cx.count(Event::ReassignmentCompleted);
+        }
+        self.partition(at).check(|it| it.check_members(&after.isr, impaired))
+    }
+
+    pub(crate) fn inspect_broker(&mut self, broker: &Broker) -> Checked {
+        for (at, hosted) in broker.rt.replicas.borrow().iter() {
+            let partition = self.partitions.get_mut(at).expect("brokers host only committed partitions");
+            partition.check(|it| {
+                let end = it.end();
+                it.inspect(self.cx.now(), broker.id, hosted)?;
+                if it.end() > end
+                    && let Some(state) = self.quorum.image.partition(*at)
+                {
+                    it.check_members(&state.isr, self.impaired)?;
+                    it.check_copies(self.impaired)?;
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn broker_event(
+        &mut self,
+        broker: &Broker,
+        at: TopicPartition,
+        observation: &Observation,
+    ) -> Checked {
+        let Some(hosted) = broker.rt.get(at) else { return Ok(()) };
+        let replica = hosted.replica.borrow();
+        match observation {
+            Observation::Follower(_, event) => self.partition(at).fencing.follower_event(*event, &replica),
+            Observation::Replica(_, event) => self.replica_event(broker, &replica, event),
+            Observation::Log(_, event @ LogEvent::ReplicaDamaged { .. }) => {
+                self.cx.count(Event::DamageFound);
+                ensure!(
+                    self.partition(at).durability.damaged.contains(&broker.id),
+                    "no damage was injected: {event}"
+                );
+                Ok(())
+            }
+            Observation::Log(_, event @ LogEvent::RepairStarted { .. }) => {
+                self.cx.count(Event::RepairStarted);
+                let electable = self.quorum.image.partition(at).is_some_and(|it| {
+                    it.isr.iter().chain(&it.elr).chain(&it.last_known_elr).any(|id| *id == broker.id)
+                });
+                ensure!(
+                    !electable || self.partition(at).may_lose,
+                    "the replica can still be elected: {event}"
+                );
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn replica_event(&mut self, broker: &Broker, replica: &Replica, event: &ReplicaEvent) -> Checked {
+        let (cx, partition) = (Rc::clone(&self.cx), self.partition(replica.partition()));
+        cx.log(format_args!("broker {}: [Partition {}] {event}", broker.id, partition.name));
+        match event {
+            ReplicaEvent::Election { leader_epoch, .. } => {
+                cx.count(Event::Election);
+                partition.fencing.elected(broker.id, *leader_epoch, replica)?;
+                partition.check(|it| {
+                    // A leader that knows of its loss neither appends nor makes followers truncate.
+                    let end = it.end_before(*leader_epoch);
+                    let safe = it.holds(broker.id, end) || replica.writable_log().is_none();
+                    ensure!(safe, "the leader of epoch {leader_epoch} lacks committed records below {end}");
+                    Ok(())
+                })?;
+            }
+            ReplicaEvent::IsrExpand { from, to, .. } => {
+                to.difference(from)
+                    .try_for_each(|id| partition.fencing.proposed(*id, replica, &broker.image))?;
+            }
+            ReplicaEvent::BadReplicaData { .. } if !broker.disk_exhausted => {
+                partition.check(|_| Err(event.to_string()))?;
+            }
+            ReplicaEvent::Truncation { .. } => cx.count(Event::LogTruncated),
+            ReplicaEvent::StartedAnew { .. } => cx.count(Event::FollowerBehindLogStart),
+            ReplicaEvent::IsrCommitted { .. } => cx.count(Event::IsrChanged),
+            ReplicaEvent::Refusal { .. } => cx.count(Event::WriteRejected),
+            ReplicaEvent::Timeout { .. } => cx.count(Event::WriteTimedOut),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn client_event(&mut self, client: u16, at: TopicPartition, event: ClientEvent) -> Checked {
+        match event {
+            ClientEvent::Acknowledged(..) => self.cx.count(Event::WriteAcknowledged),
+            ClientEvent::Consumed(_) => self.cx.count(Event::RecordConsumed),
+            _ => {}
+        }
+        self.partition(at).check(|it| it.client_event(client, event))
+    }
+
+    /// Adds the final logs of a partition, the leader's first. They must agree even if records were lost.
+    pub(crate) fn final_logs(
+        &mut self,
+        at: TopicPartition,
+        logs: &[(BrokerId, Offset, Vec<Record>)],
+    ) -> Checked {
+        let partition = self.partition(at);
+        let mut replicas_only = History::new(&partition.name);
+        replicas_only.expire_before(Offset(i64::MAX));
+        for (broker, start, records) in logs {
+            for history in [&mut partition.durability.history, &mut replicas_only] {
+                history.final_log(*broker, *start, records.iter().map(|it| (it.offset, it.id)));
+            }
+        }
+        let mut report = Report::default();
+        replicas_only.check(&mut report);
+        report.anomalies.retain(|kind, _| *kind == Anomaly::DivergedReplicas);
+        report.first().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn check_histories(&mut self) -> Checked {
+        self.partitions.values_mut().try_for_each(|partition| partition.check(|it| it.check_history()))
+    }
+}

@@ -1,0 +1,12 @@
+//! The workload. Each client uses one partition.
+
+mod consumer;
+mod producer;
+
+pub(crate) use consumer::Consumer;
+pub(crate) use producer::Producer;
+
+pub(crate) enum Client {
+    Producer(Producer),
+    Consumer(Consumer),
+}

@@ -1,0 +1,378 @@
+//! The event loop. It runs one step of one node at a time, in order of simulated time, and checks the result.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::hash::{DefaultHasher, Hash};
+use std::rc::Rc;
+
+use minikafka_control::Command;
+use minikafka_metadata::Image;
+use minikafka_model::{BrokerId, ControllerId, Mono, TopicPartition};
+use minikafka_quorum::QuorumError;
+use minikafka_raft::RaftLog;
+use minikafka_storage::{DirectoryError, SimDisk, SimFault};
+
+use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS};
+use crate::broker::Broker;
+use crate::checker::Checker;
+use crate::client::{Client, Consumer, Producer};
+use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
+use crate::controller::Controller;
+use crate::coverage::Event;
+use crate::message::{Message, Node};
+use crate::net::{Delivery, Network};
+
+/// More steps than this in one simulated second are a busy loop.
+const MAX_STEPS_PER_SECOND: u64 = 100_000;
+/// Sends administrative commands and ignores the responses.
+const ADMIN: Node = Node::Client(u16::MAX);
+
+pub(crate) enum Process {
+    Broker(Box<Broker>),
+    Controller(Box<Controller>),
+}
+
+#[derive(Default)]
+pub(crate) struct Machine {
+    pub(crate) disk: SimDisk,
+    pub(crate) process: Option<Process>,
+    /// Inputs that arrived while the process was paused; `None` unless it is.
+    pub(crate) paused: Option<Vec<Input>>,
+    pub(crate) disk_exhausted: bool,
+    /// The process dies in the first step that reaches this many disk operations.
+    pub(crate) crash_at_op: Option<u64>,
+    /// What the operator restores if a sole voter refuses to start.
+    pub(crate) backup: Option<SimDisk>,
+    incarnation: u64,
+}
+
+/// An input for one incarnation of a node.
+struct Scheduled {
+    to: Node,
+    incarnation: u64,
+    input: Input,
+}
+
+pub(crate) struct Cluster {
+    cx: Rc<Context>,
+    pub(crate) broker_ids: Vec<BrokerId>,
+    pub(crate) voters: Vec<ControllerId>,
+    pub(crate) machines: BTreeMap<Node, Machine>,
+    pub(crate) clients: Vec<(TopicPartition, Client)>,
+    pub(crate) network: Network,
+    pub(crate) checker: Checker,
+    /// The time, a tie breaker, and an index into `slots`.
+    queue: BinaryHeap<Reverse<(Mono, u64, usize)>>,
+    slots: Vec<Option<Scheduled>>,
+    free_slots: Vec<usize>,
+    pub(crate) hasher: DefaultHasher,
+    pub(crate) steps: u64,
+}
+
+impl Cluster {
+    pub(crate) fn new(cx: &Rc<Context>) -> Cluster {
+        let broker_ids: Vec<_> = (1..=cx.pick(&[3, 4])).map(BrokerId).collect();
+        let voters: Vec<_> = (101..=cx.pick(&[101, 103, 103, 103])).map(ControllerId).collect();
+        let nodes =
+            broker_ids.iter().copied().map(Node::Broker).chain(voters.iter().copied().map(Node::Controller));
+        Cluster {
+            cx: Rc::clone(cx),
+            machines: nodes.map(|node| (node, Machine::default())).collect(),
+            broker_ids,
+            voters,
+            clients: Vec::new(),
+            network: Network::default(),
+            checker: Checker::new(cx),
+            queue: BinaryHeap::new(),
+            slots: Vec::new(),
+            free_slots: Vec::new(),
+            hasher: DefaultHasher::new(),
+            steps: 0,
+        }
+    }
+
+    /// The newest committed metadata.
+    pub(crate) fn image(&self) -> &Image {
+        &self.checker.quorum.image
+    }
+
+    pub(crate) fn machine(&mut self, node: Node) -> &mut Machine {
+        self.machines.get_mut(&node).expect("a broker or a controller")
+    }
+
+    pub(crate) fn is_running(&self, node: Node) -> bool {
+        self.machines[&node].process.is_some()
+    }
+
+    pub(crate) fn broker(&self, id: BrokerId) -> Option<&Broker> {
+        match &self.machines[&Node::Broker(id)].process {
+            Some(Process::Broker(broker)) => Some(broker),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn controller(&self, id: ControllerId) -> Option<&Controller> {
+        match &self.machines[&Node::Controller(id)].process {
+            Some(Process::Controller(controller)) => Some(controller),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn active_controller(&self) -> Option<Node> {
+        let active =
+            self.voters.iter().filter(|id| self.controller(**id).is_some_and(|it| it.engine.is_active()));
+        active.map(|id| Node::Controller(*id)).find(|node| self.machines[node].paused.is_none())
+    }
+
+    /// Returns whether there was an active controller to take the command.
+    pub(crate) fn submit(&mut self, command: Command) -> Checked<bool> {
+        let Some(controller) = self.active_controller() else { return Ok(false) };
+        self.step(
+            controller,
+            Input::Message(ADMIN, Message::Request { call: 0, command: Box::new(command) }),
+        )?;
+        Ok(true)
+    }
+
+    /// Starts a process. Returns `false` if it has to be tried again later.
+    pub(crate) fn start(&mut self, node: Node) -> Checked<bool> {
+        let (cx, voters) = (Rc::clone(&self.cx), self.voters.clone());
+        let machine = self.machine(node);
+        if machine.process.is_some() {
+            return Ok(false);
+        }
+        cx.log(format_args!("--- {node:?} starts"));
+        machine.process = Some(match node {
+            Node::Broker(id) => match Broker::start(&cx, id, voters, &machine.disk) {
+                Ok(broker) => Process::Broker(Box::new(broker)),
+                Err(DirectoryError::Log(error)) if error.is_resource_exhaustion() => return Ok(false),
+                Err(error) => return Err(format!("broker {id} cannot start: {error}")),
+            },
+            Node::Controller(id) => {
+                match Controller::start(&cx, id, voters.into_iter().collect(), &machine.disk) {
+                    Ok(controller) => {
+                        if controller.engine.log().snapshot().is_some() {
+                            cx.count(Event::ControllerOpenedSnapshot);
+                        }
+                        Process::Controller(Box::new(controller))
+                    }
+                    Err(error) if error.is_resource_exhaustion() => return Ok(false),
+                    Err(error) => {
+                        let backup = machine
+                            .backup
+                            .take()
+                            .filter(|_| matches!(error, QuorumError::SoleVoterDamaged { .. }));
+                        machine.disk =
+                            backup.ok_or_else(|| format!("controller {id} cannot start: {error}"))?;
+                        cx.count(Event::SoleVoterRefusedToStart);
+                        return Ok(false);
+                    }
+                }
+            }
+            Node::Client(_) => unreachable!("clients have no machine"),
+        });
+        machine.backup = None;
+        machine.incarnation += 1;
+        self.notify_voters(node, &Message::PeerOpened);
+        self.step(node, Input::Timer(Timer::Tick))?;
+        Ok(true)
+    }
+
+    /// Ends a process at once. What it has written stays in the page cache.
+    pub(crate) fn kill(&mut self, node: Node) {
+        let machine = self.machine(node);
+        // First, so that destructors cannot write.
+        machine.disk.fail_op(1, SimFault::Crash);
+        let was_running = machine.process.take().is_some();
+        machine.disk.process_crash();
+        (machine.paused, machine.crash_at_op) = (None, None);
+        if was_running {
+            self.cx.log(format_args!("--- {node:?} is down"));
+            self.notify_voters(node, &Message::PeerClosed);
+        }
+    }
+
+    pub(crate) fn resume(&mut self, node: Node) -> Checked {
+        self.machine(node).paused.take().into_iter().flatten().try_for_each(|input| self.step(node, input))
+    }
+
+    fn notify_voters(&mut self, from: Node, message: &Message) {
+        for peer in self.voters.clone().into_iter().map(Node::Controller) {
+            if matches!(from, Node::Controller(_)) && peer != from {
+                self.send(from, peer, message.clone());
+            }
+        }
+    }
+
+    fn schedule(&mut self, at: Mono, to: Node, input: Input) {
+        let incarnation = self.machines.get(&to).map_or(0, |it| it.incarnation);
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(Scheduled { to, incarnation, input });
+        self.queue.push(Reverse((at, self.cx.next_id(), slot)));
+    }
+
+    fn send(&mut self, from: Node, to: Node, message: Message) {
+        match self.network.route(&self.cx, from, to, &message) {
+            Delivery::Lost => {}
+            Delivery::At(at) => self.schedule(at, to, Input::Message(from, message)),
+            Delivery::Twice(first, second) => {
+                self.schedule(first, to, Input::Message(from, message.clone()));
+                self.schedule(second, to, Input::Message(from, message));
+            }
+            Delivery::StreamFailed(stream) => {
+                // Each end notices when its keep-alive fails.
+                for (end, peer) in [(from, to), (to, from)] {
+                    let at = self.cx.now().after(self.cx.millis(1..1500));
+                    self.schedule(at, end, Input::Message(peer, Message::StreamClosed { stream }));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn run_until(&mut self, end: Mono) -> Checked {
+        let limit = self.steps + MAX_STEPS_PER_SECOND * (1 + end.since(self.cx.now()).as_secs());
+        while let Some(&Reverse((at, id, slot))) = self.queue.peek()
+            && at <= end
+        {
+            self.queue.pop();
+            self.free_slots.push(slot);
+            let Scheduled { to, incarnation, input } =
+                self.slots[slot].take().expect("a queued slot is filled");
+            self.cx.clock.set(at);
+            self.steps += 1;
+            (at.0, id).hash(&mut self.hasher);
+            ensure!(self.steps < limit, "busy loop: the next input of {to:?} is {input:?}");
+            if self.machines.get(&to).is_none_or(|it| it.process.is_some() && it.incarnation == incarnation) {
+                self.step(to, input)?;
+            } else if let Input::Message(from, message) = input
+                && !matches!(message, Message::StreamClosed { .. })
+                && let Some(stream) = message.stream()
+            {
+                // The kernel resets the connection.
+                self.send(to, from, Message::StreamClosed { stream });
+            }
+        }
+        self.cx.clock.set(end);
+        Ok(())
+    }
+
+    pub(crate) fn step(&mut self, node: Node, input: Input) -> Checked {
+        let cx = Rc::clone(&self.cx);
+        if !matches!(input, Input::Timer(_)) {
+            cx.log(format_args!("{node:?} <- {input:?}"));
+        }
+        let located = |violation| format!("{node:?}: {violation}");
+        let exited = if let Node::Client(id) = node {
+            self.step_client(id, input);
+            false
+        } else {
+            self.step_process(node, input).map_err(located)?
+        };
+        for output in cx.outputs.borrow_mut().drain(..) {
+            match output {
+                Output::Send(to, message) => self.send(node, to, message),
+                Output::Timer(at, timer) => self.schedule(at, node, Input::Timer(timer)),
+            }
+        }
+        cx.observations.borrow_mut().drain(..).try_for_each(|it| self.observe(node, it)).map_err(located)?;
+        if exited {
+            self.kill(node);
+        } else if let Node::Controller(id) = node
+            && let Some(Process::Controller(controller)) = &self.machines[&node].process
+        {
+            self.checker.quorum.inspect(&cx, id, controller).map_err(located)?;
+        }
+        Ok(())
+    }
+
+    fn step_client(&mut self, id: u16, input: Input) {
+        let image = &self.checker.quorum.image;
+        match self.clients.get_mut(usize::from(id)).filter(|(at, _)| image.topic(at.topic).is_some()) {
+            Some((at, Client::Producer(producer))) => producer.step(&self.cx, *at, &self.broker_ids, &input),
+            Some((at, Client::Consumer(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
+            None => {}
+        }
+    }
+
+    /// Returns whether the process has ended.
+    fn step_process(&mut self, node: Node, input: Input) -> Checked<bool> {
+        let machine = self.machines.get_mut(&node).expect("a broker or a controller");
+        let Some(process) = &mut machine.process else { return Ok(false) };
+        if let Some(held) = &mut machine.paused {
+            held.push(input);
+            return Ok(false);
+        }
+        let fatal_op = machine.crash_at_op.map(|nth| {
+            machine.disk.fail_op(nth, SimFault::Crash);
+            machine.disk.ops() + nth
+        });
+        match process {
+            Process::Broker(broker) => broker.step(input),
+            Process::Controller(controller) => controller.step(input),
+        }
+        if let Some(fatal_op) = fatal_op {
+            if machine.disk.ops() >= fatal_op {
+                self.cx.count(Event::CrashDuringIo);
+                self.cx.outputs.borrow_mut().clear();
+                self.cx.observations.borrow_mut().retain(|it| matches!(it, Observation::Committed(_)));
+                return Ok(true);
+            }
+            machine.disk.clear_faults();
+        }
+        match process {
+            Process::Broker(broker) => {
+                broker.disk_exhausted = machine.disk_exhausted;
+                self.checker.inspect_broker(broker).map(|()| broker.exited)
+            }
+            Process::Controller(controller) => Ok(controller.exited),
+        }
+    }
+
+    fn observe(&mut self, node: Node, observation: Observation) -> Checked {
+        match observation {
+            Observation::Exit(error) => Err(format!("the process exits: {error}")),
+            Observation::Committed(entry) => {
+                self.checker.committed(entry)?.into_iter().for_each(|at| self.add_clients(at));
+                Ok(())
+            }
+            Observation::Client(at, event) => {
+                let Node::Client(id) = node else { unreachable!("{event:?} from {node:?}") };
+                if let ClientEvent::OutOfSequence(_, epoch) = event {
+                    // A deposed leader lacks what its successor has appended.
+                    if self.image().partition(at).map(|it| it.leader_epoch) != epoch {
+                        return Ok(());
+                    }
+                    if let (_, Client::Producer(producer)) = &mut self.clients[usize::from(id)] {
+                        producer.reset_sequence();
+                    }
+                }
+                self.checker.client_event(id, at, event)
+            }
+            Observation::Log(at, _) | Observation::Replica(at, _) | Observation::Follower(at, _) => {
+                let Some(Process::Broker(broker)) = &self.machines[&node].process else { return Ok(()) };
+                self.checker.broker_event(broker, at, &observation)
+            }
+        }
+    }
+
+    fn add_clients(&mut self, at: TopicPartition) {
+        let age_ms = if self.image().topic_id(ARCHIVE) == Some(at.topic) { ARCHIVE_AGE_MS } else { 0 };
+        let first = self.clients.len() as u16;
+        let clients = [
+            Client::Producer(Producer::new(&self.cx, first, true, age_ms)),
+            Client::Producer(Producer::new(&self.cx, first + 1, false, age_ms)),
+            Client::Consumer(Consumer::new()),
+        ];
+        for (id, client) in (first..).zip(clients) {
+            self.clients.push((at, client));
+            self.schedule(
+                self.cx.now().after(self.cx.millis(1..50)),
+                Node::Client(id),
+                Input::Timer(Timer::Tick),
+            );
+        }
+    }
+}

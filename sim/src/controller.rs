@@ -1,0 +1,183 @@
+//! A controller process: connects the production [`Engine`] to the simulated network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_control::{Answer, Command, ControlConfig};
+use minikafka_model::{ControllerId, Mono};
+use minikafka_quorum::{self as quorum, Cursor, Engine, EngineConfig, Next, Output, QuorumError, Request};
+use minikafka_raft::Limits;
+use minikafka_replication::StreamId;
+use minikafka_storage::{Disk, SimDisk};
+
+use crate::context::{Context, Input, Observation, Timer, Timers};
+use crate::message::{FeedItem, Message, Node};
+use crate::setup::{DATA_DIR, NODE_CONFIG, SESSION, cluster_id, ms};
+
+const PROGRESS_INTERVAL: Duration = ms(500);
+const COMMAND_TIMEOUT: Duration = ms(500);
+
+/// The caller and its call id.
+type ReplyTo = (Node, u64);
+
+struct Subscription {
+    stream: StreamId,
+    cursor: Cursor,
+    next_progress: Mono,
+}
+
+pub(crate) struct Controller {
+    cx: Rc<Context>,
+    id: ControllerId,
+    pub(crate) engine: Engine<ReplyTo>,
+    pub(crate) exited: bool,
+    subscriptions: BTreeMap<Node, Subscription>,
+    timers: Timers,
+}
+
+fn open(cx: &Context, disk: &SimDisk, config: EngineConfig) -> Result<Engine<ReplyTo>, QuorumError> {
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    #[cfg(feature = "seeded-bugs")]
+    if let Some(crate::setup::Bug::Quorum(bug)) = cx.bug {
+        return Engine::open_with_bug(&disk, config, cx.random(), cx.clocks(), bug);
+    }
+    Engine::open(&disk, config, cx.random(), cx.clocks())
+}
+
+impl Controller {
+    pub(crate) fn start(
+        cx: &Rc<Context>,
+        id: ControllerId,
+        voters: BTreeSet<ControllerId>,
+        disk: &SimDisk,
+    ) -> Result<Controller, QuorumError> {
+        let config = EngineConfig {
+            id,
+            cluster_id: Some(cluster_id().0),
+            voters,
+            directory: DATA_DIR.into(),
+            shared_with_broker: false,
+            timers: minikafka_raft::Timers::default(),
+            limits: Limits { snapshot_chunk_bytes: 400, ..Limits::default() },
+            snapshot_bytes: cx.pick(&[500, 2000, 1 << 20]),
+            snapshot_interval: Duration::ZERO,
+            control: ControlConfig {
+                session_timeout: SESSION,
+                elr_of_new_cluster: u16::from(cx.setup.elr),
+                rebalance_interval: ms(2500),
+                unclean_interval: ms(1000),
+                ..ControlConfig::of(id, &NODE_CONFIG)
+            },
+        };
+        let engine = open(cx, disk, config)?;
+        Ok(Controller {
+            cx: Rc::clone(cx),
+            id,
+            engine,
+            exited: false,
+            subscriptions: BTreeMap::new(),
+            timers: Timers::default(),
+        })
+    }
+
+    pub(crate) fn step(&mut self, input: Input) {
+        let result = self.handle(input);
+        let cx = &self.cx;
+        for output in self.engine.take_outputs() {
+            match output {
+                Output::Send { to, message } => cx.send(Node::Controller(to), Message::Raft(message)),
+                Output::Reply { to: (to, call), outcome } => {
+                    let result = match outcome {
+                        Ok(Answer::Refused(refusal)) => Err(refusal.code),
+                        other => other.map_err(|error| error.code),
+                    };
+                    cx.send(to, Message::Response { call, result: Box::new(result) });
+                }
+                Output::Event(event) => cx.log(format_args!("controller {}: {event}", self.id)),
+                Output::Applied { entry, .. } => cx.observe(Observation::Committed(entry)),
+            }
+        }
+        match result {
+            Err(error) if self.exited && error.is_resource_exhaustion() => return,
+            Err(error) => return cx.exit(error),
+            Ok(()) => {}
+        }
+        if self.engine.needs_sync() {
+            self.timers.set(cx, cx.now().after(cx.millis(0..6)), Timer::Sync);
+        }
+        self.timers.set(cx, self.engine.next_wake().max(Mono(cx.now().0 + 100)), Timer::Tick);
+        self.publish();
+    }
+
+    fn handle(&mut self, input: Input) -> Result<(), QuorumError> {
+        let now = self.cx.clocks();
+        let sync = matches!(input, Input::Timer(Timer::Sync));
+        match input {
+            Input::Message(from, message) => self.receive(from, message)?,
+            Input::Timer(timer) => self.timers.fired(&self.cx, timer),
+            Input::Terminate => {
+                self.exited = true;
+                self.engine.handle(now, quorum::Input::TransferLeadership)?;
+                return self.engine.close();
+            }
+        }
+        self.engine.poll(now)?;
+        // With nothing to fsync the call takes no time, but it may write a snapshot.
+        if sync || !self.engine.needs_sync() { self.engine.sync(now) } else { Ok(()) }
+    }
+
+    fn receive(&mut self, from: Node, message: Message) -> Result<(), QuorumError> {
+        let now = self.cx.now();
+        let input = match (from, message) {
+            (Node::Controller(from), Message::Raft(message)) => quorum::Input::Message { from, message },
+            (Node::Controller(peer), Message::PeerOpened) => quorum::Input::PeerOpened(peer),
+            (Node::Controller(peer), Message::PeerClosed) => quorum::Input::PeerClosed(peer),
+            (_, Message::Request { call, command }) => {
+                if let Command::Heartbeat(heartbeat) = &*command {
+                    self.engine.broker_contact(now, heartbeat.from.broker, heartbeat.from.epoch);
+                }
+                let deadline = now.after(COMMAND_TIMEOUT);
+                quorum::Input::Command(Request { command: *command, deadline, reply: (from, call) })
+            }
+            (_, Message::FollowMetadata { stream, applied }) => {
+                let cursor = Cursor::after(applied, now);
+                self.subscriptions.insert(from, Subscription { stream, cursor, next_progress: now });
+                return Ok(());
+            }
+            (_, Message::StreamClosed { stream }) => {
+                self.subscriptions.retain(|_, it| it.stream != stream);
+                return Ok(());
+            }
+            (_, message) => unreachable!("{message:?} from {from:?}"),
+        };
+        self.engine.handle(self.cx.clocks(), input)
+    }
+
+    /// Sends each broker what its metadata feed has for it.
+    fn publish(&mut self) {
+        let (cx, feed) = (&self.cx, self.engine.feed());
+        if !self.engine.is_active() {
+            for (broker, Subscription { stream, .. }) in std::mem::take(&mut self.subscriptions) {
+                cx.send(broker, Message::StreamClosed { stream });
+            }
+        }
+        for (broker, it) in &mut self.subscriptions {
+            while it.next_progress <= cx.now() || it.cursor.next != feed.end() {
+                let item = match feed.next(&mut it.cursor, 1, usize::MAX) {
+                    Next::Entries(mut entries) => FeedItem::Entry(entries.remove(0)),
+                    Next::Snapshot(snapshot) => FeedItem::Snapshot(snapshot),
+                    Next::UpToDate { committed } => {
+                        it.next_progress = cx.now().after(PROGRESS_INTERVAL);
+                        cx.after(PROGRESS_INTERVAL, Timer::Feed);
+                        FeedItem::Progress(committed)
+                    }
+                    Next::Ahead => break,
+                    Next::Diverged(divergence) => return cx.exit(format_args!("{broker:?}: {divergence}")),
+                };
+                cx.send(*broker, Message::Metadata { stream: it.stream, item });
+            }
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Faults that destroy data: power loss, damaged files and wiped disks.
+
+use std::path::{Path, PathBuf};
+
+use minikafka_model::{BrokerId, TopicPartition};
+use minikafka_storage::{META_PROPERTIES, SimDisk, Unsynced};
+
+use super::{Action, Injector};
+use crate::admin::ARCHIVE;
+use crate::context::{Checked, Input};
+use crate::coverage::Fault;
+use crate::message::Node;
+use crate::setup::{DATA_DIR, Power, SESSION, ms};
+
+/// A file and its size.
+type File = (PathBuf, u64);
+
+fn is_segment((path, _): &File) -> bool {
+    path.extension().is_some_and(|it| it == "log")
+}
+
+impl Injector {
+    fn lose_power(&mut self, node: Node) {
+        self.cluster.kill(node);
+        let unsynced = self.cx.pick(&[Unsynced::Lost, Unsynced::Torn(self.cx.random() as u64)]);
+        self.cluster.machine(node).disk.power_loss(unsynced);
+    }
+
+    pub(super) fn lose_power_everywhere(&mut self) -> Checked {
+        self.wait(ms(1000))?;
+        self.cluster.checker.exceed_budget();
+        for node in self.cluster.broker_ids.clone().into_iter().map(Node::Broker) {
+            self.count(Fault::BrokerPowerLoss);
+            self.lose_power(node);
+            self.after(self.duration(), Action::Start(node));
+        }
+        self.recover()
+    }
+
+    /// Ends a process, by SIGTERM or SIGKILL.
+    fn take_down(&mut self, node: Node) -> Checked {
+        if self.cx.chance(60) {
+            self.cluster.step(node, Input::Terminate)?;
+            self.wait(ms(700))?;
+        }
+        self.cluster.kill(node);
+        Ok(())
+    }
+
+    /// Waits until earlier faults can no longer expire a session or shrink an ISR.
+    fn settle(&mut self) -> Checked {
+        self.recover()?;
+        self.wait(SESSION)?;
+        self.recover()
+    }
+
+    pub(super) fn impair_broker(&mut self, fault: Fault) -> Checked<bool> {
+        let overlapping = self.cx.setup.power == Power::FailsInStorms
+            && (self.cx.setup.elr || fault == Fault::BrokerPowerLoss);
+        let mut id = self.pick_broker();
+        if !overlapping {
+            self.settle()?;
+        } else if fault == Fault::BrokerPowerLoss {
+            // The leader with the smallest ISR has the most to lose.
+            let leaders =
+                self.cluster.image().partitions().filter_map(|(_, it)| Some((it.isr.len(), it.leader?)));
+            id = leaders.min().map_or(id, |(_, leader)| leader);
+        } else {
+            self.recover()?;
+        }
+        let node = Node::Broker(id);
+        if !self.is_undisturbed(node) || self.unreliable.iter().any(|other| *other != id) {
+            return Ok(false);
+        }
+        if overlapping && !self.cx.setup.elr {
+            self.cluster.checker.exceed_budget();
+        }
+        self.mark_impaired(id);
+        let mut injected = true;
+        match fault {
+            Fault::BrokerPowerLoss => self.lose_power(node),
+            Fault::BrokerWipe => {
+                self.take_down(node)?;
+                self.cluster.machine(node).disk = SimDisk::new();
+            }
+            _ => injected = self.damage_replica(id)?,
+        }
+        if !self.cluster.is_running(node) {
+            self.after(self.duration() / 2, Action::Start(node));
+        }
+        if !overlapping {
+            self.recover()?;
+        }
+        Ok(injected)
+    }
+
+    fn mark_impaired(&mut self, id: BrokerId) {
+        self.unreliable.insert(id);
+        if self.cluster.checker.impaired.replace(id).is_none() {
+            self.scrub_passes_needed = 0;
+        }
+    }
+
+    fn expect_damage(&mut self, id: BrokerId, at: TopicPartition) {
+        self.cluster.checker.expect_damage(id, at);
+        self.scrub_passes_needed = self.cluster.broker(id).map_or(0, |it| it.rt.logs.scrub_passes()) + 2;
+    }
+
+    fn replica_files(&self, id: BrokerId, at: TopicPartition) -> Vec<File> {
+        let directory = Path::new(DATA_DIR).join(self.cluster.name(at));
+        let files = self.cluster.machines[&Node::Broker(id)].disk.files();
+        files.into_iter().filter(|(path, size)| path.starts_with(&directory) && *size > 0).collect()
+    }
+
+    fn damage_replica(&mut self, id: BrokerId) -> Checked<bool> {
+        let (node, running) = (Node::Broker(id), self.cx.chance(35));
+        if !running {
+            self.take_down(node)?;
+        }
+        let segments_only = running || self.cx.chance(60);
+        let files = self
+            .cluster
+            .image()
+            .partitions()
+            .flat_map(|(at, _)| self.replica_files(id, at).into_iter().map(move |file| (at, file)));
+        let Some((at, file)) =
+            self.cx.shuffled(files.filter(|(_, file)| !segments_only || is_segment(file))).pop()
+        else {
+            return Ok(false);
+        };
+        self.expect_damage(id, at);
+        Ok(self.damage_file(node, &file))
+    }
+
+    /// Flips a bit. The file of a stopped node may also be shortened or deleted.
+    fn damage_file(&self, node: Node, (path, size): &File) -> bool {
+        let (disk, position) = (&self.cluster.machines[&node].disk, self.cx.range(0..*size));
+        let (what, result) = match self.cx.range(u64::from(self.cluster.is_running(node)) * 2..4) {
+            0 => ("deleted", disk.lose_file(path)),
+            1 => ("shortened", disk.cut_file(path, position)),
+            _ => ("flipped a bit of", disk.flip_bit(path, position as usize, self.cx.range(0..8) as u32)),
+        };
+        self.cx.log(format_args!("--- {node:?}: {what} {} (byte {position} of {size})", path.display()));
+        result.is_ok()
+    }
+
+    /// Damages a leader while its followers are down. It must keep every segment until they are back.
+    pub(super) fn damage_last_replica(&mut self) -> Checked<bool> {
+        self.settle()?;
+        let Some((at, leader, followers)) = self.roles(ARCHIVE) else { return Ok(false) };
+        let segments =
+            |it: &Injector| it.replica_files(leader, at).into_iter().filter(is_segment).collect::<Vec<_>>();
+        let (node, before) = (Node::Broker(leader), segments(self));
+        // The followers must already have the segment, or nothing could repair it.
+        let [oldest, _, _, ..] = &before[..] else { return Ok(false) };
+        for follower in followers {
+            self.restart(follower, ms(4500))?;
+        }
+        self.wait(ms(500))?;
+        if self.cluster.image().partition(at).is_none_or(|state| state.isr != [leader]) {
+            return Ok(false);
+        }
+        self.mark_impaired(leader);
+        self.expect_damage(leader, at);
+        self.damage_file(node, oldest);
+        self.wait(ms(1800))?;
+        if self.cx.chance(50) {
+            self.restart(node, ms(100))?;
+        }
+        self.wait(ms(2000))?;
+        let after = segments(self);
+        for (path, size) in &before {
+            let kept = after.iter().any(|it| it.0 == *path && it.1 >= *size);
+            ensure!(kept, "broker {leader}, the last eligible replica, discarded data of {}", path.display());
+        }
+        self.recover().map(|()| true)
+    }
+
+    pub(super) fn impair_controller(&mut self, fault: Fault) -> Checked<bool> {
+        let id = self.cx.pick(&self.cluster.voters);
+        let (node, sole) = (Node::Controller(id), self.cluster.voters.len() == 1);
+        if !self.is_undisturbed(node) {
+            return Ok(false);
+        }
+        let mut injected = true;
+        if fault == Fault::ControllerPowerLoss {
+            self.lose_power(node);
+        } else if self.cluster.quorum_is_healthy().is_err() || (sole && fault == Fault::ControllerWipe) {
+            return Ok(false);
+        } else {
+            self.take_down(node)?;
+            self.cluster.checker.quorum.damaged.insert(id);
+            let machine = self.cluster.machine(node);
+            machine.backup = sole.then(|| machine.disk.copy());
+            if fault == Fault::ControllerWipe {
+                machine.disk = SimDisk::new();
+            } else {
+                let mut files = machine.disk.files();
+                let segments_only = self.cx.chance(40);
+                // A node whose identity is damaged needs an operator.
+                files.retain(|it| {
+                    it.1 > 0 && !it.0.ends_with(META_PROPERTIES) && (!segments_only || is_segment(it))
+                });
+                injected = self.cx.shuffled(files).pop().is_some_and(|file| self.damage_file(node, &file));
+            }
+        }
+        self.after(self.duration(), Action::Start(node));
+        Ok(injected)
+    }
+}

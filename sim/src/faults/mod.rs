@@ -1,0 +1,269 @@
+//! Injects faults. Each run draws its own subset of them, so that rare combinations occur often in some runs.
+//!
+//! The fault budget limits only the faults that destroy data:
+//!
+//! - One broker at a time loses power, is damaged or is wiped. [`Power`] says what else may happen until it has
+//!   recovered. Damage and wipes start from a healthy cluster.
+//! - One controller at a time is damaged or wiped, starting from a healthy quorum.
+
+mod damage;
+mod scenarios;
+mod transient;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use minikafka_model::{BrokerId, Mono};
+
+use crate::admin::{self, ARCHIVE, EVENTS, REPLICATION_FACTOR};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::context::{Checked, Context};
+use crate::coverage::Fault;
+use crate::message::Node;
+use crate::setup::{Power, ms};
+
+const POLL_INTERVAL: Duration = ms(200);
+
+/// A later part of a fault, usually its end.
+#[derive(Debug, PartialEq)]
+enum Action {
+    Kill(Node),
+    Start(Node),
+    Resume(Node),
+    FreeResources(Node),
+    Reconnect(Vec<(Node, Node)>),
+    RestoreNetwork,
+}
+
+pub(crate) struct Injector {
+    cx: Rc<Context>,
+    pub(crate) cluster: Cluster,
+    pending: BTreeMap<(Mono, u64), Action>,
+    /// Brokers that may have dropped out of an ELR since the cluster was last healthy.
+    unreliable: BTreeSet<BrokerId>,
+    /// The impaired broker may have undetected damage until its scrub has completed this many passes.
+    scrub_passes_needed: u64,
+}
+
+impl Injector {
+    pub(crate) fn new(cx: &Rc<Context>) -> Injector {
+        Injector {
+            cx: Rc::clone(cx),
+            cluster: Cluster::new(cx),
+            pending: BTreeMap::new(),
+            unreliable: BTreeSet::new(),
+            scrub_passes_needed: 0,
+        }
+    }
+
+    pub(crate) fn run(&mut self) -> Checked {
+        let cx = Rc::clone(&self.cx);
+        for node in self.nodes() {
+            self.after(cx.millis(0..500), Action::Start(node));
+        }
+        self.recover()?;
+        self.wait(cx.millis(300..1500))?;
+        if cx.setup.power == Power::FailsEverywhere {
+            self.lose_power_everywhere()?;
+        }
+        let mix = self.draw_mix();
+        let (end, max_pause) = (cx.now().after(cx.setup.stormy), cx.pick(&[400, 800, 1500]));
+        while cx.now() < end {
+            let fault = cx.pick(&mix);
+            cx.log(format_args!("--- trying {fault:?}"));
+            if self.inject(fault)? {
+                self.count(fault);
+                self.wait(cx.millis(0..max_pause))?;
+            }
+            self.wait(ms(30))?;
+            self.maintain()?;
+        }
+        self.recover()?;
+        for (_, client) in &mut self.cluster.clients {
+            match client {
+                // One more write shows that the partition is available.
+                Client::Producer(producer) => producer.remaining = 1,
+                Client::Consumer(consumer) => consumer.finishing = true,
+            }
+        }
+        self.eventually(|it| it.cluster.has_converged())?;
+        self.cluster.check_final_state()
+    }
+
+    /// The faults of this run, each repeated by its weight. Those that overlap with others weigh more.
+    fn draw_mix(&self) -> Vec<Fault> {
+        let mut mix = vec![Fault::CutLinks, Fault::Stop];
+        for fault in Fault::ALL {
+            let (percent, weight) = match fault {
+                Fault::Kill | Fault::Pause | Fault::CutLinks | Fault::SlowNetwork => (60, 4),
+                Fault::BrokerDamage | Fault::BrokerPowerLoss | Fault::KillDuringIo | Fault::Reassignment => {
+                    (35, 3)
+                }
+                Fault::LossyNetwork | Fault::FullDisk | Fault::NoDescriptors | Fault::ConfigChange => (35, 2),
+                Fault::ControllerDamage | Fault::ControllerPowerLoss | Fault::TopicDeletion => (30, 2),
+                _ => (15, 2),
+            };
+            if self.cx.chance(percent) {
+                mix.extend(std::iter::repeat_n(*fault, weight));
+            }
+        }
+        mix
+    }
+
+    /// Returns `false` if the fault does not fit the state of the cluster or the budget.
+    fn inject(&mut self, fault: Fault) -> Checked<bool> {
+        match fault {
+            Fault::Kill | Fault::KillDuringIo | Fault::Stop | Fault::Pause => self.interrupt_process(fault),
+            Fault::CutLinks | Fault::LossyNetwork | Fault::SlowNetwork => {
+                self.disturb_network(fault);
+                Ok(true)
+            }
+            Fault::FullDisk | Fault::NoDescriptors => Ok(self.exhaust(fault)),
+            Fault::ConfigChange => self.change_config(),
+            Fault::TopicDeletion => self.cluster.submit(admin::delete_topic(EVENTS)),
+            Fault::Reassignment => self.reassign(),
+            Fault::BrokerPowerLoss | Fault::BrokerDamage | Fault::BrokerWipe => self.impair_broker(fault),
+            Fault::ControllerPowerLoss | Fault::ControllerDamage | Fault::ControllerWipe => {
+                self.impair_controller(fault)
+            }
+            Fault::LastReplicaDamage => self.damage_last_replica(),
+            Fault::ClusterRestart => self.restart_cluster(Duration::ZERO),
+            Fault::BrokersBeforeControllers => self.restart_cluster(ms(2500)),
+            Fault::LeaderRestartWithWritesInFlight => self.restart_leader_with_writes_in_flight(),
+            Fault::FollowerRestartWhileCutOff => self.restart_follower_while_cut_off(),
+            Fault::LeaderLossWithLaggingFollowers => self.lose_leader_with_lagging_followers(),
+            Fault::RetentionRaisedWhileCutOff => self.raise_retention_while_cut_off(),
+        }
+    }
+
+    fn count(&self, fault: Fault) {
+        *self.cx.coverage.borrow_mut().faults.entry(fault).or_default() += 1;
+    }
+
+    fn nodes(&self) -> Vec<Node> {
+        self.cluster.machines.keys().copied().collect()
+    }
+
+    /// Whether the node runs, and no fault is about to restart or resume it.
+    fn is_undisturbed(&self, node: Node) -> bool {
+        self.cluster.is_running(node)
+            && !self.pending.values().any(|it| *it == Action::Start(node) || *it == Action::Resume(node))
+    }
+
+    /// Picks a broker, preferring leaders.
+    fn pick_broker(&self) -> BrokerId {
+        let leaders = self.cluster.image().partitions().filter_map(|(_, state)| state.leader);
+        self.cx.pick(&leaders.chain(self.cluster.broker_ids.iter().copied()).collect::<Vec<_>>())
+    }
+
+    fn pick_node(&self) -> Node {
+        if self.cx.chance(75) {
+            Node::Broker(self.pick_broker())
+        } else {
+            Node::Controller(self.cx.pick(&self.cluster.voters))
+        }
+    }
+
+    /// Asks the budget for a fault that may cost the node its place in an ELR.
+    fn may_become_unreliable(&mut self, node: Node) -> bool {
+        let Node::Broker(id) = node else { return true };
+        let allowed = self.cluster.checker.impaired.is_none_or(|impaired| impaired == id);
+        self.unreliable.extend(allowed.then_some(id));
+        allowed
+    }
+
+    fn all_may_become_unreliable(&mut self) -> bool {
+        self.nodes().into_iter().all(|node| self.may_become_unreliable(node))
+    }
+
+    fn after(&mut self, delay: Duration, action: Action) {
+        self.pending.insert((self.cx.now().after(delay), self.cx.next_id()), action);
+    }
+
+    /// Lets simulated time pass.
+    fn wait(&mut self, duration: Duration) -> Checked {
+        let end = self.cx.now().after(duration);
+        while let Some(next) = self.pending.first_entry().filter(|it| it.key().0 <= end) {
+            let ((at, _), action) = next.remove_entry();
+            self.cluster.run_until(at)?;
+            self.perform(action)?;
+        }
+        self.cluster.run_until(end)
+    }
+
+    fn perform(&mut self, action: Action) -> Checked {
+        self.cx.log(format_args!("--- {action:?}"));
+        let cluster = &mut self.cluster;
+        match action {
+            Action::Kill(node) => cluster.kill(node),
+            Action::Start(node) => {
+                if !cluster.start(node)? {
+                    self.after(POLL_INTERVAL, action);
+                } else if cluster.checker.impaired.map(Node::Broker) == Some(node) {
+                    self.scrub_passes_needed = self.scrub_passes_needed.min(1);
+                }
+            }
+            Action::Resume(node) => cluster.resume(node)?,
+            Action::FreeResources(node) => {
+                let machine = cluster.machine(node);
+                machine.disk.set_exhausted(None);
+                machine.disk_exhausted = false;
+            }
+            Action::Reconnect(links) => cluster.network.cut.retain(|link| !links.contains(link)),
+            Action::RestoreNetwork => {
+                (cluster.network.loss_percent, cluster.network.max_extra_delay_micros) = (0, 0);
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates missing topics, and renews the budget once the cluster is healthy.
+    fn maintain(&mut self) -> Checked {
+        for name in [ARCHIVE, EVENTS] {
+            let image = self.cluster.image();
+            let active = image.brokers().values().filter(|it| it.is_active()).count();
+            if image.topic_id(name).is_none() && active >= REPLICATION_FACTOR {
+                self.cluster.submit(admin::create_topic(&self.cx, name))?;
+            }
+        }
+        if self.has_recovered().is_ok() {
+            self.cluster.checker.impaired = None;
+            self.unreliable.clear();
+        }
+        Ok(())
+    }
+
+    fn has_recovered(&self) -> Checked {
+        for (node, machine) in &self.cluster.machines {
+            ensure!(self.is_undisturbed(*node) && !machine.disk_exhausted, "{node:?} has not restarted");
+        }
+        if let Some(broker) = self.cluster.checker.impaired.and_then(|id| self.cluster.broker(id)) {
+            ensure!(
+                broker.rt.logs.scrub_passes() >= self.scrub_passes_needed,
+                "the scrub of broker {} is stuck",
+                broker.id
+            );
+        }
+        self.cluster.is_healthy()
+    }
+
+    /// Waits for all faults to end and for the cluster to be healthy.
+    fn recover(&mut self) -> Checked {
+        if let Some(((last, _), _)) = self.pending.last_key_value() {
+            self.wait(last.since(self.cx.now()))?;
+        }
+        self.eventually(Injector::has_recovered)
+    }
+
+    fn eventually(&mut self, condition: impl Fn(&Injector) -> Checked) -> Checked {
+        let (begun, limit) = (self.cx.now(), self.cx.setup.healing);
+        loop {
+            self.maintain()?;
+            let Err(missing) = condition(self) else { return Ok(()) };
+            ensure!(self.cx.now().since(begun) < limit, "no recovery within {limit:?}: {missing}");
+            self.wait(POLL_INTERVAL)?;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The parameters of a run.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use minikafka_model::ClusterId;
+use minikafka_model::config::{Given, Resolved, Source, resolve};
+use minikafka_replication::ReplicaConfig;
+
+/// `broker.session.timeout.ms`.
+pub(crate) const SESSION: Duration = ms(1200);
+/// The lowest `min.insync.replicas` under which no acknowledged record may be lost.
+pub(crate) const MIN_INSYNC_REPLICAS: usize = 2;
+/// Where each node keeps its files.
+pub(crate) const DATA_DIR: &str = "/data";
+
+/// The static configuration of every node. Retention keeps its default of seven days.
+pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| {
+    let given = [
+        ("log.index.interval.bytes", "512"),
+        ("log.index.size.max.bytes", "256"),
+        ("log.segment.delete.delay.ms", "300"),
+    ]
+    .map(|(key, value)| Given { key: key.into(), value: value.into(), source: Source::CommandLine });
+    Arc::new(resolve(given).resolved)
+});
+
+pub(crate) const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+pub(crate) fn cluster_id() -> ClusterId {
+    ClusterId("sim".to_owned())
+}
+
+/// The parameters of a run. The seed also selects the cluster size, the workload and the kinds of fault.
+#[derive(Debug, Clone)]
+pub struct Setup {
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// Simulated time during which new faults are injected.
+    pub stormy: Duration,
+    /// Simulated time that the cluster may take to recover after the last fault has ended.
+    pub healing: Duration,
+    /// Whether the cluster tracks eligible leader replicas (KIP-966).
+    pub elr: bool,
+    /// When brokers may lose power.
+    pub power: Power,
+    /// Whether to keep a description of the last steps.
+    pub trace: bool,
+    /// The replica settings.
+    pub config: ReplicaConfig,
+}
+
+impl Setup {
+    /// The standard run of a seed. Odd seeds use ELR.
+    pub fn of_seed(seed: u64) -> Setup {
+        Setup {
+            seed,
+            stormy: Duration::from_secs(10),
+            healing: Duration::from_secs(20),
+            elr: seed % 2 == 1,
+            power: if seed % 2 == 1 { Power::FailsInStorms } else { Power::FailsInCalm },
+            trace: false,
+            config: ReplicaConfig {
+                min_insync_replicas: MIN_INSYNC_REPLICAS,
+                lag_time_max: ms(1500),
+                fetch_backoff: ms(150),
+                ..ReplicaConfig::default()
+            },
+        }
+    }
+}
+
+/// When brokers may lose power, and with it the data that they have not synced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Power {
+    /// One broker of a healthy cluster, with no other fault until it has recovered. Without ELR no more is
+    /// guaranteed, because the last member of an ISR stays in it whatever it has lost.
+    FailsInCalm,
+    /// One broker at any time, provided that no other shuts down uncleanly before it has recovered.
+    FailsInStorms,
+    /// All brokers at once, which exceeds the fault budget.
+    FailsEverywhere,
+}
+
+/// A bug to plant in the production code. It has no effect without the `seeded-bugs` feature.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Bug {
+    /// In every replica.
+    Replication(minikafka_replication::SeededBug),
+    /// In every broker's log manager.
+    LogManager(minikafka_log_manager::SeededBug),
+    /// In every controller.
+    Quorum(minikafka_quorum::SeededBug),
+    /// A log restores only the last batch of each producer from a snapshot.
+    SnapshotKeepsLastBatchOnly,
+}
