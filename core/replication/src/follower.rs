@@ -159,7 +159,9 @@ impl Online {
         if self.context.config.has(SeededBug::TruncateToHighWatermark) {
             self.cut(self.high_watermark, now.wall, out)?;
         }
-        self.generation += 1;
+        // A repaired or re-added replica starts in a later leader epoch. Numbering by epoch keeps it from
+        // accepting a response to its predecessor's fetch.
+        self.generation = (self.generation + 1).max(u64::from(facts.leader_epoch.0.unsigned_abs()) << 32);
         let (leader, leader_epoch) = (facts.leader, facts.leader_epoch);
         self.role = Role::Follower(Box::new(Follower {
             leader,
