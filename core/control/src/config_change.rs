@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_metadata::{ConfigResource, Record};
-use minikafka_model::ErrorCode;
+use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record};
 use minikafka_model::config::{EACH_ONCE, check_changed_keys};
+use minikafka_model::{ErrorCode, TopicId};
 
 use crate::answer::{Answer, Refusal, ResourceResult};
 use crate::command::{
@@ -157,10 +157,28 @@ impl Draft<'_> {
         }
         if min_isr_changed && self.image.elr_enabled() {
             match target {
-                ConfigResource::Topic(id) => self.put(Record::ClearElr { topic: Some(id) }),
-                ConfigResource::ClusterDefault => self.put(Record::ClearElr { topic: None }),
+                ConfigResource::Topic(id) => self.clear_elr(Some(id)),
+                ConfigResource::ClusterDefault => self.clear_elr(None),
                 ConfigResource::Broker(_) => {}
             }
+        }
+    }
+
+    /// Clears the ELRs after a change of the minimum ISR. A partition without a leader keeps its candidates,
+    /// or it could never elect one again.
+    fn clear_elr(&mut self, topic: Option<TopicId>) {
+        let leaderless = self.partitions_where(|state| state.leader.is_none());
+        self.put(Record::ClearElr { topic });
+        for (at, before) in leaderless {
+            let cleared = self.image.partition(at).filter(|it| it.partition_epoch != before.partition_epoch);
+            let Some(cleared) = cleared else { continue };
+            let mut after = PartitionState::clone(&before);
+            after.partition_epoch = cleared.partition_epoch.next();
+            if self.min_isr(at) == 1 {
+                // The next leader commits alone, so nobody else may stay eligible.
+                after.elr.truncate(1);
+            }
+            self.put(Record::PartitionChange(PartitionChange::between(at, cleared, &after)));
         }
     }
 

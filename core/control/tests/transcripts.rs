@@ -24,6 +24,7 @@ transcripts! {
     elections: "elections.txt",
     elr: "elr.txt",
     elr_examples: "elr-examples.txt",
+    elr_leaderless: "elr-leaderless.txt",
     reassignment: "reassignment.txt",
     configs: "configs.txt",
     producer_ids: "producer-ids.txt",
