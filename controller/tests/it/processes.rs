@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{PATIENCE, free_ports, properties, until};
+use crate::cluster::{free_ports, properties, until};
 
 struct Processes {
     children: BTreeMap<i32, Child>,

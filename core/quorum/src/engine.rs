@@ -359,15 +359,15 @@ impl<R> Engine<R> {
         if let Some(recovery) = &self.voter.recovery {
             let missing: Vec<_> = recovery.missing(&self.directory).iter().map(|id| id.0).collect();
             return Some(format!(
-                "forced recovery waits until the voters {missing:?} run with an empty metadata log and without \
-                 a {FORCE_RECOVERY_FILE} file; to cancel it, delete {} and restart",
+                "forced recovery waits until the voters {missing:?} run with an empty metadata log and \
+                 without a {FORCE_RECOVERY_FILE} file; to cancel it, delete {} and restart",
                 marker().display()
             ));
         }
         (self.voter.store.checkpoint.get().damaged_dir.is_some() && !self.raft().is_admitted()).then(|| {
             format!(
-                "its metadata was damaged, and it waits for a majority of intact voters to admit it again; if \
-                 there is no such majority, see \"lost quorum\" in docs/operations.md ({FORCE_RECOVERY_FILE})"
+                "its metadata was damaged, and it waits for a majority of intact voters to admit it again; \
+                 without such a majority, see \"lost quorum\" in docs/operations.md ({FORCE_RECOVERY_FILE})"
             )
         })
     }

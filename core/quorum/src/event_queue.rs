@@ -208,9 +208,8 @@ impl<R> EventQueue<R> {
             let (end, size, limit) = (batch.next.offset, batch.bytes - before, self.max_entry_bytes);
             if size > limit {
                 // Raft refuses the proposal. The other callers retry, but this one never could succeed.
-                let cause = format!(
-                    "the change needs {size} bytes of metadata and the limit is {limit}: split the request"
-                );
+                let cause =
+                    format!("the change needs {size} bytes of metadata, the limit is {limit}: split it");
                 self.replies.push((reply, Err(CommandError::not_done(ErrorCode::PolicyViolation, &cause))));
                 batch.events.clear();
                 break;

@@ -103,9 +103,9 @@ impl Recovery {
         files::remove(disk, &directory.path(FORCE_RECOVERY_FILE))?;
         files::sync_dir(disk, &config.directory)?;
         let text = format!(
-            "forced recovery kept the metadata below offset {offset} from {} ({} topics); any later change is \
-             lost. A broker that applied later metadata stops until minikafka-metadata-checkpoint is deleted \
-             from its log directory",
+            "forced recovery kept the metadata below offset {offset} from {} ({} topics); any later change \
+             is lost. A broker that applied later metadata stops until minikafka-metadata-checkpoint and \
+             .kafka_cleanshutdown are deleted from its log directory",
             best.dir.display(),
             image.topics().len()
         );

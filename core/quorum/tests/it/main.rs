@@ -1,0 +1,6 @@
+//! Engines on simulated disks: damage, crashes, exhausted resources and the feed.
+
+mod cluster;
+mod damage;
+mod faults;
+mod feed;
