@@ -23,7 +23,7 @@ pub(crate) struct Defect {
     error: MetadataLogError,
     /// The number of bytes from there to the end of the segment.
     bytes: usize,
-    /// Whether those bytes look like an interrupted append.
+    /// Whether those bytes look like an interrupted write.
     incomplete: bool,
 }
 
@@ -121,7 +121,10 @@ impl Scan {
         }
         if term != self.last_term() {
             let error = damage(path, position, start, "the term before it differs from the snapshot's");
-            self.defect = Some(Defect { error, bytes: bytes.len() - position, incomplete: false });
+            // Entries of an older term can only be left from the log that the snapshot was replacing.
+            let next = entry::decode(&bytes.slice(position..), start);
+            let incomplete = position == bytes.len() || next.is_ok_and(|it| it.entry.term < self.last_term());
+            self.defect = Some(Defect { error, bytes: bytes.len() - position, incomplete });
             return None;
         }
         Some(position)

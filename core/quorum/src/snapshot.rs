@@ -65,7 +65,8 @@ impl Snapshot {
         let image = bytes.slice_ref(image);
         let decoded = decode_snapshot(&image).map_err(|error| MetadataLogError::unsupported(&path, error))?;
         let last = Position { offset: MetadataOffset(end.0.saturating_sub(1)), term: last_term };
-        if decoded.position().is_some_and(|position| position != last) {
+        // An image to which nothing was applied has no position to compare.
+        if !decoded.features().is_empty() && decoded.position() != Some(last) {
             return Err(damaged("does not match its name"));
         }
         let info =

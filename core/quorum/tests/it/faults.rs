@@ -3,7 +3,7 @@
 use minikafka_control::{Answer, BrokerIdentity, Command, Heartbeat};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_quorum::{FORCE_RECOVERY_FILE, MetadataLogError, QuorumError, VOTE_FILE};
-use minikafka_raft::{Span, Timers};
+use minikafka_raft::{ConfigError, Span, Timers};
 use minikafka_storage::{Disk, DiskOp, LogError, SimFault, Unsynced};
 
 use crate::cluster::{Cluster, NO_SNAPSHOTS, SEGMENT, files, path, registration};
@@ -81,6 +81,8 @@ fn a_power_loss_is_never_mistaken_for_damage() {
 fn lack_of_space_is_fatal_only_for_an_fsync() {
     sweep_workload(SimFault::NoSpace, |cluster, _| match &cluster.failures[..] {
         [QuorumError::Storage(MetadataLogError::Log(LogError::Io { op: DiskOp::Sync, .. }))] => {}
+        // The fault hit a read during a start, which a full disk does not do.
+        [QuorumError::Config(ConfigError::Log(_))] => {}
         [] if !cluster.engines.contains_key(&0) => {}
         _ => cluster.converge(0),
     });
