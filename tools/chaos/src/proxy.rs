@@ -9,39 +9,30 @@ use std::time::Duration;
 use minikafka_cluster::HOST;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(crate) struct Proxy {
     pub(crate) port: u16,
     active_cuts: watch::Sender<u32>,
-    acceptor: JoinHandle<()>,
 }
 
 impl Proxy {
     /// Forwards connections from a free loopback port to the port `target`.
+    ///
+    /// The proxy runs on its own thread until it is dropped. Behind the workload's tasks, Raft messages would
+    /// wait long enough on a busy machine to cause elections.
     pub(crate) async fn start(target: u16) -> io::Result<Self> {
-        let listener = TcpListener::bind((HOST, 0)).await?;
+        let listener = TcpListener::bind((HOST, 0)).await?.into_std()?;
         let port = listener.local_addr()?.port();
         let (active_cuts, cuts) = watch::channel(0);
-        let acceptor = tokio::spawn(async move {
-            loop {
-                let Ok((client, _)) = listener.accept().await else {
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
-                    continue;
-                };
-                let mut cuts = cuts.clone();
-                tokio::spawn(async move {
-                    tokio::select! {
-                        biased;
-                        _ = cuts.wait_for(|count| *count > 0) => {}
-                        _ = forward(client, target) => {}
-                    }
-                });
-            }
-        });
-        Ok(Self { port, active_cuts, acceptor })
+        std::thread::Builder::new().name("proxy".to_owned()).spawn(move || {
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?
+                .block_on(serve(listener, target, cuts))
+        })?;
+        Ok(Self { port, active_cuts })
     }
 
     /// Closes all connections, old and new, until `end` completes.
@@ -52,9 +43,29 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.acceptor.abort();
+async fn serve(
+    listener: std::net::TcpListener,
+    target: u16,
+    mut cuts: watch::Receiver<u32>,
+) -> io::Result<()> {
+    let listener = TcpListener::from_std(listener)?;
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            _dropped = cuts.wait_for(|_| false) => return Ok(()),
+        };
+        let Ok((client, _)) = accepted else {
+            tokio::time::sleep(ACCEPT_BACKOFF).await;
+            continue;
+        };
+        let mut cuts = cuts.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = cuts.wait_for(|count| *count > 0) => {}
+                _ = forward(client, target) => {}
+            }
+        });
     }
 }
 

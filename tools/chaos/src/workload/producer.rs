@@ -12,7 +12,8 @@ use minikafka_history::RecordId;
 use super::context::TopicContext;
 use crate::recorder::{Recorder, timestamp};
 
-const TICK: Duration = Duration::from_millis(40);
+const MIN_TICK: Duration = Duration::from_millis(50);
+const MAX_TICK: Duration = Duration::from_millis(400);
 /// Limits on the records that queue up for an unavailable partition, in time and in number.
 const MAX_BACKLOG_SECONDS: f64 = 10.0;
 const MAX_BACKLOG_RECORDS: usize = 50_000;
@@ -32,8 +33,12 @@ pub(super) async fn run(topic: TopicContext, client: Client, id: u16, rate: f64)
     let backlog = ((rate * MAX_BACKLOG_SECONDS) as usize).clamp(1, MAX_BACKLOG_RECORDS);
     let mut streams: Vec<Stream> = topic.slots.clone().map(|_| Stream::default()).collect();
     let (mut credit, mut last_tick) = (0.0, Instant::now());
+    let mut tick = MIN_TICK;
     loop {
-        tokio::time::sleep(TICK).await;
+        let wake_at = Instant::now() + tick;
+        tokio::time::sleep(tick).await;
+        // A late timer means a busy machine. Fewer and larger batches then leave the CPU to the nodes.
+        tick = (tick / 2 + wake_at.elapsed() * 4).clamp(MIN_TICK, MAX_TICK);
         let elapsed = std::mem::replace(&mut last_tick, Instant::now()).elapsed();
         credit = (credit % 1.0 + elapsed.as_secs_f64() * rate).min(MAX_RECORDS_PER_TICK);
         let draining = topic.draining.load(Ordering::Relaxed);
