@@ -1,0 +1,7 @@
+#![no_main]
+
+use minikafka_fuzz::PRODUCER_SNAPSHOT as TARGET;
+
+libfuzzer_sys::fuzz_target!(init: TARGET.write_seeds(), |data: &[u8]| {
+    (TARGET.check)(data);
+});
