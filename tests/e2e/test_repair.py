@@ -198,3 +198,39 @@ def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
         assert metrics("minikafka_replica_repairs_total") == 1
         assert metrics("minikafka_replicas_under_repair") == 0
     assert c.brokers[2].get("/v1/state")["scrub_passes"] == 0, "a rate of 0 disables the scrub"
+
+
+@pytest.mark.parametrize("wipe", [False, True])
+def test_a_damaged_last_known_leader_hands_over_to_the_most_complete_replica(topic, wipe):
+    with lab.Cluster("--controllers", "1") as c:
+        c.brokers[2].stop()
+        fill(c, topic)
+        lab.eventually("two in sync", lambda: c.partition(topic)["isr"] == [1, 3], 30)
+        leader = c.brokers[c.partition(topic)["leader"]]
+        follower = c.brokers[4 - leader.id]
+        checkpoint = leader.data / "replication-offset-checkpoint"
+        lab.eventually("a checkpoint", lambda: f"{topic} 0 400" in checkpoint.read_text(), 30)
+        follower.kill()
+        lab.eventually("a lone leader", lambda: c.partition(topic)["isr"] == [leader.id], 30)
+        leader.kill()
+        if wipe:
+            shutil.rmtree(leader.data)
+            leader.data.mkdir()
+        else:
+            flip(segments(leader.data / f"{topic}-0")[0], 100)
+        for node in (c.brokers[2], follower, leader):
+            start(node)
+        repaired(c, topic, leader.id)
+
+
+def test_a_wrong_digit_in_the_log_start_checkpoint_deletes_nothing(whole, topic):
+    c, node = whole, whole.brokers[1]
+    fill(c, topic, [1])
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": 100}]}]
+    ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})
+    node.stop()
+    checkpoint = node.data / "log-start-offset-checkpoint"
+    checkpoint.write_text(checkpoint.read_text().replace(f"{topic} 0 100", f"{topic} 0 300"))
+    start(node)
+    assert "file_set_aside" in {event["kind"] for event in c.kinds(node)}
+    assert read_all(c.bootstrap, topic, start=100) == RECORDS[100:]

@@ -145,14 +145,7 @@ impl Draft<'_> {
             let replicas = state.replicas.iter().map(|id| (*id, place(*id))).collect();
             let wish = Wish { replicas: Some(replicas), ..Wish::default() };
             let kind = self.usual_kind(at.topic);
-            let Some(mut change) = self.plan(at, wish, kind, Exclusion::default()) else { continue };
-            // Electing an empty replica as the last known leader would make all others truncate everything.
-            let next = state.replicas.iter().cycle().skip_while(|id| **id != broker).nth(1).copied();
-            if change.after.last_known_elr == Some(broker) {
-                change.after.last_known_elr = next;
-            }
-            self.commit(at, &change, Reason::LogDirReplaced);
-            self.edit(at, Wish::default(), kind, Exclusion::default(), Reason::LogDirReplaced);
+            self.edit(at, wish, kind, Exclusion::default(), Reason::LogDirReplaced);
         }
     }
 

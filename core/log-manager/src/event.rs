@@ -15,7 +15,7 @@ pub enum LogEvent {
     Recovery { logs: usize, recovered: usize, clean: bool, took_ms: u64 },
     /// Opening a log changed it.
     LogRecovered { topic: String, partition: i32, reason: String },
-    /// A malformed checkpoint or `partition.metadata` was renamed.
+    /// A malformed checkpoint or `partition.metadata` was renamed, or damaged files were left over.
     FileSetAside { reason: String },
     /// A directory that the metadata does not assign to this broker was renamed.
     StrayLog { topic: String, partition: i32, path: String },
@@ -43,7 +43,7 @@ impl fmt::Display for LogEvent {
                     "Loaded {logs} logs in {took_ms}ms after {how} shutdown; {recovered} were recovered"
                 );
             }
-            LogEvent::FileSetAside { reason } => return write!(f, "Renamed a malformed file: {reason}"),
+            LogEvent::FileSetAside { reason } => return write!(f, "Set aside: {reason}"),
             LogEvent::StorageUnavailable { reason } => {
                 return write!(f, "Storage is unavailable, retrying: {reason}");
             }

@@ -44,7 +44,7 @@ pub(crate) struct Inventory {
 pub(crate) enum Source {
     New,
     Existing(PartitionFolder),
-    /// The checkpoints show records, but the directory is gone.
+    /// The broker had this log, but its directory is gone.
     Missing,
 }
 
@@ -120,6 +120,12 @@ impl Store {
         self.checkpointed_end(name) > Offset::ZERO
     }
 
+    /// Whether the checkpoints list a partition of this name.
+    pub(crate) fn had_log(&self, name: &CheckpointName) -> bool {
+        self.had_records(name)
+            || self.directory.checkpointed(Checkpoint::HighWatermark, &name.0, name.1).is_some()
+    }
+
     /// The offset that the log is known to have reached.
     fn checkpointed_end(&self, (topic, partition): &CheckpointName) -> Offset {
         let offset = |checkpoint| self.directory.checkpointed(checkpoint, topic, *partition);
@@ -156,14 +162,25 @@ impl Store {
             Source::New => return Ok(Opened::Healthy { log: create()?, scanned: false, change: None }),
             Source::Missing => {
                 let path = self.directory.path().join(format!("{topic}-{}", at.partition));
-                return Ok(Opened::Unusable { reason: format!("{} is missing", path.display()) });
+                let reason = format!("{} is missing", path.display());
+                let (topic, partition) = (topic.to_owned(), at.partition);
+                return self.salvage(
+                    &PartitionFolder { topic, partition, path, topic_id: None },
+                    config,
+                    now,
+                    reason,
+                    None,
+                );
             }
             Source::Existing(folder) => folder,
         };
         let marker = folder.path.join(ACCEPT_DATA_LOSS);
         if self.disk.exists(&marker).map_err(io_error(DiskOp::List, &marker))? {
             // Without its checkpoints the log is verified from the start and truncated at the first damage.
-            let log = create()?;
+            let start = self.directory.checkpointed(Checkpoint::LogStart, topic, at.partition);
+            let mut log = create()?;
+            // Deleted records stay deleted.
+            log.advance_start(start.unwrap_or(Offset::ZERO).min(log.end_offset()))?;
             self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?;
             self.disk.sync_dir(&folder.path).map_err(io_error(DiskOp::SyncDir, &folder.path))?;
             let change = format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
@@ -171,16 +188,22 @@ impl Store {
         }
         if folder.topic_id != Some(at.topic) {
             let reason = format!("partition.metadata in {} is missing or damaged", folder.path.display());
-            return Ok(Opened::Unusable { reason });
+            return self.salvage(folder, config, now, reason, None);
         }
         match self.directory.open_partition(folder, config.clone(), now) {
             Ok((log, report)) => {
                 // The next start removes whatever is left.
                 let _ = report.removal.run(&*self.disk);
-                let change = report.torn.map(|torn| format!("Truncated an incomplete batch: {torn}"));
+                let change = report.torn.map(|torn| format!("Truncated the log after a crash: {torn}"));
                 Ok(Opened::Healthy { log, scanned: report.scanned_segments > 0, change })
             }
-            Err(error) if error.reach() == Reach::Replica => self.salvage(folder, config, now, &error),
+            Err(error) if error.reach() == Reach::Replica => {
+                let damaged_at = match &error {
+                    LogError::Damaged { damage, .. } | LogError::Unreadable(damage) => Some(damage.offset),
+                    _ => None,
+                };
+                self.salvage(folder, config, now, error.to_string(), damaged_at)
+            }
             Err(error) => Err(error),
         }
     }
@@ -190,18 +213,15 @@ impl Store {
         folder: &PartitionFolder,
         config: &LogConfig,
         now: WallMs,
-        error: &LogError,
+        reason: String,
+        damaged_at: Option<Offset>,
     ) -> Result<Opened, LogError> {
-        let reason = error.to_string();
         let checkpointed = self.checkpointed_end(&(folder.topic.clone(), folder.partition));
-        let damaged_at = match error {
-            LogError::Damaged { damage, .. } | LogError::Unreadable(damage) => Some(damage.offset),
-            _ => None,
-        };
         match self.directory.open_damaged_partition(folder, config.clone(), now) {
             Ok(log) => {
-                let complete = log.end_offset() >= checkpointed && Some(log.end_offset()) > damaged_at;
-                let severity = if complete { Severity::ReadOnly } else { Severity::TailLost };
+                let complete =
+                    log.end_offset() >= checkpointed && damaged_at.is_some_and(|at| at < log.end_offset());
+                let severity = if complete { Severity::ReadOnly } else { Severity::TailLost(checkpointed) };
                 Ok(Opened::Damaged { log, severity, reason })
             }
             Err(error) if error.reach() == Reach::Replica => Ok(Opened::Unusable { reason }),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use minikafka_model::{BrokerId, Mono};
+use minikafka_model::{BrokerId, Mono, Offset};
 
 use crate::leader::Leader;
 use crate::replica::{Context, Online, Role, eligible};
@@ -90,6 +90,17 @@ impl Online {
         if acknowledged < self.high_watermark || !has_epoch_start {
             return;
         }
+        self.propose_expansion(now, broker, acknowledged, out);
+    }
+
+    pub(crate) fn propose_expansion(
+        &mut self,
+        now: Mono,
+        broker: BrokerId,
+        acknowledged: Offset,
+        out: &mut Vec<Effect>,
+    ) {
+        let (Role::Leader(leader), context) = (&mut self.role, &self.context) else { return };
         let from = leader.isr.committed().clone();
         leader.isr.grow(broker);
         leader.isr_asked = now;

@@ -39,6 +39,8 @@ pub(crate) struct Leader {
     pub(crate) isr_asked: Mono,
     /// Why the last write found no room on the disk; none: it did.
     pub(crate) no_room: Option<String>,
+    /// On a read-only leader: the last epoch and log end of each follower.
+    pub(crate) reported_ends: BTreeMap<BrokerId, (Option<LeaderEpoch>, Offset)>,
 }
 
 impl Leader {
@@ -60,6 +62,7 @@ impl Leader {
             refusal_told: None,
             isr_asked: now,
             no_room: None,
+            reported_ends: BTreeMap::new(),
         }
     }
 

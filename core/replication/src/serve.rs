@@ -76,6 +76,7 @@ impl Online {
         if let Err(refused) = self.fence_follower(ask, out) {
             return FollowerAnswer::Refused(refused);
         }
+        self.consider_successor(now, ask, out);
         match self.place(ask.position, ask.last_epoch) {
             // A follower may hold the only copy of records that this log has lost.
             _ if self.has_lost_tail() => return FollowerAnswer::Refused(NotServed::Offline),

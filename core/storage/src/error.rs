@@ -88,7 +88,7 @@ pub enum LogError {
         wanted: u64,
     },
     /// Bytes below the recovery point are damaged or missing: the replica must get them from elsewhere.
-    #[error("the log is damaged below its recovery point {recovery_point}: {damage}")]
+    #[error("the log is damaged (recovery point {recovery_point}): {damage}")]
     Damaged {
         /// Everything below had been synced.
         recovery_point: Offset,

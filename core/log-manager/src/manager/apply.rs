@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, Delta, local_plan};
-use minikafka_model::{TopicId, TopicPartition, Uuid};
+use minikafka_model::{Offset, TopicId, TopicPartition, Uuid};
 use minikafka_replication::{Effect, PartitionFacts, Replica, brokers_of};
 use minikafka_storage::{Checkpoint, Log, LogConfig};
 
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
 use crate::event::{LogEvent, RepairStage};
 use crate::metadata::RegisteredImage;
-use crate::metadata_checkpoint::MetadataWentBack;
+use crate::metadata_checkpoint::{MetadataWentBack, fingerprint};
 use crate::runtime::{NewReplica, Runtime};
 use crate::store::{Inventory, Opened, Source};
 use crate::tasks::Garbage;
@@ -69,19 +69,26 @@ impl<H: Clone> LogManager<H> {
         let Inventory { clean, mut partitions, damaged, events, .. } = found;
         let begun = rt.now().mono;
         events.into_iter().for_each(|event| rt.emit(event));
-        let mut sources = Vec::new();
+        let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
+        let (mut sources, mut wiped_leaders) = (Vec::new(), Vec::new());
         let mut damaged_copies = BTreeMap::<_, Vec<_>>::new();
         for (at, state) in
             image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
         {
             let Some(topic) = image.topic_name(at.topic) else { continue };
             let name = (topic.to_string(), at.partition);
+            // An empty log that is elected would make the other replicas truncate everything.
+            let leads_next =
+                state.last_known_elr == Some(self.config.broker) || state.isr == [self.config.broker];
             let source = match partitions.get(&name).cloned() {
                 Some(folder) if self.store.holds(&folder, at.topic) => {
                     partitions.remove(&name);
                     Source::Existing(folder)
                 }
-                None if self.store.had_records(&name) && state.replicas.len() > 1 => Source::Missing,
+                None if state.replicas.len() > 1 && (self.store.had_log(&name) || (wiped && leads_next)) => {
+                    wiped_leaders.extend((!self.store.had_log(&name)).then_some((name, Some(Offset::ZERO))));
+                    Source::Missing
+                }
                 None if self.store.had_records(&name) => {
                     let reason =
                         "The directory of the only replica is missing; starting an empty log".to_owned();
@@ -95,12 +102,25 @@ impl<H: Clone> LogManager<H> {
                 damaged_copies.entry(at).or_default().push(copy.path.clone());
             }
         }
-        let all_known = partitions.values().filter_map(|it| it.topic_id).all(|id| image.topic(id).is_some());
-        lock(&self.metadata_checkpoint).check(&*self.store.disk, image.broker_epoch(), all_known)?;
+        lock(&self.metadata_checkpoint).check(
+            &*self.store.disk,
+            image.broker_epoch(),
+            fingerprint(&image),
+        )?;
+        // These entries tell the next start, too, that the logs are missing.
+        if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
+            self.directory_error(rt, &error);
+        }
+        for copy in
+            damaged.iter().filter(|it| !damaged_copies.values().flatten().any(|path| *path == it.path))
+        {
+            let reason = format!("{} belongs to no assigned replica and can be deleted", copy.path.display());
+            rt.emit(LogEvent::FileSetAside { reason });
+        }
         self.checkpoint_metadata(rt, &image);
 
         for at in damaged_copies.keys() {
-            self.set_stage(rt, *at, RepairStage::Copying, "found before the last restart");
+            self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
         }
         let leaving = partitions.into_keys().map(|name| (name, Departure::Stray)).collect();
         let mut logs =
@@ -120,7 +140,7 @@ impl<H: Clone> LogManager<H> {
         let changed: BTreeSet<TopicPartition> = plan.lead.keys().chain(plan.follow.keys()).copied().collect();
         let new = changed.iter().filter(|at| !logs.hosted.contains_key(at));
         let new: Vec<_> = new.map(|at| (*at, Source::New)).collect();
-        if !new.is_empty() || !delta.configs.is_empty() {
+        if !new.is_empty() || !plan.delete.is_empty() || !delta.configs.is_empty() {
             self.checkpoint_metadata(rt, &logs.image);
         }
         self.delete(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());

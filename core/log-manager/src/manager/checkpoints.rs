@@ -9,12 +9,15 @@ use minikafka_storage::{Checkpoint, LogError};
 
 use super::{Hosted, LogManager, State, lock};
 use crate::metadata::RegisteredImage;
+use crate::metadata_checkpoint::fingerprint;
 use crate::runtime::Runtime;
 
 impl<H: Clone> LogManager<H> {
     pub(super) fn checkpoint_metadata(&self, rt: &impl Runtime, image: &RegisteredImage) {
         let Some(offset) = image.offset() else { return };
-        if let Err(error) = lock(&self.metadata_checkpoint).save(&*self.store.disk, offset) {
+        if let Err(error) =
+            lock(&self.metadata_checkpoint).save(&*self.store.disk, offset, || fingerprint(image))
+        {
             self.directory_error(rt, &error);
         }
     }

@@ -1,5 +1,6 @@
 //! A log directory: whose it is, which partitions it holds, what its checkpoints say (Kafka semantics 3.5).
 
+mod log_start_checksum;
 mod names;
 
 use names::FolderKind;
@@ -183,7 +184,10 @@ impl LogDirectory {
         for checkpoint in Checkpoint::ALL {
             let file = path.join(checkpoint.file_name());
             let text = read_text(&**disk, &file)?;
-            let offsets = text.map_or(Ok(Offsets::new()), |text| offsets_from_text(&file, &text))?;
+            let offsets = text.as_ref().map_or(Ok(Offsets::new()), |text| offsets_from_text(&file, text))?;
+            if let (Checkpoint::LogStart, Some(text)) = (checkpoint, &text) {
+                log_start_checksum::verify(&**disk, &file, text)?;
+            }
             checkpoints.insert(checkpoint, CheckpointEntries { offsets, dirty: false });
         }
         contents.clean = take_clean_mark(&**disk, path)?;
@@ -404,7 +408,11 @@ impl LogDirectory {
         }
         if known.dirty {
             let path = self.path.join(checkpoint.file_name());
-            FileWrite { path, bytes: offsets_to_text(&known.offsets).into_bytes() }.run(&*self.disk)?;
+            let write = FileWrite { path, bytes: offsets_to_text(&known.offsets).into_bytes() };
+            if checkpoint == Checkpoint::LogStart {
+                log_start_checksum::record(&*self.disk, &write)?;
+            }
+            write.run(&*self.disk)?;
             known.dirty = false;
         }
         Ok(())

@@ -12,7 +12,7 @@ use super::read::each_header;
 use super::{Log, LogFolder, Opening};
 use crate::config::LogConfig;
 use crate::disk::{Disk, File};
-use crate::error::{LogError, unless_damaged};
+use crate::error::{At, DiskOp, LogError, unless_damaged};
 use crate::segment::Segment;
 
 impl Log {
@@ -32,7 +32,11 @@ impl Log {
         opening: Opening,
     ) -> Result<Log, LogError> {
         let dir = Arc::new(LogFolder::new(dir).read_only());
-        let Found { mut segments, extent } = Found::list(disk, &dir, &config)?;
+        let Found { mut segments, extent } = if disk.exists(&dir).at(DiskOp::List, &dir)? {
+            Found::list(disk, &dir, &config)?
+        } else {
+            Found { segments: Vec::new(), extent: None }
+        };
         let first = extent.iter().map(|extent| extent.first).chain(segments.first().map(|first| first.base));
         let first = first.min().unwrap_or(Offset::ZERO);
         if segments.is_empty() {
@@ -60,7 +64,9 @@ impl Log {
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.start = start;
         log.recovery_point = opening.recovery_point.unwrap_or(if opening.clean { end } else { Offset::ZERO });
-        if let Some((producers, _)) = unless_damaged(log.restore_producers(&log.segments, end, opening.now))?
+        if end > start
+            && let Some((producers, _)) =
+                unless_damaged(log.restore_producers(&log.segments, end, opening.now))?
         {
             log.producers = producers;
         }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 use minikafka_model::{Offset, WallMs};
 
 use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
@@ -273,6 +274,13 @@ impl Found {
         if let Some(offset) = find_wrong_epoch(&self.segments[0], &scans)? {
             scans = self.scan_from(first, config, recovery_point, Some(offset))?;
         }
+        if let Some(torn) = scans.last().and_then(|last| last.torn.clone())
+            && Some(torn.offset) < opening.high_watermark
+            && self.is_corruption(first + scans.len() - 1, &torn)?
+        {
+            let TornTail { path, position, offset, why, .. } = torn;
+            return Err(LogError::Damaged { recovery_point, damage: Damage { path, position, offset, why } });
+        }
         report.scanned_segments = scans.len();
         report.scanned_bytes = scans.iter().map(|scanned| scanned.end.position).sum();
         let mut end = scans.last().map_or(Offset::ZERO, |last| last.end.offset);
@@ -301,6 +309,16 @@ impl Found {
         let (epochs, epochs_changed) = recover_epochs(&self.segments, synced, first, &changes, report)?;
         self.repair(first, &scans, &dropped, report)?;
         Ok(Checked { segments: self.segments, end, epochs, epochs_changed })
+    }
+
+    /// Whether a bad batch lies in the middle of the log, where no interrupted write leaves one. Truncating
+    /// there would discard the intact records after it.
+    fn is_corruption(&self, index: usize, torn: &TornTail) -> Result<bool, LogError> {
+        let segment = &self.segments[index];
+        let header =
+            segment.log.read_bytes_at(torn.position, HEADER_BYTES).at(DiskOp::Read, &segment.path)?;
+        let complete = BatchHeader::parse_prefix(&header).is_ok_and(|it| it.size as u64 <= torn.bytes);
+        Ok(torn.bytes > 0 && (torn.batches_follow || (complete && index + 1 < self.segments.len())))
     }
 
     /// Scans the segments from index `first` up to the first torn one.
