@@ -17,25 +17,25 @@ pub use witnesses::{
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 pub mod raft {
-    tonic::include_proto!("minikafka.raft.v1");
+    include!("generated/minikafka.raft.v1.rs");
 }
 
 /// `minikafka.cluster.v1`: registration, heartbeats, ISR changes, admin commands and the metadata feed.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 pub mod cluster {
-    tonic::include_proto!("minikafka.cluster.v1");
+    include!("generated/minikafka.cluster.v1.rs");
 }
 
 /// `minikafka.replica.v1`: follower fetch.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 pub mod replica {
-    tonic::include_proto!("minikafka.replica.v1");
+    include!("generated/minikafka.replica.v1.rs");
 }
 
 /// `minikafka.witness.v1`: what a node knows, for whoever explains.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 pub mod witness {
-    tonic::include_proto!("minikafka.witness.v1");
+    include!("generated/minikafka.witness.v1.rs");
 }
 
 /// Level of the contracts, exchanged in every handshake. A peer of another level is refused by name.

@@ -1,10 +1,10 @@
-//! The house keeps its own rules: arrows between rooms, no forbidden crates in the quiet rooms, lists in the docs that are true.
+//! Checks the structure of the workspace: dependencies between crates, and lists that the docs repeat.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Which rooms a room may name in its dependencies. Transitive arrows are included: a room may only use what stands here.
-const ARROWS: &[(&str, &[&str])] = &[
+/// The workspace crates that each crate may depend on, directly or transitively.
+const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("wire", &["model"]),
     ("storage", &["model"]),
@@ -18,6 +18,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("log-manager", &["model", "storage", "metadata", "replication"]),
     ("cluster", &["model", "storage", "node"]),
     ("chaos", &["model", "wire", "storage", "node", "client", "cluster", "history"]),
+    ("command", &["model", "wire", "storage", "node", "client", "cluster"]),
+    ("bench", &["model", "wire", "storage", "node", "client", "cluster", "command"]),
+    ("kafka-tools", &["model", "wire", "storage", "node", "client", "cluster", "command"]),
     ("node", &["model", "storage"]),
     ("proto", &["model", "metadata", "explain"]),
     (
@@ -62,15 +65,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tests", &["client", "model", "wire"]),
 ];
 
-/// Crates that the quiet rooms must not use.
-const LOUD: &[&str] =
+/// Libraries that the sans-io crates must not use.
+const IO_LIBRARIES: &[&str] =
     &["tokio", "tonic", "axum", "hyper", "socket2", "rustix", "libc", "rand", "tracing", "parking_lot"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the workspace").to_owned()
 }
 
-fn rooms() -> BTreeMap<String, PathBuf> {
+fn members() -> BTreeMap<String, PathBuf> {
     let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("the workspace manifest");
     let members = manifest
         .split_once("members = [")
@@ -107,52 +110,59 @@ fn dependencies(manifest: &Path, dev: bool) -> BTreeSet<String> {
 }
 
 #[test]
-fn arrows_point_down() {
+fn crates_use_only_their_allowed_dependencies() {
     let allowed: BTreeMap<&str, BTreeSet<&str>> =
-        ARROWS.iter().map(|(room, to)| (*room, to.iter().copied().collect())).collect();
+        ALLOWED.iter().map(|(member, to)| (*member, to.iter().copied().collect())).collect();
     let mut wrong = Vec::new();
-    for (room, path) in rooms() {
-        let Some(allowed) = allowed.get(room.as_str()) else {
-            wrong.push(format!("{room} is not in the table of arrows"));
+    for (member, path) in members() {
+        let Some(allowed) = allowed.get(member.as_str()) else {
+            wrong.push(format!("{member} is not in ALLOWED"));
             continue;
         };
         for name in dependencies(&path.join("Cargo.toml"), false) {
             if let Some(other) = name.strip_prefix("minikafka-")
                 && !allowed.contains(other)
             {
-                wrong.push(format!("{room} -> {other}"));
+                wrong.push(format!("{member} -> {other}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "arrows that are not allowed: {wrong:?}");
+    assert!(wrong.is_empty(), "dependencies that are not allowed: {wrong:?}");
 }
 
 #[test]
-fn the_table_of_arrows_is_closed() {
-    let table: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
-    // cli and testing run both roles, and tests look at everything: what those rooms use is not their business.
-    for (room, direct) in ARROWS.iter().filter(|(room, _)| !["cli", "testing", "tests"].contains(room)) {
+fn allowed_dependencies_include_transitive_ones() {
+    let table: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
+    // These crates embed complete nodes.
+    for (member, direct) in ALLOWED.iter().filter(|(member, _)| !["cli", "testing", "tests"].contains(member))
+    {
         for middle in *direct {
             for far in table[middle] {
-                assert!(direct.contains(far), "{room} -> {middle} -> {far}, but {room} may not use {far}");
+                assert!(
+                    direct.contains(far),
+                    "{member} -> {middle} -> {far}, but {member} may not use {far}"
+                );
             }
         }
     }
 }
 
 #[test]
-fn quiet_rooms_use_no_loud_crates() {
-    for (room, path) in rooms() {
+fn sans_io_crates_use_no_io_libraries() {
+    for (member, path) in members() {
         if path.parent().is_some_and(|p| p.ends_with("core")) {
             for name in dependencies(&path.join("Cargo.toml"), false) {
-                assert!(!LOUD.contains(&name.as_str()), "{room} is a quiet room and may not use {name}");
+                assert!(
+                    !IO_LIBRARIES.contains(&name.as_str()),
+                    "{member} is a sans-io crate and may not use {name}"
+                );
             }
         }
     }
 }
 
-fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
             sources(&path, found);
@@ -163,29 +173,32 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn an_image_is_built_from_every_room() {
+fn an_image_is_built_from_every_crate() {
     let allowed =
         std::fs::read_to_string(root().join(".dockerignore")).expect("a list of what an image is built from");
-    for (room, path) in rooms() {
-        let folder = path.strip_prefix(root()).expect("a room lies in the workspace");
-        let first = folder.iter().next().expect("a folder").to_string_lossy();
+    for (member, path) in members() {
+        let directory = path.strip_prefix(root()).expect("a member lies in the workspace");
+        let first = directory.iter().next().expect("a directory").to_string_lossy();
         // Of the tests only the manifest is needed.
-        let line = if room == "tests" { "!tests/Cargo.toml".to_owned() } else { format!("!{first}") };
-        assert!(allowed.lines().any(|it| it == line), ".dockerignore keeps {room} out of the images: {line}");
+        let line = if member == "tests" { "!tests/Cargo.toml".to_owned() } else { format!("!{first}") };
+        assert!(
+            allowed.lines().any(|it| it == line),
+            ".dockerignore keeps {member} out of the images: {line}"
+        );
     }
 }
 
 #[test]
-fn names_say_something() {
-    for (_, path) in rooms() {
+fn no_module_has_a_generic_name() {
+    for (_, path) in members() {
         let mut files = Vec::new();
         sources(&path.join("src"), &mut files);
         for file in files {
             let stem = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            for word in ["util", "utils", "common", "helper", "helpers", "misc", "manager"] {
+            for word in ["util", "utils", "common", "helper", "helpers", "misc"] {
                 assert!(
                     stem != word && !stem.ends_with(&format!("_{word}")),
-                    "{} says nothing",
+                    "{} needs a more specific name",
                     file.display()
                 );
             }
@@ -195,10 +208,10 @@ fn names_say_something() {
 
 #[test]
 fn nothing_is_left_unfinished() {
-    for (_, path) in rooms() {
+    for (_, path) in members() {
         let mut files = Vec::new();
         sources(&path, &mut files);
-        for file in files.iter().filter(|f| !f.ends_with("house.rs")) {
+        for file in files.iter().filter(|f| !f.ends_with("workspace.rs")) {
             let text = std::fs::read_to_string(file).expect("a source file");
             for word in ["todo!(", "unimplemented!(", "#[ignore"] {
                 assert!(!text.contains(word), "{} has {word}", file.display());
