@@ -20,7 +20,7 @@ const ENTRY_BYTES: usize = 1 << 20;
 const PIECE: usize = 256 << 10;
 /// Word of what is committed comes at least this often.
 const PROGRESS: Duration = Duration::from_millis(500);
-/// A controller that has known no leader for so long sends its followers elsewhere.
+/// A controller that has lagged or known no leader for so long sends its followers elsewhere.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
 type Chunks = Sender<Result<MetadataChunk, tonic::Status>>;
@@ -118,10 +118,12 @@ impl Stream {
         Some(())
     }
 
-    /// The last committed offset, for as long as this controller hears from a leader: one that is cut off would speak of the past.
+    /// Sends the last committed offset, unless this controller lags: brokers take it as proof that their
+    /// metadata is current.
     async fn progress(&mut self, committed: MetadataOffset) -> Option<()> {
         let picture = self.shared.picture.load_full();
-        let Some(leader) = picture.quorum.leader else { return Some(()) };
+        let current = picture.caught_up && committed >= picture.quorum.committed;
+        let Some(leader) = picture.quorum.leader.filter(|_| current) else { return Some(()) };
         self.send(Body::Progress(Progress {
             committed: committed.0 - 1,
             active_controller: Some(leader.0),
@@ -132,14 +134,15 @@ impl Stream {
 
     async fn look_for_a_leader(&mut self) -> Option<()> {
         let picture = self.shared.picture.load_full();
-        if picture.quorum.leader.is_some() {
+        if picture.quorum.leader.is_some() && picture.caught_up {
             self.led = Instant::now();
             return Some(());
         }
         if self.led.elapsed() < LEADERLESS {
             return Some(());
         }
-        let text = format!("controller {} has heard of no leader for {LEADERLESS:?}", self.shared.id);
+        let text =
+            format!("controller {} has not been in sync with a leader for {LEADERLESS:?}", self.shared.id);
         self.refuse(ErrorCode::NotController, text).await
     }
 

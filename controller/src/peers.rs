@@ -26,7 +26,10 @@ const QUEUE: usize = 256;
 const RECONNECT: Duration = Duration::from_millis(50);
 /// How long one attempt to connect may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// A silent connection is probed after this, and given up after as much again: a stopped peer leaves TCP open.
+/// The response to a ping can queue behind entries or a snapshot on a slow link. A longer timeout would
+/// delay reconnecting after a network partition.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval between pings on a silent connection.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// HTTP/2 windows and frames wide enough for snapshots (measured: small ones cost a fifth and more).
 pub(crate) const WINDOW: u32 = 8 << 20;
@@ -134,7 +137,7 @@ impl Link {
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE)
+            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(2 * WINDOW)

@@ -94,7 +94,7 @@ impl RaftThread {
         let new = Arc::new(Picture::of(&self.engine, shared.clock.mono()));
         let old = shared.picture.swap(Arc::clone(&new));
         let role = |it: &Picture| {
-            (it.quorum.role, it.quorum.term, it.quorum.leader, it.active, it.blocked.is_some())
+            (it.quorum.role, it.quorum.term, it.quorum.leader, it.active, it.caught_up, it.blocked.is_some())
         };
         if role(&old) != role(&new) {
             shared.turns.send_modify(|turn| *turn += 1);

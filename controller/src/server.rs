@@ -40,6 +40,8 @@ use crate::witness::ControllerWitness;
 const KEEPALIVE: Duration = Duration::from_secs(2);
 /// The response to a ping can queue behind a large snapshot on a slow link.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The wait between attempts to open the metadata directory on a full disk.
+const OPEN_BACKOFF: Duration = Duration::from_millis(500);
 /// How much longer than Raft's transfer timeout a stop waits for a new leader.
 const HAND_OVER_MARGIN: Duration = Duration::from_secs(1);
 
@@ -100,6 +102,7 @@ pub type ControllerHandle = Controller;
 
 impl Controller {
     /// Starts a controller: returns once it listens. Whether there is a leader shows in [`Controller::wait_ready`].
+    /// On a full disk it blocks until there is space.
     ///
     /// # Errors
     /// What does not fit, with its name.
@@ -264,7 +267,19 @@ fn join(name: &str, thread: JoinHandle<()>) {
 fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let path = settings.directory.clone();
-    Engine::open(&disk, settings.engine(), rand::random(), clock.now()).map_err(|error| match error {
+    let mut reported = false;
+    let opened = loop {
+        match Engine::open(&disk, settings.engine(), rand::random(), clock.now()) {
+            Err(error) if error.is_resource_exhaustion() => {
+                if !std::mem::replace(&mut reported, true) {
+                    tracing::warn!("controller {} waits for space or file descriptors: {error}", settings.id);
+                }
+                std::thread::sleep(OPEN_BACKOFF);
+            }
+            opened => break opened,
+        }
+    };
+    opened.map_err(|error| match error {
         QuorumError::OtherCluster { found, configured } => {
             DirectoryProblem::OtherCluster { path, found, configured }.into()
         }

@@ -67,6 +67,8 @@ pub(crate) struct Picture {
     pub(crate) quorum: Status,
     /// It leads and decides.
     pub(crate) active: bool,
+    /// Whether its commit offset is the leader's.
+    pub(crate) caught_up: bool,
     /// Why the controller takes no part in the quorum.
     pub(crate) blocked: Option<String>,
     pub(crate) directory: DirectoryId,
@@ -82,6 +84,7 @@ impl Picture {
         Picture {
             quorum: engine.status(),
             active: engine.is_active(),
+            caught_up: engine.raft().is_caught_up(),
             blocked: engine.blocked(),
             directory: engine.directory_id(),
             stats: engine.stats(),

@@ -24,8 +24,14 @@ impl Raft {
             self.receiving = None;
             out.push(Effect::Event(RaftEvent::Following { leader: from, term }));
             let verified = MetadataOffset::ZERO;
-            self.following =
-                Some(Following { leader: from, heard: now, verified, sequence: 0, sent_at: Mono(0) });
+            self.following = Some(Following {
+                leader: from,
+                heard: now,
+                verified,
+                leader_committed: None,
+                sequence: 0,
+                sent_at: Mono(0),
+            });
         }
         if let Some(following) = &mut self.following {
             following.heard = now;
@@ -54,6 +60,7 @@ impl Raft {
             && sequence > following.sequence
         {
             (following.sequence, following.sent_at) = (sequence, sent_at);
+            following.leader_committed = Some(request.committed);
         }
         if let Some(conflict) = self.conflict(&request) {
             let answer = self.append_answer(self.verified(), Some(conflict), sequence, sent_at);

@@ -49,6 +49,8 @@ pub(crate) struct Following {
     pub(crate) heard: Mono,
     /// Up to here the log equals the leader's.
     pub(crate) verified: MetadataOffset,
+    /// The highest commit offset that the leader has announced.
+    pub(crate) leader_committed: Option<MetadataOffset>,
     pub(crate) sequence: u64,
     pub(crate) sent_at: Mono,
 }
@@ -427,6 +429,14 @@ impl Raft {
                 Err(RefusedProposal::NotLeader { leader: self.leader() })
             }
         }
+    }
+
+    /// Whether this node has a leader and has committed everything that the leader is known to have.
+    pub fn is_caught_up(&self) -> bool {
+        let announced = self.following.and_then(|following| following.leader_committed);
+        // A new leader's commit offset is stale until it has committed an entry of its own term.
+        self.view.term_before(self.committed) == Some(self.hard.term)
+            && (self.leads() || announced.is_some_and(|end| end <= self.committed))
     }
 
     /// Where the next entry goes.

@@ -78,6 +78,7 @@ impl Raft {
             && request.sequence > following.sequence
         {
             (following.sequence, following.sent_at) = (request.sequence, request.sent_at);
+            following.leader_committed = None;
         }
         let size = request.info.size;
         let (next_position, done) = if !heard {

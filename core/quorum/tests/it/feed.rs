@@ -1,7 +1,8 @@
 //! What the feed gives a broker at each position.
 
-use minikafka_model::{MetadataOffset, Term};
-use minikafka_quorum::{Cursor, Divergence, Next};
+use minikafka_model::{ControllerId, MetadataOffset, Term};
+use minikafka_quorum::{Cursor, Divergence, Input, Next};
+use minikafka_raft::{AppendRequest, Message};
 
 use crate::cluster::{Cluster, NO_SNAPSHOTS};
 
@@ -42,4 +43,28 @@ fn only_a_leader_with_a_current_majority_says_that_metadata_went_backwards() {
     cluster.engines.retain(|node, _| *node == leader);
     let ahead = Cursor { opened: cluster.now.mono, ..ahead };
     assert!(!cluster.run_until(|cluster| diverged(cluster, leader, ahead)));
+}
+
+#[test]
+fn a_follower_that_lags_or_has_no_leader_is_not_caught_up() {
+    let mut cluster = Cluster::new(3, NO_SNAPSHOTS);
+    let leader = cluster.leader().unwrap();
+    let (node, now) = ((leader + 1) % 3, cluster.now);
+    assert!(cluster.engines.values().all(|engine| engine.raft().is_caught_up()));
+    let follower = cluster.engines.get_mut(&node).unwrap();
+    let (term, start) = (follower.raft().term(), follower.raft().log_end());
+    let message = Message::AppendRequest(AppendRequest {
+        term,
+        start,
+        start_term: term,
+        entries: Vec::new(),
+        committed: start.next(),
+        sequence: u64::MAX,
+        sent_at: now.mono,
+    });
+    follower.handle(now, Input::Message { from: ControllerId(leader as i32), message }).unwrap();
+    assert!(!follower.raft().is_caught_up());
+    cluster.kill(leader);
+    cluster.kill(node);
+    assert!(cluster.run_until(|cluster| !cluster.engines[&((leader + 2) % 3)].raft().is_caught_up()));
 }
