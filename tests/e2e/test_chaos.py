@@ -1,0 +1,210 @@
+"""`minikafka chaos`: the cluster survives it, and its verdict reports real failures."""
+
+import contextlib
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import threading
+
+import confluent_kafka
+import pytest
+from cluster import BINARY, eventually
+
+KINDS = {
+    *("kill", "stop", "pause", "cut", "slow-disk", "restart-all", "restart-leader", "kill-leader"),
+    *("wipe", "damage-broker", "damage-controller"),
+}
+
+
+class Run:
+    """A running `minikafka chaos --json` and the events that it has printed."""
+
+    def __init__(self, process):
+        self.process = process
+        self.events = []
+        self.reader = threading.Thread(target=self.read)
+        self.reader.start()
+
+    def read(self):
+        for line in self.process.stdout:
+            print(line, end="")
+            self.events.append(json.loads(line))
+
+    def find(self, name):
+        return next((event for event in self.events if event["event"] == name), None)
+
+    def wait_for(self, name):
+        eventually(f"the event {name}", lambda: self.find(name) or not self.reader.is_alive(), 900)
+        assert self.find(name), self.events[-1:]
+        return self.find(name)
+
+    def interrupt(self):
+        self.process.send_signal(signal.SIGINT)
+
+    def verdict(self, outcome, exit_code):
+        verdict = self.wait_for("verdict")
+        assert (verdict["outcome"], self.process.wait(60)) == (outcome, exit_code), json.dumps(verdict)
+        return verdict
+
+
+def node_pids(directory):
+    pids = []
+    for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            if f"--config\0{directory}/".encode() in path.read_bytes():
+                pids.append(int(path.parent.name))
+    return pids
+
+
+@contextlib.contextmanager
+def chaos(directory, flags):
+    command = [BINARY, "chaos", "--json", "--data-dir", directory, *flags.split()]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        run = Run(process)
+        try:
+            yield run
+            assert node_pids(directory) == []
+        finally:
+            process.kill()
+            run.reader.join()
+
+
+def test_no_anomaly_under_every_kind_of_fault(tmp_path):
+    with chaos(tmp_path, "--seed 1 --faults 70 --writes 200000") as run:
+        verdict = run.verdict("passed", 0)
+    assert verdict["faults"] >= 70
+    assert set(verdict["faults_by_kind"]) == KINDS
+    assert verdict["acknowledged"] >= 200_000
+    assert verdict["verified"] >= 0.75 * verdict["acknowledged"]
+    assert min(verdict["expired"], verdict["reassignments"], verdict["topics_deleted"]) > 0
+    assert list(tmp_path.iterdir()) == []
+
+
+class ConfluentClients:
+    """An idempotent producer and a consumer on the three partitions of the topic `external`."""
+
+    def __init__(self, bootstrap):
+        self.sent = 0
+        self.acknowledged = [[], [], []]
+        self.consumed = [[], [], []]
+        common = {
+            "bootstrap.servers": bootstrap,
+            "reconnect.backoff.max.ms": 200,
+            "retry.backoff.max.ms": 200,
+            "log_level": 2,
+            "error_cb": self.on_error,
+        }
+        self.producer = confluent_kafka.Producer(
+            {**common, "enable.idempotence": True, "linger.ms": 0, "message.timeout.ms": 0}
+        )
+        reading = {"enable.auto.commit": False, "auto.offset.reset": "error", "check.crcs": True}
+        self.consumer = confluent_kafka.Consumer({**common, **reading, "group.id": "unused"})
+        self.consumer.assign([confluent_kafka.TopicPartition("external", index, 0) for index in range(3)])
+
+    def on_error(self, error):
+        assert not error.fatal(), error
+
+    def on_delivery(self, error, message):
+        assert error is None
+        self.acknowledged[message.partition()].append((message.offset(), int(message.value())))
+
+    def send(self):
+        for index in range(3):
+            self.producer.produce("external", str(self.sent), partition=index, on_delivery=self.on_delivery)
+        self.sent += 1
+
+    def poll(self):
+        self.producer.poll(0)
+        for message in self.consumer.consume(1000, 0.03):
+            if message.error():
+                pytest.fail(f"the consumer failed: {message.error()}")
+            self.consumed[message.partition()].append((message.offset(), int(message.value())))
+        return min(map(len, self.acknowledged + self.consumed))
+
+    def close(self):
+        self.consumer.close()
+
+
+def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
+    with chaos(tmp_path, "--seed 2 --combined --faults 50 --rate 200 --hold") as run:
+        with contextlib.closing(ConfluentClients(run.wait_for("ready")["bootstrap"])) as clients:
+            while run.reader.is_alive() and not run.find("recovered"):
+                clients.send()
+                clients.poll()
+            run.wait_for("recovered")
+            eventually("all records are delivered and read", lambda: clients.poll() >= clients.sent, 120)
+        run.interrupt()
+        assert set(run.verdict("passed", 0)["faults_by_kind"]) == KINDS
+    assert clients.sent > 100
+    values = list(range(clients.sent))
+    for acknowledged, consumed in zip(clients.acknowledged, clients.consumed, strict=True):
+        assert consumed == list(enumerate(values))
+        assert [value for _, value in acknowledged] == values
+        # librdkafka has no offset for a batch whose success it infers from the success of a later one.
+        assert [(offset, value) for offset, value in acknowledged if offset not in (value, None)] == []
+
+
+@pytest.mark.parametrize("flag", ["--acks 1", "--unclean-elections"])
+def test_weak_settings_lose_records_and_the_logs_are_kept(tmp_path, flag):
+    with chaos(tmp_path, f"{flag} --only kill-leader --faults 2 --rate 500") as run:
+        verdict = run.verdict("failed", 1)
+    lost = verdict["anomalies"]["lost"]
+    assert 0 < lost["count"] < verdict["acknowledged"]
+    assert ": offsets " in lost["examples"][0]
+    assert verdict["replicas_checked"] > 0
+    assert (verdict["anomalies"]["read_then_gone"]["count"] > 0) == (flag == "--unclean-elections")
+    directory = pathlib.Path(verdict["directory"])
+    assert lost["examples"][0] in (directory / "chaos.log").read_text()
+    assert (directory / "broker-1" / "server.log").stat().st_size > 0
+
+
+def test_ctrl_c_ends_with_a_verdict(tmp_path):
+    with chaos(tmp_path, "--only pause --duration 1h --rate 500") as run:
+        run.wait_for("fault")
+        assert len(node_pids(tmp_path)) == 6
+        run.interrupt()
+        assert run.verdict("passed", 0)["verified"] > 0
+
+
+def test_a_second_ctrl_c_is_no_pass(tmp_path):
+    with chaos(tmp_path, "--only slow-disk --duration 1h --rate 500") as run:
+        run.wait_for("fault")
+        os.kill(node_pids(tmp_path)[0], signal.SIGSTOP)
+        run.interrupt()
+        run.wait_for("stopping")
+        run.interrupt()
+        assert run.verdict("inconclusive", 130)["replicas_checked"] == 0
+
+
+def test_a_node_that_exits_fails_the_run(tmp_path):
+    with chaos(tmp_path, "--only slow-disk --duration 1h --rate 500") as run:
+        run.wait_for("ready")
+        os.kill(node_pids(tmp_path)[0], signal.SIGKILL)
+        assert "SIGKILL" in run.verdict("failed", 1)["node_exits"]["examples"][0]
+
+
+def test_a_cluster_that_does_not_serve_fails_the_run(tmp_path):
+    with chaos(tmp_path, "--recovery-timeout 1s -X max.connections=0") as run:
+        assert run.verdict("failed", 1)["recovery_failures"]["count"] == 1
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--acks 0", "--acks"),
+        ("--seed x", "--seed"),
+        ("--faults 0", "--faults"),
+        ("--rate 0", "--rate"),
+        ("--duration soon", "--duration"),
+        ("--only kill,flood", "damage-controller"),
+        ("-X min.insync.replica=2", "min.insync.replicas"),
+    ],
+)
+def test_bad_flags_start_nothing(tmp_path, flags, message):
+    command = [BINARY, "chaos", "--data-dir", tmp_path, *flags.split()]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert result.returncode == 2
+    assert message in result.stderr
+    assert list(tmp_path.iterdir()) == []
