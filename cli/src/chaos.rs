@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use minikafka_chaos::{Error, Event, Options, Outcome as RunOutcome};
+use minikafka_command::{Failure, Kind, Outcome};
 
 use crate::args::Chaos;
-use crate::failure::{Failure, Kind, Outcome};
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(60);
 

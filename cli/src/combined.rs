@@ -1,13 +1,14 @@
-//! A combined node: broker and controller in one process, one directory and one HTTP server.
+//! A combined node: a broker and a controller that share a process, a directory and an HTTP server.
 //!
-//! Start: lock of the directory, controller, broker, HTTP. Stop: the broker hands over and ends while its controller still serves, then the
-//! controller hands over and ends.
+//! The node locks the directory and then starts the controller, the broker and the HTTP server. The broker
+//! stops first, because its controlled shutdown needs the controller.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use minikafka_broker::{Broker, BrokerSettings};
+use minikafka_command::{Failure, Outcome};
 use minikafka_controller::{Controller, ControllerSettings};
 use minikafka_model::config::Resolved;
 use minikafka_node::{
@@ -15,12 +16,7 @@ use minikafka_node::{
 };
 use serde_json::{Value, json};
 
-use crate::failure::{Failure, Outcome};
-
-/// Runs a combined node until SIGTERM or SIGINT, or until one of its halves cannot go on.
-///
-/// # Errors
-/// Why it does not start, or cannot go on.
+/// Runs a combined node until SIGTERM or SIGINT, or until the broker or the controller fails.
 pub(crate) fn run(config: Resolved) -> Outcome {
     let config = Arc::new(config);
     let mut broker = BrokerSettings::from_config(Arc::clone(&config)).map_err(Failure::error)?;
@@ -58,8 +54,8 @@ pub(crate) fn run(config: Resolved) -> Outcome {
             return Err(Failure::error(error));
         }
     };
-    let told = ready_file.map_or(Ok(()), |path| node.write_ready_file(id, served.as_ref(), &path));
-    let failed = match told {
+    let written = ready_file.map_or(Ok(()), |path| node.write_ready_file(id, served.as_ref(), &path));
+    let failed = match written {
         Ok(()) => runtime.block_on(async {
             tokio::spawn(shutdown.clone().watch_signals());
             node.serve(id, &shutdown).await
@@ -74,7 +70,7 @@ pub(crate) fn run(config: Resolved) -> Outcome {
     failed.map_or(Ok(()), |why| Err(Failure::error(why)))
 }
 
-/// One lock for both halves where they live in one directory; else each takes its own.
+/// Takes one lock if both roles use the same directory. Otherwise each role locks its own.
 fn share_directory(
     broker: &mut BrokerSettings,
     controller: &mut ControllerSettings,
@@ -85,7 +81,7 @@ fn share_directory(
     let directory = &broker.log_dir;
     std::fs::create_dir_all(directory).map_err(|error| {
         Failure::error(format!(
-            "the data directory {} cannot be made (log.dirs): {error}",
+            "cannot create the data directory {} (log.dirs): {error}",
             directory.display()
         ))
     })?;
@@ -101,7 +97,7 @@ struct Node {
 
 impl Node {
     fn surface(&self, order: EventOrder) -> Arc<dyn Surface> {
-        Arc::new(CombinedSurface {
+        Arc::new(CombinedHandler {
             broker: self.broker.surface(),
             controller: self.controller.surface(),
             order,
@@ -122,7 +118,7 @@ impl Node {
         file.write(path).map_err(|error| error.to_string())
     }
 
-    /// Serves until the stop; gives back why a half could not go on, if that is how it ends.
+    /// Serves until shutdown. Returns the error if the broker or the controller fails first.
     async fn serve(&self, id: i32, shutdown: &Shutdown) -> Option<String> {
         let mut announced = false;
         loop {
@@ -131,11 +127,11 @@ impl Node {
                     announced = true;
                     match ready {
                         Ok(()) => tracing::info!("[KafkaRaftServer nodeId={id}] Kafka Server started"),
-                        Err(why) => return Some(format!("the broker cannot go on: {why}")),
+                        Err(why) => return Some(format!("the broker failed: {why}")),
                     }
                 }
-                why = self.broker.failed() => return Some(format!("the broker cannot go on: {why}")),
-                why = self.controller.failed() => return Some(format!("the controller cannot go on: {why}")),
+                why = self.broker.failed() => return Some(format!("the broker failed: {why}")),
+                why = self.controller.failed() => return Some(format!("the controller failed: {why}")),
                 () = shutdown.wait() => {
                     self.broker.controlled_shutdown().await;
                     return None;
@@ -144,25 +140,25 @@ impl Node {
         }
     }
 
-    /// The broker first: its controller half takes part in what that changes.
+    /// Stops the broker first, because the controller must process the resulting changes.
     fn stop(self) {
         self.broker.stop();
-        let handing = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        if let Ok(runtime) = handing {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        if let Ok(runtime) = runtime {
             runtime.block_on(self.controller.hand_over());
         }
         self.controller.stop();
     }
 }
 
-/// What both halves show, as one node.
-struct CombinedSurface {
+/// Serves the broker's and the controller's diagnostics as those of one node.
+struct CombinedHandler {
     broker: Arc<dyn Surface>,
     controller: Arc<dyn Surface>,
     order: EventOrder,
 }
 
-impl Surface for CombinedSurface {
+impl Surface for CombinedHandler {
     fn not_ready_because(&self) -> Vec<String> {
         let mut reasons = self.controller.not_ready_because();
         reasons.extend(self.broker.not_ready_because());
@@ -183,13 +179,13 @@ impl Surface for CombinedSurface {
     }
 
     fn config(&self) -> Value {
-        // Both halves were given the same file; the broker's form names the source of each value.
+        // Both roles have the same configuration, and the broker also reports the source of each value.
         self.broker.config()
     }
 
-    fn ask(&self, inquiry: Inquiry, words: BTreeMap<String, String>) -> Inquired {
-        // Either half asks all nodes; the broker's knows on which listener brokers speak to each other.
-        self.broker.ask(inquiry, words)
+    fn ask(&self, inquiry: Inquiry, params: BTreeMap<String, String>) -> Inquired {
+        // Either role can query all nodes, but only the broker knows the inter-broker listener.
+        self.broker.ask(inquiry, params)
     }
 
     fn metrics(&self, scrape: &mut Scrape) {
@@ -198,7 +194,7 @@ impl Surface for CombinedSurface {
     }
 }
 
-/// The fields of both; they have none in common.
+/// Merges two objects with disjoint fields.
 fn joined(one: Value, other: Value) -> Value {
     match (one, other) {
         (Value::Object(mut fields), Value::Object(others)) => {

@@ -1,35 +1,41 @@
-//! The `minikafka` command: `up` runs a cluster, `broker`, `controller` and `node` run one role of it, the rest asks a cluster over
-//! the Kafka protocol. Data goes to standard output, talk to standard error; exit codes are those of [`failure::Kind`].
+//! The `minikafka` command: parses arguments and runs a cluster, a node, a client command or a tool.
+//!
+//! Data goes to standard output and diagnostics to standard error. [`minikafka_command::Kind`] lists the exit
+//! codes.
 
 mod args;
-mod bench;
 mod chaos;
 mod combined;
 mod commands;
 mod container;
-mod failure;
-mod kafka_tools;
 mod role;
 mod up;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use minikafka_command::Outcome;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
 use crate::args::{Arguments, Cluster, Command, Log};
-use crate::failure::Outcome;
 
 fn main() -> ExitCode {
     minikafka_node::raise_malloc_thresholds();
-    if let Some(code) = kafka_tools::run(std::env::args_os().map(|word| word.to_string_lossy().into_owned()))
+    if let Some(code) =
+        minikafka_kafka_tools::run(std::env::args_os().map(|word| word.to_string_lossy().into_owned()))
     {
         return code;
     }
     let arguments = Arguments::parse();
     let output = arguments.command.output();
-    // A container ends as its node ended.
-    if let Command::Container(asked) = &arguments.command {
-        return container::run(asked).map_or_else(|failure| failure.report(output), ExitCode::from);
+    // A node configures its own logging. Other commands log only warnings about the client configuration.
+    if !matches!(arguments.command, Command::Broker(_) | Command::Controller(_) | Command::Node(_)) {
+        log_config_warnings();
+    }
+    // A container exits with its node's exit code.
+    if let Command::Container(args) = &arguments.command {
+        return container::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
     match run(&arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
@@ -37,28 +43,39 @@ fn main() -> ExitCode {
     }
 }
 
+fn log_config_warnings() {
+    let stderr = tracing_subscriber::fmt::layer()
+        .with_writer(std::io::stderr)
+        .without_time()
+        .with_target(false)
+        .with_ansi(false);
+    let filter = Targets::new().with_target("minikafka_client::config", tracing::Level::WARN);
+    tracing_subscriber::registry().with(stderr).with(filter).init();
+}
+
 fn run(command: &Command) -> Outcome {
     match command {
-        Command::Up(asked) => up::run(asked),
-        Command::Broker(asked) => role::broker(asked),
-        Command::Controller(asked) => role::controller(asked),
-        Command::Node(asked) => role::node(asked),
-        Command::Container(asked) => container::run(asked).map(drop),
-        Command::Health(asked) => commands::health(asked),
-        Command::Explain(asked) => commands::explain(asked),
-        Command::Topic(asked) => commands::topic(asked),
-        Command::Leader(asked) => commands::leader(asked),
-        Command::Configs(asked) => commands::configs(asked),
-        Command::Quorum(asked) => commands::quorum(asked),
-        Command::Offsets(asked) => commands::offsets(asked),
-        Command::LogDirs(asked) => commands::log_dirs(asked),
-        Command::Features(asked) => commands::features(asked),
-        Command::Produce(asked) => commands::produce(asked),
-        Command::Consume(asked) => commands::consume(asked),
-        Command::Cluster(Cluster::Info(asked)) => commands::info(asked),
-        Command::ApiVersions(asked) => commands::api_versions(asked),
-        Command::Log(Log::Dump(asked)) => commands::log_dump(asked),
-        Command::Chaos(asked) => chaos::run(asked),
-        Command::Bench(asked) => bench::run(asked),
+        Command::Up(args) => up::run(args),
+        Command::Broker(args) => role::broker(args),
+        Command::Controller(args) => role::controller(args),
+        Command::Node(args) => role::node(args),
+        Command::Container(args) => container::run(args).map(drop),
+        Command::Health(args) => commands::health(args),
+        Command::Explain(args) => commands::explain(args),
+        Command::Topic(args) => commands::topic(args),
+        Command::Leader(args) => commands::leader(args),
+        Command::Configs(args) => commands::configs(args),
+        Command::Quorum(args) => commands::quorum(args),
+        Command::Offsets(args) => commands::offsets(args),
+        Command::LogDirs(args) => commands::log_dirs(args),
+        Command::Features(args) => commands::features(args),
+        Command::Produce(args) => commands::produce(args),
+        Command::Consume(args) => commands::consume(args),
+        Command::Cluster(Cluster::Info(args)) => commands::info(args),
+        Command::ApiVersions(args) => commands::api_versions(args),
+        Command::Log(Log::Dump(args)) => commands::log_dump(args),
+        Command::Completions { shell } => commands::completions(*shell),
+        Command::Chaos(args) => chaos::run(args),
+        Command::Bench(args) => minikafka_bench::run(args),
     }
 }

@@ -1,43 +1,46 @@
-//! One role in the foreground: the same code whether a person, a container or `up` starts it.
+//! Runs a broker, a controller or a combined node in the foreground.
 
 use std::sync::Arc;
 
+use minikafka_command::{Failure, Outcome};
 use minikafka_model::config::{Resolved, Roles};
 use minikafka_node::{LogFormat, load_config};
 
 use crate::args::Role;
-use crate::failure::{Failure, Outcome};
 
 /// `minikafka broker`.
-pub(crate) fn broker(asked: &Role) -> Outcome {
-    let config = begin(asked, Roles { broker: true, controller: false })?;
+pub(crate) fn broker(args: &Role) -> Outcome {
+    let config = initialize(args, Roles { broker: true, controller: false })?;
     minikafka_broker::run(Arc::new(config)).map_err(Failure::error)
 }
 
 /// `minikafka controller`.
-pub(crate) fn controller(asked: &Role) -> Outcome {
-    let config = begin(asked, Roles { broker: false, controller: true })?;
+pub(crate) fn controller(args: &Role) -> Outcome {
+    let config = initialize(args, Roles { broker: false, controller: true })?;
     minikafka_controller::run(config).map_err(Failure::error)
 }
 
 /// `minikafka node`.
-pub(crate) fn node(asked: &Role) -> Outcome {
-    crate::combined::run(begin(asked, Roles { broker: true, controller: true })?)
+pub(crate) fn node(args: &Role) -> Outcome {
+    crate::combined::run(initialize(args, Roles { broker: true, controller: true })?)
 }
 
-/// Ties the process to its supervisor, loads the configuration and says what it is.
-fn begin(asked: &Role, roles: Roles) -> Outcome<Resolved> {
+/// Ties the process to its supervisor, and loads and logs the configuration.
+fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
     minikafka_node::exit_on_panic();
-    if let Some(supervisor) = asked.supervisor {
+    if let Some(supervisor) = args.supervisor {
         minikafka_node::end_with_parent(supervisor).map_err(Failure::error)?;
     }
-    let loaded = load_config(Some(&asked.config), std::env::vars(), &asked.set)
+    // `env::vars` would panic on a variable that is not UTF-8.
+    let env = std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
+    let loaded = load_config(Some(&args.config), env, &args.set)
         .map_err(|problems| Failure::usage(problems.0.join("\n       ")))?;
     let config = loaded.resolved;
     if config.roles() != roles {
         return Err(Failure::usage(format!(
             "{}: process.roles={} is run by `minikafka {}`",
-            asked.config.display(),
+            args.config.display(),
             config.text("process.roles").unwrap_or_default(),
             command_for(config.roles())
         )));

@@ -1,4 +1,4 @@
-//! `log dump` on folders that Apache Kafka wrote.
+//! Runs `log dump` on files that Apache Kafka wrote.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -12,9 +12,9 @@ fn dump(words: &[&str], file: &Path) -> Output {
         .expect("the command runs")
 }
 
-fn find(folder: &Path, suffix: &str) -> Option<PathBuf> {
+fn find(directory: &Path, suffix: &str) -> Option<PathBuf> {
     let mut entries: Vec<PathBuf> =
-        std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path()).collect();
+        std::fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path()).collect();
     entries.sort();
     entries.iter().find_map(|path| {
         if path.is_dir() {
@@ -32,7 +32,7 @@ fn disk() -> PathBuf {
 }
 
 #[test]
-fn a_log_of_kafkas_is_told_in_its_words_and_as_json() {
+fn a_kafka_segment_is_dumped_as_text_and_json() {
     let file = find(&disk(), ".log").expect("a log that Kafka wrote");
     let text = dump(&["--records"], &file);
     let stdout = String::from_utf8_lossy(&text.stdout);
@@ -52,8 +52,8 @@ fn a_log_of_kafkas_is_told_in_its_words_and_as_json() {
 fn what_is_missing_or_unknown_has_its_exit_code() {
     let missing = dump(&[], Path::new("/nowhere/00000000000000000000.log"));
     assert_eq!(missing.status.code(), Some(3), "{}", String::from_utf8_lossy(&missing.stderr));
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("cat.jpg");
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("cat.jpg");
     std::fs::write(&file, "a cat").expect("written");
     let unknown = dump(&[], &file);
     assert_eq!(unknown.status.code(), Some(2), "{}", String::from_utf8_lossy(&unknown.stderr));

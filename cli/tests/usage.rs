@@ -1,4 +1,4 @@
-//! The command line from outside: exit codes and what stands on which stream.
+//! Tests exit codes and the use of standard output and standard error.
 
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
@@ -42,13 +42,13 @@ fn wrong_usage_is_2() {
     ] {
         let output = minikafka(words);
         assert_eq!(output.status.code(), Some(2), "{words:?}: {}", stderr(&output));
-        assert!(output.stdout.is_empty(), "{words:?}: talk belongs on standard error");
+        assert!(output.stdout.is_empty(), "{words:?}: diagnostics belong on standard error");
         assert!(!output.stderr.is_empty(), "{words:?}");
     }
 }
 
 #[test]
-fn a_variable_of_the_node_beside_us_asks_for_nothing() {
+fn the_http_variable_does_not_require_trace() {
     let address = format!("127.0.0.1:{}", free_port());
     let output = Command::new(env!("CARGO_BIN_EXE_minikafka"))
         .args(["produce", "t", "-b", &address, "--timeout", "300ms"])
@@ -60,13 +60,13 @@ fn a_variable_of_the_node_beside_us_asks_for_nothing() {
 }
 
 #[test]
-fn an_unknown_client_key_is_answered_with_its_neighbour() {
+fn a_misspelled_client_key_gets_a_suggestion() {
     let output = minikafka(&["topic", "list", "-X", "linger.msec=1"]);
     assert!(stderr(&output).contains("did you mean linger.ms"), "{}", stderr(&output));
 }
 
 #[test]
-fn nobody_there_is_4_and_names_the_address() {
+fn an_unreachable_broker_is_4_and_names_the_address() {
     let address = format!("127.0.0.1:{}", free_port());
     for command in [
         &["topic", "list"][..],
@@ -83,7 +83,7 @@ fn nobody_there_is_4_and_names_the_address() {
 }
 
 #[test]
-fn failures_are_json_where_answers_are() {
+fn json_output_applies_to_errors() {
     let address = format!("127.0.0.1:{}", free_port());
     let output = minikafka(&["topic", "list", "-b", &address, "-o", "json"]);
     let error: serde_json::Value = serde_json::from_str(&stderr(&output)).expect("one JSON object");
@@ -92,10 +92,10 @@ fn failures_are_json_where_answers_are() {
 }
 
 #[test]
-fn somebody_who_does_not_speak_kafka_is_not_waited_for_long() {
+fn an_unresponsive_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    // Takes connections, and never answers.
+    // The listener accepts connections but never responds.
     let output = minikafka(&["topic", "list", "-b", &address, "--timeout", "1s"]);
     assert_eq!(output.status.code(), Some(4), "{}", stderr(&output));
     assert!(stderr(&output).contains(&address), "{}", stderr(&output));
@@ -103,8 +103,8 @@ fn somebody_who_does_not_speak_kafka_is_not_waited_for_long() {
 
 #[test]
 fn up_names_a_port_in_use_and_makes_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().join("data");
     let (base, _held) = base_with_second_broker_port_taken();
     let output = minikafka(&["up", "--base-port", &base.to_string(), "--data-dir", &data.to_string_lossy()]);
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
@@ -124,8 +124,8 @@ fn base_with_second_broker_port_taken() -> (u16, TcpListener) {
 
 #[test]
 fn up_names_every_bad_setting_and_makes_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().join("data");
     let words =
         ["up", "--data-dir", &data.to_string_lossy(), "-X", "min.insync.replica=2", "-X", "num.partitions=x"];
     let output = minikafka(&words);
@@ -141,25 +141,26 @@ fn up_names_every_bad_setting_and_makes_nothing() {
 }
 
 #[test]
-fn up_touches_nothing_of_somebody_else() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let cat = folder.path().join("cat.jpg");
+fn up_leaves_unrelated_files_alone() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let cat = directory.path().join("cat.jpg");
     std::fs::write(&cat, "a cat").expect("written");
-    let output = minikafka(&["up", "--fresh", "--data-dir", &folder.path().to_string_lossy()]);
+    let output = minikafka(&["up", "--fresh", "--data-dir", &directory.path().to_string_lossy()]);
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     assert!(stderr(&output).contains("cat.jpg"), "{}", stderr(&output));
     assert!(cat.exists());
 }
 
-/// The text and the exit code of cases 091 and 092 of the recorded tools, by either way to a tool.
+/// Checks cases 091 and 092 of `tests/oracle/cli`, as a subcommand and through a link.
 #[test]
 fn kafkas_tools_go_by_their_names() {
     let output = minikafka(&["kafka-topics.sh", "--list"]);
     assert_eq!(output.status.code(), Some(1));
-    let text = "--bootstrap-server must be specified\njava.lang.IllegalArgumentException: --bootstrap-server must be specified\n\n";
+    let text = "--bootstrap-server must be specified\njava.lang.IllegalArgumentException: \
+        --bootstrap-server must be specified\n\n";
     assert_eq!(stderr(&output), text);
-    let folder = tempfile::tempdir().expect("a folder");
-    let link = folder.path().join("kafka-topics.sh");
+    let directory = tempfile::tempdir().expect("a directory");
+    let link = directory.path().join("kafka-topics.sh");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_minikafka"), &link).expect("a link");
     let output = Command::new(&link).args(["--list", "--nosuch"]).output().expect("the tool runs");
     assert_eq!(output.status.code(), Some(1));
@@ -167,7 +168,7 @@ fn kafkas_tools_go_by_their_names() {
 }
 
 #[test]
-fn the_lab_names_its_tools_shortly() {
+fn tools_run_by_short_name_and_by_class() {
     let address = format!("127.0.0.1:{}", free_port());
     let output = minikafka(&["kafka-cli.sh", "topics", "--create"]);
     assert!(stderr(&output).starts_with("Missing required argument \"[topic]\"\n"), "{}", stderr(&output));

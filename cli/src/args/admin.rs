@@ -1,16 +1,17 @@
-//! The commands that administer a cluster beyond its topics.
+//! Arguments of the administration commands.
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use minikafka_command::{Connection, duration, key_and_value};
 
-use super::{Connection, Place, duration, key_and_value, place};
+use super::values::{Assignment, Position, TopicName, TopicNames, assignment, position};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Leader {
-    /// Hold elections
+    /// Trigger leader elections
     Elect(LeaderElect),
-    /// The leader epochs of a partition and where each began
+    /// List the leader epochs of a partition with their offset ranges
     History(LeaderHistory),
 }
 
@@ -19,37 +20,37 @@ pub(crate) enum Leader {
   minikafka leader elect orders
   minikafka leader elect orders --partition 0 --type unclean
   minikafka leader elect --all")]
+#[command(group(ArgGroup::new("target").args(["positional", "flag", "all"]).required(true).multiple(true)))]
 pub(crate) struct LeaderElect {
-    /// Topics
-    #[arg(required_unless_present = "all")]
-    pub(crate) topics: Vec<String>,
-    /// Every partition where an election is due
+    #[command(flatten)]
+    pub(crate) topics: TopicNames,
+    /// Select every partition that needs an election
     #[arg(long, conflicts_with = "topics")]
     pub(crate) all: bool,
-    /// Only this partition; may be repeated (all)
+    /// Partition number; may be repeated [default: all]
     #[arg(short, long, value_name = "N", requires = "topics")]
     pub(crate) partition: Vec<i32>,
-    /// Which replica shall lead
+    /// Election type
     #[arg(long = "type", value_enum, default_value_t = Election::Preferred)]
     pub(crate) election: Election,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
-/// Which replica shall lead.
+/// The type of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Election {
-    /// The first of the replicas, if it is in sync
+    /// Elect the first assigned replica if it is in sync
     Preferred,
-    /// Any living one, where there is no leader: what it does not have is lost
+    /// Elect any live replica if there is no leader; records that it lacks are lost
     Unclean,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaderHistory {
-    /// The topic
-    pub(crate) topic: String,
-    /// The partition
+    #[command(flatten)]
+    pub(crate) topic: TopicName,
+    /// Partition number
     #[arg(short, long, value_name = "N", default_value_t = 0)]
     pub(crate) partition: i32,
     #[command(flatten)]
@@ -58,25 +59,25 @@ pub(crate) struct LeaderHistory {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Configs {
-    /// Tell configs, and where each value comes from
+    /// Show config values and their sources
     Describe(ConfigsDescribe),
-    /// Give configs a value of their own
+    /// Set config overrides
     Set(ConfigsSet),
-    /// Take own values away, so that the next place counts
+    /// Remove config overrides
     Unset(ConfigsUnset),
 }
 
-/// Whose configs.
+/// The topic or brokers that a config command applies to.
 #[derive(Debug, Clone, Args)]
-#[group(required = true, multiple = false)]
-pub(crate) struct Whose {
-    /// Of a topic
+#[group(id = "entity", multiple = false)]
+pub(crate) struct ConfigEntity {
+    /// Select a topic; the name may also be given as the first argument
     #[arg(long, value_name = "NAME")]
     pub(crate) topic: Option<String>,
-    /// Of one broker
+    /// Select one broker
     #[arg(long, value_name = "ID")]
     pub(crate) broker: Option<i32>,
-    /// Of all brokers
+    /// Select the cluster-wide broker defaults
     #[arg(long)]
     pub(crate) all_brokers: bool,
 }
@@ -86,9 +87,12 @@ pub(crate) struct Whose {
   minikafka configs describe --topic orders
   minikafka configs describe --broker 1 --all")]
 pub(crate) struct ConfigsDescribe {
+    /// Topic name, instead of --topic
+    #[arg(value_name = "TOPIC", conflicts_with = "entity")]
+    pub(crate) positional: Option<String>,
     #[command(flatten)]
-    pub(crate) whose: Whose,
-    /// Built-in defaults too
+    pub(crate) entity: ConfigEntity,
+    /// Include built-in defaults
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]
@@ -97,15 +101,15 @@ pub(crate) struct ConfigsDescribe {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  minikafka configs set --topic orders min.insync.replicas=2
+  minikafka configs set orders min.insync.replicas=2
   minikafka configs set --all-brokers num.replica.fetchers=4")]
 pub(crate) struct ConfigsSet {
     #[command(flatten)]
-    pub(crate) whose: Whose,
-    /// What to set
-    #[arg(required = true, value_name = "KEY=VALUE", value_parser = key_and_value)]
-    pub(crate) values: Vec<(String, String)>,
-    /// Check only, change nothing
+    pub(crate) entity: ConfigEntity,
+    /// Configs to set
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    pub(crate) values: Vec<String>,
+    /// Validate the request without applying it
     #[arg(long)]
     pub(crate) validate_only: bool,
     #[command(flatten)]
@@ -115,11 +119,11 @@ pub(crate) struct ConfigsSet {
 #[derive(Debug, Args)]
 pub(crate) struct ConfigsUnset {
     #[command(flatten)]
-    pub(crate) whose: Whose,
-    /// What to take away
+    pub(crate) entity: ConfigEntity,
+    /// Configs to remove
     #[arg(required = true, value_name = "KEY")]
     pub(crate) keys: Vec<String>,
-    /// Check only, change nothing
+    /// Validate the request without applying it
     #[arg(long)]
     pub(crate) validate_only: bool,
     #[command(flatten)]
@@ -128,14 +132,14 @@ pub(crate) struct ConfigsUnset {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Quorum {
-    /// Who leads the controllers, and what is committed
-    Status(QuorumAsked),
-    /// How far each member has come, and when it was last heard of
-    Replication(QuorumAsked),
+    /// Show the quorum leader and the committed offset
+    Status(QuorumArgs),
+    /// Show the lag and the last fetch time of each member
+    Replication(QuorumArgs),
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct QuorumAsked {
+pub(crate) struct QuorumArgs {
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -145,40 +149,39 @@ pub(crate) struct QuorumAsked {
   minikafka offsets orders
   minikafka offsets orders --at @1793612345000")]
 pub(crate) struct Offsets {
-    /// Topics (all)
-    pub(crate) topics: Vec<String>,
-    /// Only the offset of this place: beginning, end, -N for N before the end, or @MS for a time
-    #[arg(long, value_name = "PLACE", value_parser = place, allow_hyphen_values = true)]
-    pub(crate) at: Option<Place>,
+    #[command(flatten)]
+    pub(crate) topics: TopicNames,
+    /// Look up one position: beginning, end, -N (N records before the end) or @MS (a Unix time)
+    #[arg(long, value_name = "POSITION", value_parser = position, allow_hyphen_values = true)]
+    pub(crate) at: Option<Position>,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LogDirs {
-    /// Only this broker; may be repeated (all)
+    /// Broker id; may be repeated [default: all]
     #[arg(long, value_name = "ID")]
     pub(crate) broker: Vec<i32>,
-    /// The replicas of this topic one by one; may be repeated
-    #[arg(long, value_name = "NAME")]
-    pub(crate) topic: Vec<String>,
+    #[command(flatten)]
+    pub(crate) topics: TopicNames,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
-/// Tell the feature levels of the cluster, or change them.
+/// Show or change the feature levels of the cluster
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka features
   minikafka features eligible.leader.replicas.version=1")]
 pub(crate) struct Features {
-    /// A level to change to; 0 switches a feature off
+    /// New feature level; 0 disables the feature
     #[arg(value_name = "NAME=LEVEL", value_parser = key_and_level)]
     pub(crate) levels: Vec<(String, i16)>,
-    /// Allow to go down, where nothing is lost
+    /// Allow downgrades that lose no metadata
     #[arg(long, requires = "levels")]
     pub(crate) downgrade: bool,
-    /// Check only, change nothing
+    /// Validate the request without applying it
     #[arg(long, requires = "levels")]
     pub(crate) validate_only: bool,
     #[command(flatten)]
@@ -190,30 +193,30 @@ pub(crate) struct Features {
   minikafka topic alter orders --partitions 6
   minikafka topic alter ledger --partitions 3 --assignment 3:1:2")]
 pub(crate) struct TopicAlter {
-    /// Its name
-    pub(crate) name: String,
-    /// How many partitions it shall have
+    #[command(flatten)]
+    pub(crate) topic: TopicName,
+    /// New total number of partitions
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(crate) partitions: i32,
-    /// Replicas of the new partitions by hand: brokers with colons between, partitions with commas between
-    #[arg(long, value_name = "1:2:3,..", value_parser = super::assignment)]
-    pub(crate) assignment: Option<super::Assignment>,
-    /// Check only, change nothing
+    /// Broker ids of the new partitions; colons separate replicas and commas separate partitions
+    #[arg(long, value_name = "1:2:3,..", value_parser = assignment)]
+    pub(crate) assignment: Option<Assignment>,
+    /// Validate the request without applying it
     #[arg(long)]
     pub(crate) validate_only: bool,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
-/// Tell leader, replicas and ISR of every partition, and then every change, until Ctrl-C.
+/// Print changes of leaders, replicas and ISRs until Ctrl-C (all topics by default)
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka topic watch orders
   minikafka topic watch orders -o json | tee changes.jsonl")]
 pub(crate) struct TopicWatch {
-    /// Topics (all)
-    pub(crate) names: Vec<String>,
-    /// How often to look
+    #[command(flatten)]
+    pub(crate) topics: TopicNames,
+    /// Polling interval
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "250ms")]
     pub(crate) every: Duration,
     /// Stop after this time
@@ -225,5 +228,8 @@ pub(crate) struct TopicWatch {
 
 fn key_and_level(text: &str) -> Result<(String, i16), String> {
     let (name, level) = key_and_value(text)?;
-    level.parse().map(|level| (name, level)).map_err(|_| "a level is a number, 0 switches off".to_owned())
+    level
+        .parse()
+        .map(|level| (name, level))
+        .map_err(|_| "the level must be a number; 0 disables the feature".to_owned())
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
 use minikafka_chaos::FaultKind;
-
-use super::{duration, key_and_value};
+use minikafka_command::{duration, key_and_value};
 
 /// Inject faults into a temporary local cluster and check that no acknowledged record is lost
 ///
@@ -66,7 +65,7 @@ pub(crate) struct Chaos {
     /// Run the nodes with another minikafka executable
     #[arg(long, value_name = "FILE")]
     pub(crate) program: Option<PathBuf>,
-    /// A configuration key for all nodes
+    /// Set a config on all nodes
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
     /// Print one JSON object per line; the last one is the verdict

@@ -1,23 +1,31 @@
-//! The command line.
+//! Command-line arguments. Doc comments in this module are the help text.
 
 mod admin;
 mod chaos;
 mod explain;
+mod values;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Parser, Subcommand};
+use clap_complete::Shell;
+use minikafka_bench::Bench;
+use minikafka_command::{Connection, Output, duration, key_and_value};
 
-use crate::bench::Bench;
 pub(crate) use admin::{
-    Configs, ConfigsDescribe, Election, Features, Leader, LeaderElect, LeaderHistory, LogDirs, Offsets,
-    Quorum, TopicAlter, TopicWatch, Whose,
+    ConfigEntity, Configs, ConfigsDescribe, Election, Features, Leader, LeaderElect, LeaderHistory, LogDirs,
+    Offsets, Quorum, TopicAlter, TopicWatch,
 };
 pub(crate) use chaos::Chaos;
-pub(crate) use explain::{Beside, Explain};
+pub(crate) use explain::{Explain, LocalNode};
+pub(crate) use values::Position;
+use values::{Assignment, TopicName, TopicNames, assignment, position};
 
-/// A mini Kafka cluster that speaks Kafka's protocol and says why.
+/// The default HTTP address of a node in a container, which its health check uses.
+pub(crate) const CONTAINER_HTTP: &str = "127.0.0.1:9644";
+
+/// A small Kafka-compatible cluster that explains why writes fail
 #[derive(Debug, Parser)]
 #[command(
     name = "minikafka",
@@ -33,7 +41,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a whole cluster on this machine and watch over it until Ctrl-C
+    /// Run a local cluster until Ctrl-C
     Up(Up),
     /// Run one broker in the foreground
     Broker(Role),
@@ -41,9 +49,9 @@ pub(crate) enum Command {
     Controller(Role),
     /// Run a combined node, broker and controller in one process, in the foreground
     Node(Role),
-    /// Run the node that a container's environment describes, as its process 1
+    /// Run a node as a container's entry point, configured by environment variables
     Container(Container),
-    /// Ask the node on this machine whether it is ready, and why not
+    /// Check whether a local node is ready (exit code 10 if it is not)
     Health(Health),
     Explain(Explain),
     /// Create, list, describe, watch, alter and delete topics
@@ -51,41 +59,52 @@ pub(crate) enum Command {
     Topic(Topic),
     /// Write the lines of standard input to a topic
     Produce(Produce),
-    /// Read records of a topic
+    /// Read records from a topic
     Consume(Consume),
-    /// Elections, and the leaders of the past
+    /// Elect partition leaders and show their history
     #[command(subcommand)]
     Leader(Leader),
-    /// Configs of topics and brokers
+    /// Show and change topic and broker configs
     #[command(subcommand)]
     Configs(Configs),
-    /// The controller quorum
+    /// Inspect the controller quorum
     #[command(subcommand)]
     Quorum(Quorum),
-    /// Where the partitions of topics begin and end
+    /// Show the start and end offsets of partitions (all topics by default)
     Offsets(Offsets),
-    /// The log directories of the brokers and what lies in them
+    /// Show the disk usage of each broker, or of each replica of the given topics
     LogDirs(LogDirs),
     Features(Features),
-    /// What the cluster consists of
+    /// Inspect the cluster
     #[command(subcommand)]
     Cluster(Cluster),
-    /// What each broker offers of the Kafka protocol
+    /// List the Kafka API versions that each broker supports
     ApiVersions(ApiVersions),
-    /// Look into the files of a log directory
+    /// Inspect the files of a log directory
     #[command(subcommand)]
     Log(Log),
-    /// Measure a cluster
+    /// Run benchmarks
     #[command(subcommand)]
     Bench(Bench),
     Chaos(Chaos),
+    /// Print a shell completion script
+    #[command(after_help = "Examples:
+  source <(minikafka completions bash)
+  minikafka completions zsh > ~/.zfunc/_minikafka
+  minikafka completions fish > ~/.config/fish/completions/minikafka.fish")]
+    Completions {
+        /// Shell to generate the script for
+        #[arg(value_enum)]
+        shell: Shell,
+    },
 }
 
-/// Start a whole cluster on this machine and watch over it until Ctrl-C.
+/// Run a local cluster until Ctrl-C.
 ///
-/// Controllers (ids from 101) and brokers (ids from 1) are processes of their own on 127.0.0.1: Kafka at P, P+2, P+4 ...,
-/// controllers at P+100 ..., HTTP of brokers at P+200 ... and of controllers at P+300 ..., where P is the base port. A second start
-/// on the same directory finds everything again. Ctrl-C stops brokers in order, then controllers; a second Ctrl-C kills.
+/// Controllers (ids from 101) and brokers (ids from 1) run as separate processes on 127.0.0.1. With base port
+/// P, brokers listen on P, P+2, P+4 and so on, and controllers from P+100. HTTP ports start at P+200 for
+/// brokers and at P+300 for controllers. A restart in the same directory keeps all data. Ctrl-C stops the
+/// brokers and then the controllers; a second Ctrl-C kills them.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka up
@@ -93,147 +112,86 @@ pub(crate) enum Command {
   minikafka up --combined -X min.insync.replicas=2
   minikafka up --base-port 19092 --data-dir /srv/minikafka --json")]
 pub(crate) struct Up {
-    /// Brokers, ids 1..N (3, or as the data directory has them)
+    /// Number of brokers, with ids from 1 [default: as in the data directory, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=50))]
     pub(crate) brokers: Option<u16>,
-    /// Controllers, ids 101.. (3, or as the data directory has them)
+    /// Number of controllers, with ids from 101 [default: as in the data directory, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=50))]
     pub(crate) controllers: Option<u16>,
-    /// Broker and controller in one process each, ids 1..N
+    /// Run nodes that are both broker and controller, with ids from 1
     #[arg(long)]
     pub(crate) combined: bool,
     /// First port of the cluster
-    #[arg(long, value_name = "P", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=65186))]
+    #[arg(
+        long,
+        value_name = "P",
+        default_value_t = 9092,
+        value_parser = clap::value_parser!(u16).range(1..=65186)
+    )]
     pub(crate) base_port: u16,
-    /// Where the cluster keeps its data, configuration and logs
+    /// Directory for data, configuration and logs
     #[arg(long, value_name = "DIR", default_value = "minikafka-data")]
     pub(crate) data_dir: PathBuf,
-    /// Remove what an earlier cluster left in the data directory, then start anew
+    /// Delete the previous cluster in the data directory before starting
     #[arg(long)]
     pub(crate) fresh: bool,
-    /// A configuration key for all nodes
+    /// Set a config on all nodes
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
-    /// One JSON object a line on standard output
+    /// Print events as one JSON object per line
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Run one role in the foreground, with Kafka's keys from a .properties file, the environment and the command line.
+/// Run one node in the foreground, configured by a file, the environment and the command line.
 #[derive(Debug, Args)]
 pub(crate) struct Role {
-    /// A .properties file with Kafka's keys
+    /// Server configuration file (.properties)
     #[arg(short, long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// A configuration key; stronger than file and environment
+    /// Set a config, overriding the file and the environment
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
-    /// Process id of the supervisor to end with
+    /// Exit when the supervisor with this process id exits
     #[arg(long, value_name = "PID", hide = true)]
     pub(crate) supervisor: Option<u32>,
 }
 
-/// What a process is part of: the brokers, the controllers, or both.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Part {
-    /// A broker.
-    Broker,
-    /// A controller.
-    Controller,
-    /// Both in one process.
-    Node,
-}
-
-impl Part {
-    /// The subcommand that runs it.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Part::Broker => "broker",
-            Part::Controller => "controller",
-            Part::Node => "node",
-        }
-    }
-
-    /// Whether it serves Kafka clients.
-    pub(crate) const fn is_broker(self) -> bool {
-        matches!(self, Part::Broker | Part::Node)
-    }
-
-    /// Whether it takes part in the quorum.
-    pub(crate) const fn is_controller(self) -> bool {
-        matches!(self, Part::Controller | Part::Node)
-    }
-}
-
-/// Run the node that a container's environment describes, as its process 1.
+/// Run a node as a container's entry point.
 ///
-/// KAFKA_* and KAFKA_CFG_* variables as in the Apache and Bitnami images, and CLUSTER_ID, are added to the image's defaults: one
-/// combined node with Kafka on port 9092. Signals are handed on to the node: SIGTERM is a controlled shutdown.
+/// The default is one combined node on port 9092. CLUSTER_ID and the KAFKA_* and KAFKA_CFG_* variables of the
+/// Apache and Bitnami images override it. Signals are forwarded to the node, so SIGTERM causes a controlled
+/// shutdown.
 #[derive(Debug, Args)]
 pub(crate) struct Container {
-    /// A .properties file below the environment in strength (/mnt/shared/config/server.properties, if it is there)
+    /// Configuration file, overridden by the environment [default: /mnt/shared/config/server.properties]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Print the completed .properties file and start nothing
+    /// Print the generated configuration and exit
     #[arg(long)]
     pub(crate) print: bool,
 }
 
-/// Ask the node on this machine whether it is ready, and why not. Exit code 10: it is not.
+/// Check whether a local node is ready.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka health
   minikafka health --at 127.0.0.1:9292 --wait 30s")]
 pub(crate) struct Health {
-    /// Address of its HTTP server; a host that is not a loopback address stands for 127.0.0.1
-    #[arg(long, value_name = "HOST:PORT", env = "KAFKA_MINIKAFKA_HTTP_LISTEN", default_value = crate::container::HTTP)]
+    /// HTTP address of the node; a host that is not a loopback address is replaced by 127.0.0.1
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        env = "KAFKA_MINIKAFKA_HTTP_LISTEN",
+        default_value = CONTAINER_HTTP
+    )]
     pub(crate) at: String,
-    /// Only whether it lives
+    /// Check liveness only
     #[arg(long)]
     pub(crate) live: bool,
-    /// Ask again for so long, for example 30s
+    /// Retry for up to this long, for example 30s
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
-}
-
-/// The brokers of a cluster that `up` started without a word on ports: all of them, so that commands work while one is down.
-pub(crate) const BOOTSTRAP: &str = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096";
-
-/// How to reach a cluster, and how to answer.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Connection")]
-pub(crate) struct Connection {
-    /// Brokers to ask first, host:port with commas between
-    #[arg(
-        short,
-        long = "bootstrap-server",
-        visible_alias = "bootstrap-servers",
-        value_name = "HOST:PORT,..",
-        env = "MINIKAFKA_BOOTSTRAP",
-        default_value = BOOTSTRAP
-    )]
-    pub(crate) bootstrap: String,
-    /// How long to try, for example 500ms, 2s or 1m (10 s; a write 30 s)
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub(crate) timeout: Option<Duration>,
-    /// A key of the client configuration
-    #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
-    pub(crate) set: Vec<(String, String)>,
-    /// A .properties file with keys of the client configuration
-    #[arg(long, value_name = "FILE")]
-    pub(crate) command_config: Option<PathBuf>,
-    /// How to answer
-    #[arg(short, long, value_enum, default_value_t = Output::Table)]
-    pub(crate) output: Output,
-}
-
-/// How a command answers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Output {
-    /// For people
-    Table,
-    /// For programs; records one object a line
-    Json,
 }
 
 #[derive(Debug, Subcommand)]
@@ -242,10 +200,10 @@ pub(crate) enum Topic {
     Create(TopicCreate),
     /// List the names of all topics
     List(TopicList),
-    /// Leaders, replicas, ISR and configs
+    /// Show leaders, replicas, ISRs and configs (all topics by default)
     Describe(TopicDescribe),
     Watch(TopicWatch),
-    /// Give a topic more partitions
+    /// Increase the number of partitions
     Alter(TopicAlter),
     /// Delete topics
     Delete(TopicDelete),
@@ -256,33 +214,29 @@ pub(crate) enum Topic {
   minikafka topic create orders --partitions 3 --replication-factor 3 --config min.insync.replicas=2
   minikafka topic create ledger --assignment 1:2:3,2:3:1")]
 pub(crate) struct TopicCreate {
-    /// Its name
-    pub(crate) name: String,
-    /// Number of partitions (the broker's num.partitions)
+    #[command(flatten)]
+    pub(crate) topic: TopicName,
+    /// Number of partitions [default: the broker's num.partitions]
     #[arg(long, value_name = "N", conflicts_with = "assignment", allow_negative_numbers = true)]
     pub(crate) partitions: Option<i32>,
-    /// Replicas of each partition (the broker's default.replication.factor)
+    /// Replicas per partition [default: the broker's default.replication.factor]
     #[arg(long, value_name = "R", conflicts_with = "assignment", allow_negative_numbers = true)]
     pub(crate) replication_factor: Option<i16>,
-    /// Replicas of each partition by hand: brokers with colons between, partitions with commas between
+    /// Broker ids of each partition; colons separate replicas and commas separate partitions
     #[arg(long, value_name = "1:2:3,..", value_parser = assignment)]
     pub(crate) assignment: Option<Assignment>,
-    /// A topic config
+    /// Set a topic config
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) config: Vec<(String, String)>,
-    /// Check only, create nothing
+    /// Validate the request without creating the topic
     #[arg(long)]
     pub(crate) validate_only: bool,
-    /// A topic that is there already is fine
+    /// Succeed if the topic already exists
     #[arg(long)]
     pub(crate) if_not_exists: bool,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
-
-/// Replicas of each partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Assignment(pub(crate) Vec<Vec<i32>>);
 
 #[derive(Debug, Args)]
 pub(crate) struct TopicList {
@@ -292,8 +246,8 @@ pub(crate) struct TopicList {
 
 #[derive(Debug, Args)]
 pub(crate) struct TopicDescribe {
-    /// Topics (all)
-    pub(crate) names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) topics: TopicNames,
     /// Only partitions with fewer in-sync replicas than replicas
     #[arg(long)]
     pub(crate) under_replicated: bool,
@@ -303,7 +257,7 @@ pub(crate) struct TopicDescribe {
     /// Only partitions with exactly min.insync.replicas in-sync replicas
     #[arg(long)]
     pub(crate) at_min_isr: bool,
-    /// Only partitions without a living leader
+    /// Only partitions without a live leader
     #[arg(long)]
     pub(crate) unavailable: bool,
     #[command(flatten)]
@@ -311,10 +265,10 @@ pub(crate) struct TopicDescribe {
 }
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").args(["positional", "flag"]).required(true).multiple(true)))]
 pub(crate) struct TopicDelete {
-    /// Topics
-    #[arg(required = true)]
-    pub(crate) names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) topics: TopicNames,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -326,31 +280,31 @@ pub(crate) struct TopicDelete {
   echo hello | minikafka produce orders --trace
   minikafka produce orders -X linger.ms=20 -X compression.type=zstd < lines.txt")]
 pub(crate) struct Produce {
-    /// The topic
-    pub(crate) topic: String,
-    /// To this partition, whatever the key
+    #[command(flatten)]
+    pub(crate) topic: TopicName,
+    /// Write to this partition regardless of the key
     #[arg(short, long, value_name = "N")]
     pub(crate) partition: Option<i32>,
-    /// What stands between key and value in a line; lines without it have no key
+    /// Separator between key and value; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
-    /// A header for every record
+    /// Add a header to every record
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) header: Vec<(String, String)>,
     /// What a write waits for: all, 1 or 0
-    #[arg(long, value_name = "ACKS")]
+    #[arg(long, value_name = "ACKS", allow_negative_numbers = true)]
     pub(crate) acks: Option<String>,
-    /// Insist on idempotence (it is on by default where acks=all)
+    /// Require idempotence (enabled by default with acks=all)
     #[arg(long)]
     pub(crate) idempotent: bool,
     /// Print partition and offset of every record
     #[arg(short, long)]
     pub(crate) verbose: bool,
-    /// Follow the records across all nodes and print each step, also of a write that fails
+    /// Trace the records across all nodes and print each step, even if the write fails
     #[arg(long)]
     pub(crate) trace: bool,
-    /// With --trace: where a living node's HTTP server listens, if not beside the first broker
-    // It does not require --trace: the variable may stand there for the node alone.
+    /// HTTP address of a local node for --trace [default: derived from the bootstrap servers]
+    // This does not require --trace, because the variable may be set for a node in the same environment.
     #[arg(long, value_name = "HOST:PORT", env = "KAFKA_MINIKAFKA_HTTP_LISTEN")]
     pub(crate) at: Option<String>,
     #[command(flatten)]
@@ -358,55 +312,48 @@ pub(crate) struct Produce {
 }
 
 #[derive(Debug, Args)]
-#[command(
-    after_help = "In a template: %t topic, %p partition, %o offset, %k key, %s value, %K and %S their lengths, %T timestamp
-in milliseconds, %e leader epoch, %h headers, %% a percent sign; \\n, \\t, \\r, \\0 and \\\\ as usual.
+#[command(after_help = "Placeholders: %t topic, %p partition, %o offset, %k key, %s value, %h headers,
+%K key length, %S value length, %T timestamp in milliseconds, %e leader epoch, %% a percent sign.
+Escapes: \\n, \\t, \\r, \\0 and \\\\.
 
 Examples:
   minikafka consume orders --from beginning --exit-eof
   minikafka consume orders -p 0 --from 100 --to 200 -f '%p:%o %k=%s\\n'
-  minikafka consume orders --from @1793612345000 -o json --max 10"
-)]
+  minikafka consume orders --from @1793612345000 -o json --max 10")]
 pub(crate) struct Consume {
-    /// The topic
-    pub(crate) topic: String,
-    /// Only this partition; may be repeated (all)
+    #[command(flatten)]
+    pub(crate) topic: TopicName,
+    /// Partition number; may be repeated [default: all]
     #[arg(short, long, value_name = "N")]
     pub(crate) partition: Vec<i32>,
-    /// Where to begin: beginning, end, an offset, -N for N before the end, or @MS for a time
-    #[arg(long, value_name = "PLACE", default_value = "end", value_parser = place, allow_hyphen_values = true)]
-    pub(crate) from: Place,
-    /// Where to stop, not included: end (as it is now) or an offset
-    #[arg(long, value_name = "PLACE", value_parser = place)]
-    pub(crate) to: Option<Place>,
-    /// Stop once every partition was read to its end
+    /// Start position: beginning, end, an offset, -N (N records before the end) or @MS (a Unix time)
+    #[arg(
+        long,
+        value_name = "POSITION",
+        default_value = "end",
+        value_parser = position,
+        allow_hyphen_values = true
+    )]
+    pub(crate) from: Position,
+    /// Stop before this position: an offset, or end for the current end offset
+    #[arg(long, value_name = "POSITION", value_parser = position)]
+    pub(crate) to: Option<Position>,
+    /// Exit at the end of all partitions
     #[arg(short, long)]
     pub(crate) exit_eof: bool,
     /// Stop after this many records
     #[arg(short = 'c', long, value_name = "N")]
     pub(crate) max: Option<u64>,
-    /// How to print a record
+    /// Output template for each record
     #[arg(short, long, value_name = "TEMPLATE", default_value = "%s\\n")]
     pub(crate) format: String,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
-/// A place in a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
-    Beginning,
-    End,
-    Offset(i64),
-    /// So many records before the end.
-    BeforeEnd(i64),
-    /// Milliseconds since 1970.
-    Time(i64),
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Id, controller and brokers
+    /// Show the cluster id, controller and brokers
     Info(ClusterInfo),
 }
 
@@ -424,7 +371,7 @@ pub(crate) struct ApiVersions {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Log {
-    /// Say what stands in a file: batches, index entries, epochs, producers
+    /// Print the batches, index entries, epochs or producer state in a file
     Dump(LogDump),
 }
 
@@ -436,16 +383,16 @@ pub(crate) struct LogDump {
     /// .log, .index, .timeindex, .txnindex, .snapshot, a checkpoint, partition.metadata, meta.properties
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// The records of each batch too
+    /// Include the records of each batch
     #[arg(long)]
     pub(crate) records: bool,
-    /// JSON: one object a line, for a .log one per batch
+    /// Print one JSON object per line (one per batch for a .log file)
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 impl Command {
-    /// Whether failures are told as JSON too.
+    /// Returns the output format, which also applies to errors.
     pub(crate) fn output(&self) -> Output {
         let connection = match self {
             Command::Up(_)
@@ -453,81 +400,37 @@ impl Command {
             | Command::Controller(_)
             | Command::Node(_)
             | Command::Container(_)
+            | Command::Completions { .. }
             | Command::Health(_) => {
                 return Output::Table;
             }
-            Command::Explain(asked) => return asked.output,
-            Command::Log(Log::Dump(asked)) => {
-                return if asked.json { Output::Json } else { Output::Table };
+            Command::Explain(args) => return args.output,
+            Command::Log(Log::Dump(args)) => {
+                return if args.json { Output::Json } else { Output::Table };
             }
-            Command::Chaos(asked) => return if asked.json { Output::Json } else { Output::Table },
-            Command::Bench(asked) => return asked.output(),
-            Command::Topic(Topic::Create(asked)) => &asked.connection,
-            Command::Topic(Topic::List(asked)) => &asked.connection,
-            Command::Topic(Topic::Describe(asked)) => &asked.connection,
-            Command::Topic(Topic::Delete(asked)) => &asked.connection,
-            Command::Topic(Topic::Watch(asked)) => &asked.connection,
-            Command::Topic(Topic::Alter(asked)) => &asked.connection,
-            Command::Leader(Leader::Elect(asked)) => &asked.connection,
-            Command::Leader(Leader::History(asked)) => &asked.connection,
-            Command::Configs(Configs::Describe(asked)) => &asked.connection,
-            Command::Configs(Configs::Set(asked)) => &asked.connection,
-            Command::Configs(Configs::Unset(asked)) => &asked.connection,
-            Command::Quorum(Quorum::Status(asked) | Quorum::Replication(asked)) => &asked.connection,
-            Command::Offsets(asked) => &asked.connection,
-            Command::LogDirs(asked) => &asked.connection,
-            Command::Features(asked) => &asked.connection,
-            Command::Produce(asked) => &asked.connection,
-            Command::Consume(asked) => &asked.connection,
-            Command::Cluster(Cluster::Info(asked)) => &asked.connection,
-            Command::ApiVersions(asked) => &asked.connection,
+            Command::Chaos(args) => return if args.json { Output::Json } else { Output::Table },
+            Command::Bench(args) => return args.output(),
+            Command::Topic(Topic::Create(args)) => &args.connection,
+            Command::Topic(Topic::List(args)) => &args.connection,
+            Command::Topic(Topic::Describe(args)) => &args.connection,
+            Command::Topic(Topic::Delete(args)) => &args.connection,
+            Command::Topic(Topic::Watch(args)) => &args.connection,
+            Command::Topic(Topic::Alter(args)) => &args.connection,
+            Command::Leader(Leader::Elect(args)) => &args.connection,
+            Command::Leader(Leader::History(args)) => &args.connection,
+            Command::Configs(Configs::Describe(args)) => &args.connection,
+            Command::Configs(Configs::Set(args)) => &args.connection,
+            Command::Configs(Configs::Unset(args)) => &args.connection,
+            Command::Quorum(Quorum::Status(args) | Quorum::Replication(args)) => &args.connection,
+            Command::Offsets(args) => &args.connection,
+            Command::LogDirs(args) => &args.connection,
+            Command::Features(args) => &args.connection,
+            Command::Produce(args) => &args.connection,
+            Command::Consume(args) => &args.connection,
+            Command::Cluster(Cluster::Info(args)) => &args.connection,
+            Command::ApiVersions(args) => &args.connection,
         };
         connection.output
-    }
-}
-
-/// `500ms`, `2s`, `1m`; a bare number is seconds.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match &text[digits.len()..] {
-        "ms" => 1,
-        "" | "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err("the unit must be ms, s, m or h".to_owned()),
-    };
-    let number: f64 = digits.parse().map_err(|_| "for example 500ms, 2s or 1m is wanted".to_owned())?;
-    let millis = number * f64::from(unit);
-    if (1.0..=1e9).contains(&millis) {
-        Ok(Duration::from_millis(millis as u64))
-    } else {
-        Err("between 1 ms and 277 h are wanted".to_owned())
-    }
-}
-
-fn assignment(text: &str) -> Result<Assignment, String> {
-    let partition = |part: &str| part.split(':').map(|id| id.trim().parse()).collect::<Result<Vec<i32>, _>>();
-    let partitions = text.split(',').map(partition).collect::<Result<Vec<Vec<i32>>, _>>();
-    partitions.map(Assignment).map_err(|_| "broker ids such as 1:2:3,2:3:1 are wanted".to_owned())
-}
-
-fn place(text: &str) -> Result<Place, String> {
-    let wrong = || "beginning, end, an offset, -N or @MS is wanted".to_owned();
-    match text {
-        "beginning" | "earliest" | "start" => Ok(Place::Beginning),
-        "end" | "latest" => Ok(Place::End),
-        _ => match (text.strip_prefix('@'), text.strip_prefix('-')) {
-            (Some(time), _) => time.parse().map(Place::Time).map_err(|_| wrong()),
-            (_, Some(before)) => before.parse().map(Place::BeforeEnd).map_err(|_| wrong()),
-            _ => text.parse().map(Place::Offset).map_err(|_| wrong()),
-        },
-    }
-}
-
-pub(crate) fn key_and_value(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-        _ => Err("key=value is wanted, for example min.insync.replicas=2".to_owned()),
     }
 }
 
@@ -548,10 +451,10 @@ mod tests {
         assert_eq!(duration("2"), Ok(Duration::from_secs(2)));
         assert_eq!(duration("1.5s"), Ok(Duration::from_millis(1500)));
         assert!(duration("0s").is_err() && duration("soon").is_err() && duration("1y").is_err());
-        assert_eq!(place("-5"), Ok(Place::BeforeEnd(5)));
-        assert_eq!(place("@7"), Ok(Place::Time(7)));
-        assert_eq!(place("12"), Ok(Place::Offset(12)));
-        assert!(place("middle").is_err());
+        assert_eq!(position("-5"), Ok(Position::BeforeEnd(5)));
+        assert_eq!(position("@7"), Ok(Position::Time(7)));
+        assert_eq!(position("12"), Ok(Position::Offset(12)));
+        assert!(position("middle").is_err());
         assert_eq!(assignment("1:2,2:1"), Ok(Assignment(vec![vec![1, 2], vec![2, 1]])));
         assert!(assignment("1:x").is_err());
     }

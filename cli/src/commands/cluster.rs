@@ -2,18 +2,17 @@
 
 use comfy_table::{Table, presets};
 use minikafka_client::{ClusterDescription, ClusterNode};
+use minikafka_command::{Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{ClusterInfo, Output};
-use crate::failure::{Outcome, answer};
+use crate::args::ClusterInfo;
 
-/// Id, controller and brokers.
-pub(crate) fn info(asked: &ClusterInfo) -> Outcome {
+/// Prints the cluster id, controller and brokers.
+pub(crate) fn info(args: &ClusterInfo) -> Outcome {
     run(async {
-        let client = connect(&asked.connection, &[]).await?;
+        let client = connect(&args.connection, &[]).await?;
         let cluster = client.admin().describe_cluster().await?;
-        answer(&match asked.connection.output {
+        print_line(&match args.connection.output {
             Output::Table => table(&cluster),
             Output::Json => object(&cluster).to_string(),
         })

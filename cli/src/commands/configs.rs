@@ -1,42 +1,48 @@
-//! `minikafka configs`: values, where each comes from, and how to change them.
+//! `minikafka configs`: describes and changes topic and broker configs.
 
 use comfy_table::{Table, presets};
 use minikafka_client::{Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+use minikafka_command::{Connection, Failure, Outcome, Output, connect, key_and_value, print_line, run};
 use minikafka_model::BrokerId;
 use minikafka_model::config::{Scope, min_isr_warning, setting_warning};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{Configs, ConfigsDescribe, Connection, Output, Whose};
-use crate::failure::{Outcome, answer};
+use crate::args::{ConfigEntity, Configs, ConfigsDescribe};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// `minikafka configs ...`.
-pub(crate) fn configs(asked: &Configs) -> Outcome {
+pub(crate) fn configs(args: &Configs) -> Outcome {
     run(async {
-        match asked {
-            Configs::Describe(asked) => describe(asked).await,
-            Configs::Set(asked) => {
-                let set =
-                    asked.values.iter().map(|(key, value)| (key.clone(), ConfigChange::Set(value.clone())));
-                change(&asked.whose, &set.collect::<Vec<_>>(), asked.validate_only, &asked.connection).await
+        match args {
+            Configs::Describe(args) => describe(args).await,
+            Configs::Set(args) => {
+                let (resource, values) = resource(&args.entity, &args.values)?;
+                let set = values.iter().map(|text| match key_and_value(text) {
+                    Ok((key, value)) => Ok((key, ConfigChange::Set(value))),
+                    Err(error) => Err(Failure::usage(format!("invalid config '{text}': {error}"))),
+                });
+                let set = set.collect::<Outcome<Vec<_>>>()?;
+                change(resource, &set, args.validate_only, &args.connection).await
             }
-            Configs::Unset(asked) => {
-                let unset = asked.keys.iter().map(|key| (key.clone(), ConfigChange::Unset));
-                change(&asked.whose, &unset.collect::<Vec<_>>(), asked.validate_only, &asked.connection).await
+            Configs::Unset(args) => {
+                let (resource, keys) = resource(&args.entity, &args.keys)?;
+                let unset = keys.iter().map(|key| (key.clone(), ConfigChange::Unset));
+                change(resource, &unset.collect::<Vec<_>>(), args.validate_only, &args.connection).await
             }
         }
     })
 }
 
-/// The command line has seen to it that exactly one is named.
-fn resource(whose: &Whose) -> ConfigResource {
-    match (&whose.topic, whose.broker) {
-        (Some(topic), _) => ConfigResource::Topic(topic.clone()),
-        (None, Some(broker)) => ConfigResource::Broker(BrokerId(broker)),
-        (None, None) => ConfigResource::ClusterDefault,
-    }
+/// Returns the resource and the remaining arguments. If no flag selects one, the first argument is a topic.
+fn resource<'a>(entity: &ConfigEntity, words: &'a [String]) -> Outcome<(ConfigResource, &'a [String])> {
+    Ok(match (&entity.topic, entity.broker, words) {
+        (Some(topic), ..) => (ConfigResource::Topic(topic.clone()), words),
+        (_, Some(broker), _) => (ConfigResource::Broker(BrokerId(broker)), words),
+        _ if entity.all_brokers => (ConfigResource::ClusterDefault, words),
+        (.., [topic, rest @ ..]) if !topic.contains('=') => (ConfigResource::Topic(topic.clone()), rest),
+        _ => return Err(Failure::usage("one of TOPIC, --topic, --broker or --all-brokers is required")),
+    })
 }
 
 fn source(source: ConfigSource) -> &'static str {
@@ -55,39 +61,39 @@ fn shown(value: Option<&String>) -> String {
     value.map_or_else(|| "-".to_owned(), Clone::clone)
 }
 
-async fn describe(asked: &ConfigsDescribe) -> Outcome {
-    let client = connect(&asked.connection, &[]).await?;
-    let resource = resource(&asked.whose);
+async fn describe(args: &ConfigsDescribe) -> Outcome {
+    let (resource, _) = resource(&args.entity, args.positional.as_slice())?;
+    let client = connect(&args.connection, &[]).await?;
     let mut entries = client.admin().describe_configs(&resource, None).await?;
-    entries.retain(|entry| asked.all || entry.source != ConfigSource::Default);
+    entries.retain(|entry| args.all || entry.source != ConfigSource::Default);
     entries.sort_by(|one, other| one.name.cmp(&other.name));
-    match asked.connection.output {
+    match args.connection.output {
         Output::Table => {
             let mut table = Table::new();
-            table.load_style(presets::NOTHING).set_header(["KEY", "VALUE", "SET BY", "OTHERWISE"]);
+            table.load_style(presets::NOTHING).set_header(["KEY", "VALUE", "SET BY", "OVERRIDES"]);
             for entry in &entries {
                 table.add_row([
                     entry.name.clone(),
                     shown(entry.value.as_ref()),
                     source(entry.source).to_owned(),
-                    otherwise(entry),
+                    overridden_values(entry),
                 ]);
             }
-            answer(&table.trim_fmt())
+            print_line(&table.trim_fmt())
         }
         Output::Json => {
             let configs: Vec<Value> = entries.iter().map(object).collect();
-            answer(&json!({"schema": 1, "of": resource.to_string(), "configs": configs}).to_string())
+            print_line(&json!({"schema": 1, "of": resource.to_string(), "configs": configs}).to_string())
         }
     }
 }
 
-/// The values that would count without the one in force, the next first.
-fn otherwise(entry: &ConfigEntry) -> String {
-    let weaker = entry.synonyms.iter().skip(1);
-    let weaker =
-        weaker.map(|synonym| format!("{} ({})", shown(synonym.value.as_ref()), source(synonym.source)));
-    weaker.collect::<Vec<String>>().join(", ")
+/// Lists the overridden values in order of precedence.
+fn overridden_values(entry: &ConfigEntry) -> String {
+    let overridden = entry.synonyms.iter().skip(1);
+    let overridden =
+        overridden.map(|synonym| format!("{} ({})", shown(synonym.value.as_ref()), source(synonym.source)));
+    overridden.collect::<Vec<String>>().join(", ")
 }
 
 fn object(entry: &ConfigEntry) -> Value {
@@ -151,13 +157,16 @@ async fn change_warning(admin: &Admin, resource: &ConfigResource, key: &str, val
 }
 
 async fn change(
-    whose: &Whose,
+    resource: ConfigResource,
     changes: &[(String, ConfigChange)],
     validate_only: bool,
     connection: &Connection,
 ) -> Outcome {
+    if changes.is_empty() {
+        return Err(Failure::usage(format!("no config given for {resource}"))
+            .hint("name the topic, --broker or --all-brokers, followed by the configs"));
+    }
     let client = connect(connection, &[]).await?;
-    let resource = resource(whose);
     client.admin().alter_configs(&resource, changes, validate_only).await?;
     for (key, change) in changes {
         if let ConfigChange::Set(value) = change {
@@ -169,13 +178,13 @@ async fn change(
             let could = if validate_only { "could be " } else { "" };
             let line = |(key, change): &(String, ConfigChange)| match change {
                 ConfigChange::Set(value) => format!("{resource}: {could}{key}={value}"),
-                ConfigChange::Unset => format!("{resource}: {could}{key} without a value of its own"),
+                ConfigChange::Unset => format!("{resource}: {could}{key} unset"),
             };
-            answer(&changes.iter().map(line).collect::<Vec<String>>().join("\n"))
+            print_line(&changes.iter().map(line).collect::<Vec<String>>().join("\n"))
         }
         Output::Json => {
             let keys: Vec<&String> = changes.iter().map(|(key, _)| key).collect();
-            answer(
+            print_line(
                 &json!({"schema": 1, "of": resource.to_string(), "keys": keys, "changed": !validate_only})
                     .to_string(),
             )

@@ -1,4 +1,4 @@
-//! `minikafka consume`: records of assigned partitions.
+//! `minikafka consume`: prints the records of manually assigned partitions.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -7,49 +7,48 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
 use minikafka_client::{Client, ConsumerRecord, Error, OffsetSpec, Start};
+use minikafka_command::{Failure, Kind, Outcome, Output, Written, connect, run, written};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
 use super::template::Template;
-use crate::args::{Consume, Output, Place};
-use crate::failure::{Failure, Kind, Outcome, Written, written};
+use crate::args::{Consume, Position};
 
-/// Reads until told to stop.
-pub(crate) fn consume(asked: &Consume) -> Outcome {
-    let template = Template::parse(&asked.format).map_err(Failure::usage)?;
-    if matches!(asked.to, Some(Place::Beginning | Place::BeforeEnd(_) | Place::Time(_))) {
+/// Consumes until a limit from the flags is reached or the user interrupts.
+pub(crate) fn consume(args: &Consume) -> Outcome {
+    let template = Template::parse(&args.format).map_err(Failure::usage)?;
+    if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_) | Position::Time(_))) {
         return Err(Failure::usage("--to takes end or an offset"));
     }
     run(async {
-        // A reader creates no topics, and is told where its place does not exist.
+        // Do not create topics, and report an out-of-range offset instead of resetting it.
         let extra = [("allow.auto.create.topics", "false"), ("auto.offset.reset", "none")];
-        let client = connect(&asked.connection, &extra).await?;
-        read(asked, &client, &template).await
+        let client = connect(&args.connection, &extra).await?;
+        read(args, &client, &template).await
     })
 }
 
-async fn read(asked: &Consume, client: &Client, template: &Template) -> Outcome {
-    let partitions = partitions(asked, client).await?;
-    let starts = starts(asked, client, &partitions).await?;
-    let ends = ends(asked, client, &partitions).await?;
+async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
+    let partitions = partitions(args, client).await?;
+    let starts = starts(args, client, &partitions).await?;
+    let ends = ends(args, client, &partitions).await?;
     let mut builder = client.consumer();
     for (partition, start) in starts {
-        builder = builder.assign(&asked.topic, partition, start);
+        builder = builder.assign(args.topic.name(), partition, start);
     }
     let mut consumer = builder.start();
     let positions = consumer.positions();
     let mut out = io::BufWriter::new(io::stdout());
-    let mut left = asked.max.unwrap_or(u64::MAX);
+    let mut left = args.max.unwrap_or(u64::MAX);
     while left > 0 {
         let next = tokio::select! {
             biased;
             next = consumer.next() => next,
-            () = positions.reached(&asked.topic, &ends), if !ends.is_empty() => break,
-            () = positions.caught_up(), if asked.exit_eof => break,
-            // Nothing is there at once: what was read is shown before waiting.
+            () = positions.reached(args.topic.name(), &ends), if !ends.is_empty() => break,
+            () = positions.caught_up(), if args.exit_eof => break,
+            // No record is ready, so flush the output before waiting.
             () = std::future::ready(()), if !out.buffer().is_empty() => {
-                if written(out.flush())? == Written::Enough {
+                if written(out.flush())? == Written::Closed {
                     return Ok(());
                 }
                 continue;
@@ -58,24 +57,24 @@ async fn read(asked: &Consume, client: &Client, template: &Template) -> Outcome 
         let record = match next {
             Some(Ok(record)) => record,
             Some(Err(error @ Error::LogTruncation { .. })) => {
-                eprintln!("note: {error}; going on there");
+                eprintln!("note: {error}; continuing from there");
                 continue;
             }
             Some(Err(error)) => {
-                // What was read is shown, whatever came of the rest.
+                // Print the records that were read before the error.
                 let _ = out.flush();
-                return Err(explained(asked, client, error).await);
+                return Err(explained(args, client, error).await);
             }
             None => break,
         };
         if ends.get(&record.partition.0).is_some_and(|end| record.offset >= *end) {
             continue;
         }
-        let line = match asked.connection.output {
+        let line = match args.connection.output {
             Output::Table => template.fill(&record),
             Output::Json => object(&record),
         };
-        if written(out.write_all(&line))? == Written::Enough {
+        if written(out.write_all(&line))? == Written::Closed {
             return Ok(());
         }
         left -= 1;
@@ -83,11 +82,11 @@ async fn read(asked: &Consume, client: &Client, template: &Template) -> Outcome 
     written(out.flush()).map(|_| ())
 }
 
-/// A failure, with the offsets that are there where one was asked for that is not.
-async fn explained(asked: &Consume, client: &Client, error: Error) -> Failure {
+/// Converts an error, adding the valid range if an offset was out of range.
+async fn explained(args: &Consume, client: &Client, error: Error) -> Failure {
     let Error::OffsetOutOfRange { partition, .. } = error else { return error.into() };
-    let first = offsets(asked, client, &[partition], OffsetSpec::Earliest).await;
-    let last = offsets(asked, client, &[partition], OffsetSpec::Latest).await;
+    let first = offsets(args, client, &[partition], OffsetSpec::Earliest).await;
+    let last = offsets(args, client, &[partition], OffsetSpec::Latest).await;
     let failure = Failure::from(error);
     match (first, last) {
         (Ok(first), Ok(last)) => {
@@ -98,42 +97,43 @@ async fn explained(asked: &Consume, client: &Client, error: Error) -> Failure {
     }
 }
 
-async fn partitions(asked: &Consume, client: &Client) -> Outcome<Vec<i32>> {
-    let topics = client.admin().describe_topics(std::slice::from_ref(&asked.topic)).await?;
-    let topic = topics.into_iter().next().ok_or_else(|| Failure::error("the broker says nothing"))?;
+async fn partitions(args: &Consume, client: &Client) -> Outcome<Vec<i32>> {
+    let topics = client.admin().describe_topics(std::slice::from_ref(args.topic.name())).await?;
+    let topic =
+        topics.into_iter().next().ok_or_else(|| Failure::error("the broker's response omits the topic"))?;
     match topic.error {
         Some(ErrorCode::UnknownTopicOrPartition) => {
             let code = ErrorCode::UnknownTopicOrPartition;
-            return Err(Failure::kafka(code, format!("topic {} does not exist", asked.topic)));
+            return Err(Failure::kafka(code, format!("topic {} does not exist", args.topic.name())));
         }
         Some(ErrorCode::LeaderNotAvailable) | None => {}
-        Some(code) => return Err(Failure::kafka(code, format!("topic {}: {code}", asked.topic))),
+        Some(code) => return Err(Failure::kafka(code, format!("topic {}: {code}", args.topic.name()))),
     }
     let all: Vec<i32> = topic.partitions.keys().map(|partition| partition.0).collect();
-    if asked.partition.is_empty() {
+    if args.partition.is_empty() {
         return Ok(all);
     }
-    match asked.partition.iter().find(|partition| !all.contains(partition)) {
+    match args.partition.iter().find(|partition| !all.contains(partition)) {
         Some(missing) => {
             let text = format!(
                 "topic {} has no partition {missing}, only 0 to {}",
-                asked.topic,
+                args.topic.name(),
                 all.len().saturating_sub(1)
             );
             Err(Failure::of(Kind::NotFound, text))
         }
-        None => Ok(asked.partition.clone()),
+        None => Ok(args.partition.clone()),
     }
 }
 
 async fn offsets(
-    asked: &Consume,
+    args: &Consume,
     client: &Client,
     partitions: &[i32],
     spec: OffsetSpec,
 ) -> Outcome<BTreeMap<i32, Offset>> {
     let wanted: Vec<(String, i32, OffsetSpec)> =
-        partitions.iter().map(|partition| (asked.topic.clone(), *partition, spec)).collect();
+        partitions.iter().map(|partition| (args.topic.name().clone(), *partition, spec)).collect();
     let mut found = BTreeMap::new();
     for ((_, partition), result) in client.admin().list_offsets(&wanted).await {
         found.insert(partition, result?.offset.unwrap_or(Offset::ZERO));
@@ -141,16 +141,16 @@ async fn offsets(
     Ok(found)
 }
 
-async fn starts(asked: &Consume, client: &Client, partitions: &[i32]) -> Outcome<BTreeMap<i32, Start>> {
+async fn starts(args: &Consume, client: &Client, partitions: &[i32]) -> Outcome<BTreeMap<i32, Start>> {
     let everywhere = |start: Start| Ok(partitions.iter().map(|partition| (*partition, start)).collect());
-    match asked.from {
-        Place::Beginning => everywhere(Start::Earliest),
-        Place::End => everywhere(Start::Latest),
-        Place::Offset(offset) => everywhere(Start::At(Offset(offset))),
-        Place::Time(millis) => everywhere(Start::Time(WallMs(millis))),
-        Place::BeforeEnd(count) => {
-            let first = offsets(asked, client, partitions, OffsetSpec::Earliest).await?;
-            let last = offsets(asked, client, partitions, OffsetSpec::Latest).await?;
+    match args.from {
+        Position::Beginning => everywhere(Start::Earliest),
+        Position::End => everywhere(Start::Latest),
+        Position::Offset(offset) => everywhere(Start::At(Offset(offset))),
+        Position::Time(millis) => everywhere(Start::Time(WallMs(millis))),
+        Position::BeforeEnd(count) => {
+            let first = offsets(args, client, partitions, OffsetSpec::Earliest).await?;
+            let last = offsets(args, client, partitions, OffsetSpec::Latest).await?;
             Ok(last
                 .into_iter()
                 .map(|(partition, end)| {
@@ -162,17 +162,17 @@ async fn starts(asked: &Consume, client: &Client, partitions: &[i32]) -> Outcome
     }
 }
 
-async fn ends(asked: &Consume, client: &Client, partitions: &[i32]) -> Outcome<BTreeMap<i32, Offset>> {
-    match asked.to {
-        Some(Place::End) => offsets(asked, client, partitions, OffsetSpec::Latest).await,
-        Some(Place::Offset(offset)) => {
+async fn ends(args: &Consume, client: &Client, partitions: &[i32]) -> Outcome<BTreeMap<i32, Offset>> {
+    match args.to {
+        Some(Position::End) => offsets(args, client, partitions, OffsetSpec::Latest).await,
+        Some(Position::Offset(offset)) => {
             Ok(partitions.iter().map(|partition| (*partition, Offset(offset))).collect())
         }
         _ => Ok(BTreeMap::new()),
     }
 }
 
-/// Text as text, other bytes as base64 under a name that says so.
+/// Inserts UTF-8 as text, and other bytes as base64 in a field with the suffix `_base64`.
 fn put(object: &mut serde_json::Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
         None => object.insert(name.to_owned(), Value::Null),

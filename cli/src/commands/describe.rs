@@ -1,4 +1,4 @@
-//! `minikafka topic describe`: the columns of Kafka's own tool (Kafka semantics 12.1), or JSON with the leader epochs beside them.
+//! `minikafka topic describe`: prints the columns of `kafka-topics.sh`, or JSON that includes leader epochs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -7,20 +7,19 @@ use minikafka_client::{
     Client, ConfigEntry, ConfigResource, ConfigSource, EligibleLeaders, Error, PartitionView,
     TopicDescription, TopicView,
 };
+use minikafka_command::{Failure, Outcome, Output, connect, print_line};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use serde_json::{Value, json};
 
-use super::connect::connect;
-use crate::args::{Output, TopicDescribe};
-use crate::failure::{Failure, Outcome, answer};
+use crate::args::TopicDescribe;
 
-/// Partitions in one answer of a broker.
+/// The maximum number of partitions per response.
 const PAGE: i32 = 2000;
 
 /// A topic with its configs.
 struct Described {
     topic: TopicView,
-    /// None where the broker does not tell them.
+    /// `None` if the broker does not report eligible leader replicas (KIP-966).
     eligible: Option<BTreeMap<PartitionIndex, EligibleLeaders>>,
     configs: Vec<ConfigEntry>,
 }
@@ -38,11 +37,11 @@ impl Described {
     }
 }
 
-pub(super) async fn describe(asked: &TopicDescribe) -> Outcome {
-    let client = connect(&asked.connection, &[]).await?;
+pub(super) async fn describe(args: &TopicDescribe) -> Outcome {
+    let client = connect(&args.connection, &[]).await?;
     let cluster = client.admin().describe_all_topics().await?;
-    let living: BTreeSet<BrokerId> = cluster.brokers.keys().copied().collect();
-    let names: Vec<String> = match asked.names.as_slice() {
+    let live: BTreeSet<BrokerId> = cluster.brokers.keys().copied().collect();
+    let names: Vec<String> = match args.topics.names().as_slice() {
         [] => cluster.topics.into_keys().collect(),
         names => names.to_vec(),
     };
@@ -54,7 +53,7 @@ pub(super) async fn describe(asked: &TopicDescribe) -> Outcome {
     let mut described = Vec::new();
     for TopicDescription { view: topic, eligible } in topics {
         match topic.error {
-            // A topic whose partitions have no leader is described all the same.
+            // A topic without leaders can still be described.
             Some(ErrorCode::LeaderNotAvailable) | None => {
                 let configs = configs(&client, &topic.name).await?;
                 described.push(Described { topic, eligible, configs });
@@ -68,23 +67,23 @@ pub(super) async fn describe(asked: &TopicDescribe) -> Outcome {
             }
         }
     }
-    let filter = Filter { asked, living };
-    match asked.connection.output {
+    let filter = Filter { args, live };
+    match args.connection.output {
         Output::Table => {
             let text: String = described.iter().map(|described| lines(described, &filter)).collect();
             if !text.is_empty() {
-                answer(&text)?;
+                print_line(&text)?;
             }
         }
         Output::Json => {
             let topics: Vec<Value> = described.iter().map(|described| object(described, &filter)).collect();
-            answer(&json!({"schema": 1, "topics": topics}).to_string())?;
+            print_line(&json!({"schema": 1, "topics": topics}).to_string())?;
         }
     }
     failure.map_or(Ok(()), Err)
 }
 
-/// A topic that was deleted in between has none.
+/// Returns the topic's configs, or none if it has just been deleted.
 async fn configs(client: &Client, topic: &str) -> Outcome<Vec<ConfigEntry>> {
     let resource = ConfigResource::Topic(topic.to_owned());
     match client.admin().describe_configs(&resource, None).await {
@@ -96,28 +95,28 @@ async fn configs(client: &Client, topic: &str) -> Outcome<Vec<ConfigEntry>> {
     }
 }
 
-/// Which partitions are shown.
+/// Selects the partitions to print.
 struct Filter<'a> {
-    asked: &'a TopicDescribe,
-    living: BTreeSet<BrokerId>,
+    args: &'a TopicDescribe,
+    live: BTreeSet<BrokerId>,
 }
 
 impl Filter<'_> {
     fn is_on(&self) -> bool {
-        let asked = self.asked;
-        asked.under_replicated || asked.under_min_isr || asked.at_min_isr || asked.unavailable
+        let args = self.args;
+        args.under_replicated || args.under_min_isr || args.at_min_isr || args.unavailable
     }
 
-    /// Several filters are OR-ed, as in Kafka's tool.
+    /// A partition is printed if it matches any filter, as in Kafka's tool.
     fn shows(&self, partition: &PartitionView, min_isr: Option<usize>) -> bool {
-        let asked = self.asked;
+        let args = self.args;
         let isr = partition.isr.len();
-        let leader = partition.leader.filter(|leader| self.living.contains(leader));
+        let leader = partition.leader.filter(|leader| self.live.contains(leader));
         !self.is_on()
-            || (asked.under_replicated && isr < partition.replicas.len())
-            || (asked.under_min_isr && (partition.leader.is_none() || min_isr.is_some_and(|min| isr < min)))
-            || (asked.at_min_isr && min_isr == Some(isr))
-            || (asked.unavailable && leader.is_none())
+            || (args.under_replicated && isr < partition.replicas.len())
+            || (args.under_min_isr && (partition.leader.is_none() || min_isr.is_some_and(|min| isr < min)))
+            || (args.at_min_isr && min_isr == Some(isr))
+            || (args.unavailable && leader.is_none())
     }
 }
 
@@ -140,9 +139,10 @@ fn lines(described: &Described, filter: &Filter<'_>) -> String {
         let configs = configs.join(",");
         writeln!(
             text,
-            "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {configs}"
+            "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: \
+             {configs}"
         )
-        .expect("a String takes all text");
+        .expect("writing to a String cannot fail");
     }
     for partition in topic.partitions.values().filter(|p| filter.shows(p, described.min_isr())) {
         let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
@@ -153,13 +153,14 @@ fn lines(described: &Described, filter: &Filter<'_>) -> String {
         );
         writeln!(
             text,
-            "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: {elr}\tLastKnownElr: {last}",
+            "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: \
+             {elr}\tLastKnownElr: {last}",
             topic.name,
             partition.index,
             ids(&partition.replicas),
             ids(&partition.isr),
         )
-        .expect("a String takes all text");
+        .expect("writing to a String cannot fail");
     }
     text
 }
@@ -244,21 +245,22 @@ mod tests {
 
     fn shown(flags: &[&str]) -> String {
         let words = ["minikafka", "topic", "describe"].iter().chain(flags);
-        let Command::Topic(Topic::Describe(asked)) =
+        let Command::Topic(Topic::Describe(args)) =
             Arguments::try_parse_from(words).expect("good flags").command
         else {
             panic!("another command");
         };
-        lines(&described(), &Filter { asked: &asked, living: [BrokerId(1)].into() })
+        lines(&described(), &Filter { args: &args, live: [BrokerId(1)].into() })
     }
 
     #[test]
     fn the_columns_are_kafkas() {
         assert_eq!(
             shown(&[]),
-            "Topic: orders\tTopicId: AAAAAAAAAAAAAAAAAAAAAQ\tPartitionCount: 2\tReplicationFactor: 3\tConfigs: min.insync.replicas=2,segment.bytes=1048576\n\
-             \tTopic: orders\tPartition: 0\tLeader: 1\tReplicas: 1,2,3\tIsr: 1,2,3\tElr: \tLastKnownElr: \n\
-             \tTopic: orders\tPartition: 1\tLeader: none\tReplicas: 1,2,3\tIsr: \tElr: 3\tLastKnownElr: \n"
+            "Topic: orders\tTopicId: AAAAAAAAAAAAAAAAAAAAAQ\tPartitionCount: 2\tReplicationFactor: \
+             3\tConfigs: min.insync.replicas=2,segment.bytes=1048576\n\tTopic: orders\tPartition: \
+             0\tLeader: 1\tReplicas: 1,2,3\tIsr: 1,2,3\tElr: \tLastKnownElr: \n\tTopic: orders\tPartition: \
+             1\tLeader: none\tReplicas: 1,2,3\tIsr: \tElr: 3\tLastKnownElr: \n"
         );
     }
 

@@ -1,44 +1,48 @@
-//! `minikafka explain`: what would happen to a write now, and why. The node beside us asks all others; here it is only told.
+//! `minikafka explain`: requests a prediction for a write from a local node and prints it.
 
 use std::io::{self, Write};
 
+use minikafka_command::{Failure, Outcome, Output};
 use serde_json::Value;
 
-use super::beside;
-use crate::args::{Explain, Output};
-use crate::failure::{Failure, Outcome};
+use super::local_node;
+use crate::args::Explain;
 
-/// Asks and prints.
-///
-/// # Errors
-/// No node answers, or the question does not fit.
-pub(crate) fn explain(asked: &Explain) -> Outcome {
-    let mut query = format!("topic={}&partition={}&acks={}", asked.topic, asked.partition, asked.acks);
+pub(crate) fn explain(args: &Explain) -> Outcome {
+    let (topic, acks) = (percent_encode(args.topic.name()), percent_encode(&args.acks));
+    let mut query = format!("topic={topic}&partition={}&acks={acks}", args.partition);
     let mut add = |key: &str, value: Option<String>| {
         if let Some(value) = value {
             query += &format!("&{key}={value}");
         }
     };
-    add("timeout_ms", asked.timeout.map(|it| it.as_millis().to_string()));
-    add("size", asked.size.map(|it| it.to_string()));
-    add("producer_id", asked.producer_id.map(|it| it.to_string()));
-    add("producer_epoch", asked.producer_epoch.map(|it| it.to_string()));
-    add("sequence", asked.sequence.map(|it| it.to_string()));
-    let answer = beside::ask(&asked.node, &format!("/v1/explain?{query}"))?;
-    let text = match asked.output {
-        Output::Json => answer.to_string(),
-        Output::Table => told(&answer),
+    add("timeout_ms", args.timeout.map(|it| it.as_millis().to_string()));
+    add("size", args.size.map(|it| it.to_string()));
+    add("producer_id", args.producer_id.map(|it| it.to_string()));
+    add("producer_epoch", args.producer_epoch.map(|it| it.to_string()));
+    add("sequence", args.sequence.map(|it| it.to_string()));
+    let response = local_node::get(&args.node, &format!("/v1/explain?{query}"))?;
+    let text = match args.output {
+        Output::Json => response.to_string(),
+        Output::Table => to_text(&response),
     };
     writeln!(io::stdout(), "{text}").map_err(Failure::error)
 }
 
-/// For people: the verdict, what clients print, what else is known, and whose facts these are.
-fn told(answer: &Value) -> String {
+fn percent_encode(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    text.bytes()
+        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
+/// Formats the prediction, the expected client errors, the details and their sources.
+fn to_text(response: &Value) -> String {
     let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let list = |key: &str| answer[key].as_array().cloned().unwrap_or_default();
-    let mut lines = vec![word(&answer["text"])];
-    if let (Some(code), Some(error)) = (answer["code"].as_i64(), answer["error"].as_str()) {
-        lines.push(format!("The answer is error {code}, {error}."));
+    let list = |key: &str| response[key].as_array().cloned().unwrap_or_default();
+    let mut lines = vec![word(&response["text"])];
+    if let (Some(code), Some(error)) = (response["code"].as_i64(), response["error"].as_str()) {
+        lines.push(format!("The response is error {code}, {error}."));
     }
     let mut section = |title: &str, entries: Vec<String>| {
         if !entries.is_empty() {
@@ -48,13 +52,13 @@ fn told(answer: &Value) -> String {
     };
     let print = |it: &Value| format!("{}: {}", word(&it[0]), word(&it[1]));
     section("Your client will print", list("clients").iter().map(print).collect());
-    section("What is known", list("details").iter().map(word).collect());
-    section("See for yourself", list("commands").iter().map(word).collect());
+    section("Details", list("details").iter().map(word).collect());
+    section("Related commands", list("commands").iter().map(word).collect());
     let source = |it: &Value| match (it["age_ms"].as_u64(), it["silent_because"].as_str()) {
         (Some(age), _) => format!("{}, {age} ms old", word(&it["node"])),
-        (None, why) => format!("{} is silent: {}", word(&it["node"]), why.unwrap_or("no reason is known")),
+        (None, why) => format!("{} did not respond: {}", word(&it["node"]), why.unwrap_or("unknown reason")),
     };
-    section("By the facts of", list("facts").iter().map(source).collect());
+    section("Sources", list("facts").iter().map(source).collect());
     lines.join("\n")
 }
 
@@ -65,15 +69,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_for_people() {
-        let answer = json!({
-            "text": "No.", "code": 19, "error": "NOT_ENOUGH_REPLICAS", "clients": [["Java", "Expiring"]], "details": [],
-            "facts": [{"node": "broker 1", "age_ms": 3}, {"node": "broker 2", "age_ms": null, "silent_because": "dead"}]
+    fn a_prediction_is_formatted() {
+        let response = json!({
+            "text": "No.",
+            "code": 19,
+            "error": "NOT_ENOUGH_REPLICAS",
+            "clients": [["Java", "Expiring"]],
+            "details": [],
+            "facts": [
+                {"node": "broker 1", "age_ms": 3},
+                {"node": "broker 2", "age_ms": null, "silent_because": "dead"}
+            ]
         });
         assert_eq!(
-            told(&answer),
-            "No.\nThe answer is error 19, NOT_ENOUGH_REPLICAS.\n\nYour client will print\n  Java: Expiring\n\nBy the facts of\n  \
-             broker 1, 3 ms old\n  broker 2 is silent: dead"
+            to_text(&response),
+            "No.\nThe response is error 19, NOT_ENOUGH_REPLICAS.\n\n\
+             Your client will print\n  Java: Expiring\n\n\
+             Sources\n  broker 1, 3 ms old\n  broker 2 did not respond: dead"
         );
     }
 }

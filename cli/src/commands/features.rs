@@ -1,55 +1,54 @@
-//! `minikafka features`: what the cluster has agreed on, and how to agree on something else.
+//! `minikafka features`: shows and changes the finalized feature levels.
 
 use comfy_table::{Table, presets};
 use minikafka_client::{Client, FeatureChange, FeatureUpdate, OfferedVersions};
+use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{Features, Output};
-use crate::failure::{Failure, Kind, Outcome, answer};
+use crate::args::Features;
 
-/// Tells the levels, after changing them if that was asked for.
-pub(crate) fn features(asked: &Features) -> Outcome {
+/// Updates the given levels, or lists all levels if none are given.
+pub(crate) fn features(args: &Features) -> Outcome {
     run(async {
-        let client = connect(&asked.connection, &[]).await?;
-        if !asked.levels.is_empty() {
-            return set(asked, &client).await;
+        let client = connect(&args.connection, &[]).await?;
+        if !args.levels.is_empty() {
+            return set(args, &client).await;
         }
         let offers = client.admin().api_versions().await?;
         let offered = offers.into_iter().find_map(|(_, offered)| offered.ok());
-        let offered = offered.ok_or_else(|| Failure::of(Kind::CannotConnect, "no broker answers"))?;
-        answer(&match asked.connection.output {
+        let offered = offered.ok_or_else(|| Failure::of(Kind::CannotConnect, "no broker responded"))?;
+        print_line(&match args.connection.output {
             Output::Table => table(&offered),
             Output::Json => object(&offered).to_string(),
         })
     })
 }
 
-async fn set(asked: &Features, client: &Client) -> Outcome {
-    let change = if asked.downgrade { FeatureChange::SafeDowngrade } else { FeatureChange::Upgrade };
-    let updates: Vec<FeatureUpdate> = asked
+async fn set(args: &Features, client: &Client) -> Outcome {
+    let change = if args.downgrade { FeatureChange::SafeDowngrade } else { FeatureChange::Upgrade };
+    let updates: Vec<FeatureUpdate> = args
         .levels
         .iter()
         .map(|(name, level)| FeatureUpdate { name: name.clone(), level: *level, change })
         .collect();
-    client.admin().update_features(&updates, asked.validate_only).await?;
-    match asked.connection.output {
+    client.admin().update_features(&updates, args.validate_only).await?;
+    match args.connection.output {
         Output::Table => {
-            let word = if asked.validate_only { "could be" } else { "is" };
-            let lines = asked.levels.iter().map(|(name, level)| format!("{name} {word} at level {level}"));
-            answer(&lines.collect::<Vec<String>>().join("\n"))
+            let word = if args.validate_only { "could be" } else { "is" };
+            let lines = args.levels.iter().map(|(name, level)| format!("{name} {word} at level {level}"));
+            print_line(&lines.collect::<Vec<String>>().join("\n"))
         }
         Output::Json => {
             let levels: Vec<Value> =
-                asked.levels.iter().map(|(name, level)| json!({"name": name, "level": level})).collect();
-            answer(&json!({"schema": 1, "features": levels, "changed": !asked.validate_only}).to_string())
+                args.levels.iter().map(|(name, level)| json!({"name": name, "level": level})).collect();
+            print_line(&json!({"schema": 1, "features": levels, "changed": !args.validate_only}).to_string())
         }
     }
 }
 
 fn table(offered: &OfferedVersions) -> String {
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["FEATURE", "LEVEL", "POSSIBLE"]);
+    table.load_style(presets::NOTHING).set_header(["FEATURE", "LEVEL", "SUPPORTED"]);
     for (name, (min, max)) in &offered.supported_features {
         let level = offered.features.get(name).copied().unwrap_or(0);
         table.add_row([name.clone(), level.to_string(), format!("{min} to {max}")]);

@@ -1,38 +1,37 @@
-//! `minikafka leader`: elections by hand, and the leader epochs of a partition.
+//! `minikafka leader`: triggers elections and lists the leader epochs of a partition.
 
 use comfy_table::{Table, presets};
 use minikafka_client::{Client, ElectionType, Error, OffsetSpec};
+use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{Election, Leader, LeaderElect, LeaderHistory, Output};
-use crate::failure::{Failure, Kind, Outcome, answer};
+use crate::args::{Election, Leader, LeaderElect, LeaderHistory};
 
-/// Most epochs that are told; a partition that has more has had a hard life.
-const MOST_EPOCHS: usize = 1000;
+/// The history is limited to this many of the latest epochs.
+const MAX_EPOCHS: usize = 1000;
 
 /// `minikafka leader ...`.
-pub(crate) fn leader(asked: &Leader) -> Outcome {
+pub(crate) fn leader(args: &Leader) -> Outcome {
     run(async {
-        match asked {
-            Leader::Elect(asked) => elect(asked).await,
-            Leader::History(asked) => history(asked).await,
+        match args {
+            Leader::Elect(args) => elect(args).await,
+            Leader::History(args) => history(args).await,
         }
     })
 }
 
-/// The partitions that are meant; none for all.
-async fn partitions(asked: &LeaderElect, client: &Client) -> Outcome<Option<Vec<(String, PartitionIndex)>>> {
-    if asked.all {
+/// Returns the selected partitions, or `None` for all.
+async fn partitions(args: &LeaderElect, client: &Client) -> Outcome<Option<Vec<(String, PartitionIndex)>>> {
+    if args.all {
         return Ok(None);
     }
     let mut partitions = Vec::new();
-    for topic in client.admin().describe_topics(&asked.topics).await? {
+    for topic in client.admin().describe_topics(&args.topics.names()).await? {
         if let Some(code) = topic.error.filter(|code| *code != ErrorCode::LeaderNotAvailable) {
             return Err(Failure::kafka(code, format!("topic {}: {code}", topic.name)));
         }
-        let wanted: Vec<PartitionIndex> = match asked.partition.as_slice() {
+        let wanted: Vec<PartitionIndex> = match args.partition.as_slice() {
             [] => topic.partitions.keys().copied().collect(),
             chosen => chosen.iter().copied().map(PartitionIndex).collect(),
         };
@@ -41,13 +40,13 @@ async fn partitions(asked: &LeaderElect, client: &Client) -> Outcome<Option<Vec<
     Ok(Some(partitions))
 }
 
-async fn elect(asked: &LeaderElect) -> Outcome {
-    let client = connect(&asked.connection, &[]).await?;
-    let election = match asked.election {
+async fn elect(args: &LeaderElect) -> Outcome {
+    let client = connect(&args.connection, &[]).await?;
+    let election = match args.election {
         Election::Preferred => ElectionType::Preferred,
         Election::Unclean => ElectionType::Unclean,
     };
-    let wanted = partitions(asked, &client).await?;
+    let wanted = partitions(args, &client).await?;
     let results = client.admin().elect_leaders(election, wanted.as_deref()).await?;
     let (mut lines, mut objects, mut failure) = (Vec::new(), Vec::new(), None);
     for ((topic, partition), result) in results {
@@ -71,81 +70,81 @@ async fn elect(asked: &LeaderElect) -> Outcome {
             "error": error.map(|error| error.code.name()),
         }));
     }
-    match asked.connection.output {
-        Output::Table if lines.is_empty() => answer("No election was due.")?,
-        Output::Table => answer(&lines.join("\n"))?,
-        Output::Json => answer(&json!({"schema": 1, "elections": objects}).to_string())?,
+    match args.connection.output {
+        Output::Table if lines.is_empty() => print_line("No election was needed.")?,
+        Output::Table => print_line(&lines.join("\n"))?,
+        Output::Json => print_line(&json!({"schema": 1, "elections": objects}).to_string())?,
     }
     failure.map_or(Ok(()), Err)
 }
 
 /// One leader epoch and the offsets written in it.
-struct Reign {
+struct EpochRange {
     epoch: LeaderEpoch,
     from: Offset,
     /// Exclusive.
     to: Offset,
 }
 
-/// Goes back from the current epoch: the leader tells where each ended, and that is where the next began.
-async fn reigns(client: &Client, topic: &str, partition: i32) -> Result<Vec<Reign>, Error> {
+/// Walks back from the current epoch. The end offset of each epoch is the start offset of the next.
+async fn epoch_ranges(client: &Client, topic: &str, partition: i32) -> Result<Vec<EpochRange>, Error> {
     let admin = client.admin();
     let first = admin.list_offsets(&[(topic.to_owned(), partition, OffsetSpec::Earliest)]).await;
     let first = first.into_iter().next().map(|(_, found)| found).transpose()?;
     let start = first.and_then(|found| found.offset).unwrap_or(Offset::ZERO);
-    let mut reigns: Vec<Reign> = Vec::new();
-    let mut asked = LeaderEpoch(i32::MAX);
+    let mut epoch_ranges: Vec<EpochRange> = Vec::new();
+    let mut requested = LeaderEpoch(i32::MAX);
     let current = client.admin().describe_topics(&[topic.to_owned()]).await?;
     let current = current.first().and_then(|found| found.partitions.get(&PartitionIndex(partition)));
     if let Some(epoch) = current.and_then(|partition| partition.leader_epoch) {
-        asked = epoch;
+        requested = epoch;
     }
-    while reigns.len() < MOST_EPOCHS {
-        let found = admin.epoch_end(topic, partition, asked).await?;
+    while epoch_ranges.len() < MAX_EPOCHS {
+        let found = admin.epoch_end(topic, partition, requested).await?;
         let (Some(epoch), Some(end)) = (found.epoch, found.end_offset) else { break };
-        if let Some(later) = reigns.last_mut() {
+        if let Some(later) = epoch_ranges.last_mut() {
             later.from = end;
         }
-        reigns.push(Reign { epoch, from: start, to: end });
+        epoch_ranges.push(EpochRange { epoch, from: start, to: end });
         if epoch.0 == 0 || end <= start {
             break;
         }
-        asked = LeaderEpoch(epoch.0 - 1);
+        requested = LeaderEpoch(epoch.0 - 1);
     }
-    reigns.reverse();
-    Ok(reigns)
+    epoch_ranges.reverse();
+    Ok(epoch_ranges)
 }
 
-async fn history(asked: &LeaderHistory) -> Outcome {
-    let client = connect(&asked.connection, &[]).await?;
-    let (topic, partition) = (&asked.topic, asked.partition);
+async fn history(args: &LeaderHistory) -> Outcome {
+    let client = connect(&args.connection, &[]).await?;
+    let (topic, partition) = (args.topic.name(), args.partition);
     let topics = client.admin().describe_topics(std::slice::from_ref(topic)).await?;
     let known = topics.first().is_some_and(|found| found.partitions.contains_key(&PartitionIndex(partition)));
     if !known {
         return Err(Failure::of(Kind::NotFound, format!("there is no partition {topic}-{partition}")));
     }
-    let reigns = reigns(&client, topic, partition).await?;
-    match asked.connection.output {
+    let epoch_ranges = epoch_ranges(&client, topic, partition).await?;
+    match args.connection.output {
         Output::Table => {
             let mut table = Table::new();
             table.load_style(presets::NOTHING).set_header(["LEADER EPOCH", "START", "END", "RECORDS"]);
-            for reign in &reigns {
-                let (from, to) = (reign.from, reign.to);
+            for range in &epoch_ranges {
+                let (from, to) = (range.from, range.to);
                 table.add_row([
-                    reign.epoch.to_string(),
+                    range.epoch.to_string(),
                     from.to_string(),
                     to.to_string(),
                     to.since(from).to_string(),
                 ]);
             }
-            answer(&table.trim_fmt())
+            print_line(&table.trim_fmt())
         }
         Output::Json => {
-            let epochs: Vec<Value> = reigns
+            let epochs: Vec<Value> = epoch_ranges
                 .iter()
-                .map(|reign| json!({"leader_epoch": reign.epoch.0, "from": reign.from.0, "to": reign.to.0}))
+                .map(|range| json!({"leader_epoch": range.epoch.0, "from": range.from.0, "to": range.to.0}))
                 .collect();
-            answer(
+            print_line(
                 &json!({"schema": 1, "topic": topic, "partition": partition, "epochs": epochs}).to_string(),
             )
         }

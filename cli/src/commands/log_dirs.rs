@@ -1,24 +1,23 @@
-//! `minikafka log-dirs`: what lies on the disks of the brokers.
+//! `minikafka log-dirs`: shows the disk usage of brokers and replicas.
 
 use comfy_table::{Table, presets};
 use minikafka_client::LogDir;
+use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
 use minikafka_model::BrokerId;
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{LogDirs, Output};
-use crate::failure::{Failure, Outcome, answer};
+use crate::args::LogDirs;
 
-/// Asks every broker about its own.
-pub(crate) fn log_dirs(asked: &LogDirs) -> Outcome {
+pub(crate) fn log_dirs(args: &LogDirs) -> Outcome {
+    let topics = args.topics.names();
     run(async {
-        let client = connect(&asked.connection, &[]).await?;
-        let brokers: Vec<BrokerId> = if asked.broker.is_empty() {
+        let client = connect(&args.connection, &[]).await?;
+        let brokers: Vec<BrokerId> = if args.broker.is_empty() {
             let cluster = client.admin().describe_cluster().await?;
-            let living = cluster.nodes.into_iter().filter(|(_, node)| node.fenced != Some(true));
-            living.map(|(id, _)| id).collect()
+            let live = cluster.nodes.into_iter().filter(|(_, node)| node.fenced != Some(true));
+            live.map(|(id, _)| id).collect()
         } else {
-            asked.broker.iter().copied().map(BrokerId).collect()
+            args.broker.iter().copied().map(BrokerId).collect()
         };
         let mut found: Vec<(BrokerId, LogDir)> = Vec::new();
         let mut failure = None;
@@ -29,13 +28,13 @@ pub(crate) fn log_dirs(asked: &LogDirs) -> Outcome {
             }
         }
         for (_, dir) in &mut found {
-            dir.replicas.retain(|replica| asked.topic.is_empty() || asked.topic.contains(&replica.topic));
+            dir.replicas.retain(|replica| topics.is_empty() || topics.contains(&replica.topic));
         }
         if let (true, Some(failure)) = (found.is_empty(), failure.take()) {
             return Err(failure);
         }
-        answer(&match asked.connection.output {
-            Output::Table if asked.topic.is_empty() => directories(&found),
+        print_line(&match args.connection.output {
+            Output::Table if topics.is_empty() => directories(&found),
             Output::Table => replicas(&found),
             Output::Json => {
                 let dirs: Vec<Value> = found.iter().map(|(broker, dir)| object(*broker, dir)).collect();
@@ -75,7 +74,7 @@ fn directories(found: &[(BrokerId, LogDir)]) -> String {
 
 fn replicas(found: &[(BrokerId, LogDir)]) -> String {
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["TOPIC", "PARTITION", "BROKER", "BYTES", "BEHIND"]);
+    table.load_style(presets::NOTHING).set_header(["TOPIC", "PARTITION", "BROKER", "BYTES", "LAG"]);
     let mut rows: Vec<(&str, i32, i32, i64, i64)> = found
         .iter()
         .flat_map(|(broker, dir)| dir.replicas.iter().map(move |replica| (broker, replica)))

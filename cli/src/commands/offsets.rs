@@ -1,36 +1,34 @@
-//! `minikafka offsets`: where partitions begin and end, or where a moment lies in them.
+//! `minikafka offsets`: looks up start offsets, end offsets and offsets by timestamp.
 
 use std::collections::BTreeMap;
 
 use comfy_table::{Table, presets};
 use minikafka_client::{Client, Error, FoundOffset, OffsetSpec};
+use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{Offsets, Output, Place};
-use crate::failure::{Failure, Outcome, answer};
+use crate::args::{Offsets, Position};
 
 type Partition = (String, i32);
 type Found = BTreeMap<Partition, Result<FoundOffset, Error>>;
 
-/// Asks the leader of every partition.
-pub(crate) fn offsets(asked: &Offsets) -> Outcome {
+pub(crate) fn offsets(args: &Offsets) -> Outcome {
     run(async {
-        let client = connect(&asked.connection, &[]).await?;
-        let partitions = partitions(asked, &client).await?;
-        match asked.at {
-            None => both(asked, &client, &partitions).await,
-            Some(place) => one(asked, &client, &partitions, place).await,
+        let client = connect(&args.connection, &[]).await?;
+        let partitions = partitions(args, &client).await?;
+        match args.at {
+            None => print_ranges(args, &client, &partitions).await,
+            Some(place) => print_position(args, &client, &partitions, place).await,
         }
     })
 }
 
-async fn partitions(asked: &Offsets, client: &Client) -> Outcome<Vec<Partition>> {
-    let topics = if asked.topics.is_empty() {
+async fn partitions(args: &Offsets, client: &Client) -> Outcome<Vec<Partition>> {
+    let topics = if args.topics.names().is_empty() {
         client.admin().describe_all_topics().await?.topics.into_values().collect()
     } else {
-        client.admin().describe_topics(&asked.topics).await?
+        client.admin().describe_topics(&args.topics.names()).await?
     };
     let mut partitions = Vec::new();
     for topic in topics {
@@ -42,13 +40,13 @@ async fn partitions(asked: &Offsets, client: &Client) -> Outcome<Vec<Partition>>
     Ok(partitions)
 }
 
-async fn look(client: &Client, partitions: &[Partition], spec: OffsetSpec) -> Found {
-    let asked: Vec<(String, i32, OffsetSpec)> =
+async fn list_offsets(client: &Client, partitions: &[Partition], spec: OffsetSpec) -> Found {
+    let request: Vec<(String, i32, OffsetSpec)> =
         partitions.iter().map(|(topic, partition)| (topic.clone(), *partition, spec)).collect();
-    client.admin().list_offsets(&asked).await.into_iter().collect()
+    client.admin().list_offsets(&request).await.into_iter().collect()
 }
 
-/// The offset, or the first failure.
+/// Returns a partition's offset. The first error is stored in `failure`.
 fn take(found: &Found, place: &Partition, failure: &mut Option<Failure>) -> Option<Offset> {
     match found.get(place)? {
         Ok(found) => found.offset,
@@ -63,10 +61,10 @@ fn number(offset: Option<Offset>) -> String {
     offset.map_or_else(|| "-".to_owned(), |offset| offset.to_string())
 }
 
-async fn both(asked: &Offsets, client: &Client, partitions: &[Partition]) -> Outcome {
+async fn print_ranges(args: &Offsets, client: &Client, partitions: &[Partition]) -> Outcome {
     let (first, last) = tokio::join!(
-        look(client, partitions, OffsetSpec::Earliest),
-        look(client, partitions, OffsetSpec::Latest)
+        list_offsets(client, partitions, OffsetSpec::Earliest),
+        list_offsets(client, partitions, OffsetSpec::Latest)
     );
     let mut failure = None;
     let mut table = Table::new();
@@ -89,19 +87,26 @@ async fn both(asked: &Offsets, client: &Client, partitions: &[Partition]) -> Out
             "end_offset": to.map(|offset| offset.0),
         }));
     }
-    tell(asked, &table, &objects)?;
+    print(args, &table, &objects)?;
     failure.map_or(Ok(()), Err)
 }
 
-async fn one(asked: &Offsets, client: &Client, partitions: &[Partition], place: Place) -> Outcome {
+async fn print_position(
+    args: &Offsets,
+    client: &Client,
+    partitions: &[Partition],
+    place: Position,
+) -> Outcome {
     let (spec, back) = match place {
-        Place::Beginning => (OffsetSpec::Earliest, 0),
-        Place::End => (OffsetSpec::Latest, 0),
-        Place::BeforeEnd(count) => (OffsetSpec::Latest, count),
-        Place::Time(millis) => (OffsetSpec::Time(WallMs(millis)), 0),
-        Place::Offset(_) => return Err(Failure::usage("--at takes a place to look up, not an offset")),
+        Position::Beginning => (OffsetSpec::Earliest, 0),
+        Position::End => (OffsetSpec::Latest, 0),
+        Position::BeforeEnd(count) => (OffsetSpec::Latest, count),
+        Position::Time(millis) => (OffsetSpec::Time(WallMs(millis)), 0),
+        Position::Offset(_) => {
+            return Err(Failure::usage("--at takes beginning, end, -N or @MS, not an offset"));
+        }
     };
-    let found = look(client, partitions, spec).await;
+    let found = list_offsets(client, partitions, spec).await;
     let mut failure = None;
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(["TOPIC", "PARTITION", "OFFSET"]);
@@ -112,13 +117,13 @@ async fn one(asked: &Offsets, client: &Client, partitions: &[Partition], place: 
         let offset = offset.map(|offset| offset.0);
         objects.push(json!({"topic": place.0, "partition": place.1, "offset": offset}));
     }
-    tell(asked, &table, &objects)?;
+    print(args, &table, &objects)?;
     failure.map_or(Ok(()), Err)
 }
 
-fn tell(asked: &Offsets, table: &Table, objects: &[Value]) -> Outcome {
-    match asked.connection.output {
-        Output::Table => answer(&table.trim_fmt()),
-        Output::Json => answer(&json!({"schema": 1, "partitions": objects}).to_string()),
+fn print(args: &Offsets, table: &Table, objects: &[Value]) -> Outcome {
+    match args.connection.output {
+        Output::Table => print_line(&table.trim_fmt()),
+        Output::Json => print_line(&json!({"schema": 1, "partitions": objects}).to_string()),
     }
 }

@@ -1,22 +1,21 @@
-//! `minikafka quorum`: who leads the controllers, and how far each member has come.
+//! `minikafka quorum`: shows the leader and the replication state of the controller quorum.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use comfy_table::{Table, presets};
 use minikafka_client::{QuorumDescription, QuorumReplica};
+use minikafka_command::{Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
-use super::connect::{connect, run};
-use crate::args::{Output, Quorum};
-use crate::failure::{Outcome, answer};
+use crate::args::Quorum;
 
 /// `minikafka quorum ...`.
-pub(crate) fn quorum(asked: &Quorum) -> Outcome {
+pub(crate) fn quorum(args: &Quorum) -> Outcome {
     run(async {
-        let (Quorum::Status(flags) | Quorum::Replication(flags)) = asked;
+        let (Quorum::Status(flags) | Quorum::Replication(flags)) = args;
         let client = connect(&flags.connection, &[]).await?;
         let quorum = client.admin().describe_quorum().await?;
-        answer(&match (asked, flags.connection.output) {
+        print_line(&match (args, flags.connection.output) {
             (_, Output::Json) => object(&quorum).to_string(),
             (Quorum::Status(_), Output::Table) => status(&quorum),
             (Quorum::Replication(_), Output::Table) => replication(&quorum),
@@ -28,7 +27,7 @@ fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
-/// Members with what they are.
+/// Returns each member with its role.
 fn members(quorum: &QuorumDescription) -> impl Iterator<Item = (&QuorumReplica, &'static str)> {
     let voter = |voter: &QuorumReplica| if Some(voter.id) == quorum.leader { "leader" } else { "follower" };
     let voters = quorum.voters.iter().map(move |replica| (replica, voter(replica)));
@@ -46,7 +45,8 @@ fn status(quorum: &QuorumDescription) -> String {
     let current = quorum.voters.iter().filter(|voter| voter.log_end_offset == Some(end)).count();
     let voters = quorum.voters.len();
     format!(
-        "Leader: {leader}, in term {}\nCommitted: up to offset {}\nVoters: {voters}, {current} of them up to date; a majority is {}\nBrokers that follow: {}",
+        "Leader: {leader}, in term {}\nCommitted: up to offset {}\nVoters: {voters}, {current} of them up \
+         to date; a majority is {}\nObservers: {}",
         quorum.leader_epoch,
         quorum.high_watermark,
         voters / 2 + 1,
@@ -61,7 +61,14 @@ fn replication(quorum: &QuorumDescription) -> String {
     };
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["NODE", "IS", "LOG END", "BEHIND", "HEARD", "CAUGHT UP"]);
+    table.load_style(presets::NOTHING).set_header([
+        "NODE",
+        "ROLE",
+        "LOG END",
+        "LAG",
+        "LAST FETCH",
+        "CAUGHT UP",
+    ]);
     for (replica, role) in members(quorum) {
         table.add_row([
             replica.id.to_string(),

@@ -1,8 +1,8 @@
-//! The template of `consume -f`, with kcat's letters.
+//! The output template of `consume -f`, which uses kcat's placeholders.
 
 use minikafka_client::ConsumerRecord;
 
-/// A template, cut into pieces once.
+/// A parsed template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Template(Vec<Piece>);
 
@@ -22,10 +22,7 @@ enum Piece {
 }
 
 impl Template {
-    /// Cuts a template.
-    ///
-    /// # Errors
-    /// A letter after `%` or `\` that means nothing.
+    /// Parses a template. Unknown placeholders and escapes are errors.
     pub(crate) fn parse(text: &str) -> Result<Template, String> {
         let mut pieces = Vec::new();
         let mut plain: Vec<u8> = Vec::new();
@@ -34,9 +31,10 @@ impl Template {
             let piece = match c {
                 '%' => match chars.next() {
                     Some('%') => None,
-                    Some(letter) => {
-                        Some(piece(letter).ok_or_else(|| format!("%{letter} means nothing in a template"))?)
-                    }
+                    Some(letter) => Some(
+                        piece(letter)
+                            .ok_or_else(|| format!("unknown placeholder %{letter} in the template"))?,
+                    ),
                     None => return Err("a template cannot end with %".to_owned()),
                 },
                 '\\' => {
@@ -46,7 +44,9 @@ impl Template {
                         Some('r') => b'\r',
                         Some('0') => 0,
                         Some('\\') => b'\\',
-                        Some(other) => return Err(format!("\\{other} means nothing in a template")),
+                        Some(other) => {
+                            return Err(format!("\\{other} is not a valid escape in the template"));
+                        }
                         None => return Err("a template cannot end with \\".to_owned()),
                     };
                     plain.push(escaped);
@@ -73,7 +73,7 @@ impl Template {
         Ok(Template(pieces))
     }
 
-    /// The bytes for one record. A missing key or value is nothing; its length is -1.
+    /// Formats one record. A null key or value prints as empty, with length -1.
     pub(crate) fn fill(&self, record: &ConsumerRecord) -> Vec<u8> {
         let mut out = Vec::new();
         let length =

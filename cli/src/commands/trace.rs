@@ -1,45 +1,45 @@
-//! `produce --trace`: what became of the records written, across all nodes.
+//! `produce --trace`: prints the path of the written records across all nodes.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
+use minikafka_command::{Failure, Outcome, Output};
 use minikafka_model::TraceId;
 use serde_json::Value;
 
-use super::beside;
-use crate::args::{Beside, Output, Produce};
-use crate::failure::{Failure, Outcome};
+use super::local_node;
+use crate::args::{LocalNode, Produce};
 
-/// Followers take note of their last step a moment after the producer has its answer.
-const PATIENCE: Duration = Duration::from_secs(2);
-const PACE: Duration = Duration::from_millis(50);
+/// Followers record their last step shortly after the producer receives its response.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An id that nobody has used.
+/// Returns a random trace id.
 pub(super) fn new_id() -> TraceId {
-    // All zeros stand for no trace.
+    // Zero means "no trace".
     TraceId(rand::random::<u128>().max(1))
 }
 
-/// Asks a node beside us until every step is there, or no more are to be expected, and prints them.
-pub(super) fn print(asked: &Produce, trace: TraceId) -> Outcome {
-    let node = Beside { at: asked.at.clone(), bootstrap: asked.connection.bootstrap.clone() };
-    let end = Instant::now() + PATIENCE;
-    let story = loop {
-        let story = beside::ask(&node, &format!("/v1/trace?id={trace}"))?;
-        if story["complete"] == true || Instant::now() >= end {
-            break story;
+/// Polls a local node until the trace is complete or the timeout expires, and prints it.
+pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
+    let node = LocalNode { at: args.at.clone(), bootstrap: args.connection.bootstrap.clone() };
+    let end = Instant::now() + TIMEOUT;
+    let response = loop {
+        let response = local_node::get(&node, &format!("/v1/trace?id={trace}"))?;
+        if response["complete"] == true || Instant::now() >= end {
+            break response;
         }
-        std::thread::sleep(PACE);
+        std::thread::sleep(POLL_INTERVAL);
     };
-    let text = match asked.connection.output {
-        Output::Json => story.to_string(),
-        Output::Table => told(&story),
+    let text = match args.connection.output {
+        Output::Json => response.to_string(),
+        Output::Table => to_text(&response),
     };
     writeln!(io::stdout(), "{text}").map_err(Failure::error)
 }
 
-fn told(story: &Value) -> String {
-    let list = |key: &str| story[key].as_array().cloned().unwrap_or_default();
+fn to_text(response: &Value) -> String {
+    let list = |key: &str| response[key].as_array().cloned().unwrap_or_default();
     let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let line = |step: &Value| {
         let after = Duration::from_micros(step["after_us"].as_u64().unwrap_or(0)).as_secs_f64() * 1000.0;
@@ -60,12 +60,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_for_people() {
-        let story = json!({"end": ["t-0 offset 5 is committed."], "steps": [
-            {"after_us": 0, "node": "broker 1", "text": "received"}, {"after_us": 12_345, "node": "controller 101", "text": "decided"}
+    fn steps_are_formatted() {
+        let response = json!({"end": ["t-0 offset 5 is committed."], "steps": [
+            {"after_us": 0, "node": "broker 1", "text": "received"},
+            {"after_us": 12_345, "node": "controller 101", "text": "decided"},
         ]});
-        let lines = "     0.000 ms  broker 1        received\n    12.345 ms  controller 101  decided\nt-0 offset 5 is committed.";
-        assert_eq!(told(&story), lines);
-        assert_eq!(told(&json!({})), "No node has seen the write.");
+        let lines = "     0.000 ms  broker 1        received\n    12.345 ms  controller 101  decided\nt-0 \
+            offset 5 is committed.";
+        assert_eq!(to_text(&response), lines);
+        assert_eq!(to_text(&json!({})), "No node has seen the write.");
     }
 }

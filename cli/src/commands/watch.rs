@@ -1,50 +1,49 @@
-//! `minikafka topic watch`: what every partition looks like, and then every change, each with its moment.
+//! `minikafka topic watch`: prints the state of each partition and then every change, with timestamps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_client::{Client, PartitionView, TopicView};
+use minikafka_command::{Outcome, Output, Written, connect, written};
 use minikafka_model::{BrokerId, PartitionIndex};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::connect::connect;
-use crate::args::{Output, TopicWatch};
-use crate::failure::{Outcome, Written, written};
+use crate::args::TopicWatch;
 
-type Picture = BTreeMap<(String, PartitionIndex), PartitionView>;
+type Snapshot = BTreeMap<(String, PartitionIndex), PartitionView>;
 
-/// Looks again and again, until the time is over or nobody reads any more. A cluster that does not answer is told once, and watched on.
-pub(super) async fn watch(asked: &TopicWatch) -> Outcome {
-    let client = connect(&asked.connection, &[]).await?;
-    let begun = Instant::now();
-    let mut known = Picture::new();
-    let mut silent = false;
+/// Polls until `--for` expires or the output is closed. An outage is reported once and polling continues.
+pub(super) async fn watch(args: &TopicWatch) -> Outcome {
+    let client = connect(&args.connection, &[]).await?;
+    let started = Instant::now();
+    let mut known = Snapshot::new();
+    let mut unreachable = false;
     loop {
-        let seen = look(&client, &asked.names).await;
+        let seen = snapshot(&client, &args.topics.names()).await;
         match seen {
-            Ok(picture) => {
-                if tell(asked, &known, &picture)? == Written::Enough {
+            Ok(current) => {
+                if print_changes(args, &known, &current)? == Written::Closed {
                     return Ok(());
                 }
-                (known, silent) = (picture, false);
+                (known, unreachable) = (current, false);
             }
-            Err(error) if silent => tracing::debug!("{error}"),
+            Err(error) if unreachable => tracing::debug!("{error}"),
             Err(error) => {
-                eprintln!("{} no answer: {error}", clock());
-                silent = true;
+                eprintln!("{} no response: {error}", clock());
+                unreachable = true;
             }
         }
-        let left = asked.within.map(|within| within.saturating_sub(begun.elapsed()));
+        let left = args.within.map(|within| within.saturating_sub(started.elapsed()));
         if left.is_some_and(|left| left.is_zero()) {
             return Ok(());
         }
-        tokio::time::sleep(asked.every.min(left.unwrap_or(Duration::MAX))).await;
+        tokio::time::sleep(args.every.min(left.unwrap_or(Duration::MAX))).await;
     }
 }
 
-async fn look(client: &Client, names: &[String]) -> Result<Picture, minikafka_client::Error> {
+async fn snapshot(client: &Client, names: &[String]) -> Result<Snapshot, minikafka_client::Error> {
     let topics: Vec<TopicView> = if names.is_empty() {
         client.admin().describe_all_topics().await?.topics.into_values().collect()
     } else {
@@ -61,33 +60,31 @@ fn ids(ids: &[BrokerId]) -> String {
     ids.iter().map(BrokerId::to_string).collect::<Vec<String>>().join(",")
 }
 
-/// `15:04:05.678`, in UTC: the same as in the logs of the nodes.
+/// Formats the time as `15:04:05.678`, in UTC like the server logs.
 fn clock() -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (seconds, millis) = (now.as_secs() % 86_400, now.subsec_millis());
-    format!("{:02}:{:02}:{:02}.{millis:03}", seconds / 3600, seconds / 60 % 60, seconds % 60)
+    minikafka_node::log_time(SystemTime::now()).split_off("2000-01-01 ".len()).replace(',', ".")
 }
 
-/// What is different now, in words.
+/// Describes the changes of leader and ISR.
 fn change(before: Option<&PartitionView>, now: &PartitionView) -> String {
     let leader = |view: &PartitionView| view.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
     let Some(before) = before else { return String::new() };
-    let mut news = Vec::new();
+    let mut changes = Vec::new();
     if before.leader != now.leader {
-        news.push(format!("leader was {}", leader(before)));
+        changes.push(format!("leader was {}", leader(before)));
     }
     let sets = |view: &PartitionView| view.isr.iter().copied().collect::<BTreeSet<BrokerId>>();
     let (old, new) = (sets(before), sets(now));
     for (word, members) in [("out of sync", old.difference(&new)), ("in sync again", new.difference(&old))] {
         let members: Vec<BrokerId> = members.copied().collect();
         if !members.is_empty() {
-            news.push(format!("{word}: {}", ids(&members)));
+            changes.push(format!("{word}: {}", ids(&members)));
         }
     }
-    news.join("; ")
+    changes.join("; ")
 }
 
-fn tell(asked: &TopicWatch, known: &Picture, seen: &Picture) -> Outcome<Written> {
+fn print_changes(args: &TopicWatch, known: &Snapshot, seen: &Snapshot) -> Outcome<Written> {
     let mut out = io::stdout().lock();
     let time = clock();
     for (place, partition) in seen {
@@ -97,17 +94,17 @@ fn tell(asked: &TopicWatch, known: &Picture, seen: &Picture) -> Outcome<Written>
         }
         let (topic, index) = place;
         let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
-        let line = match asked.connection.output {
+        let line = match args.connection.output {
             Output::Table => {
-                let news = change(before, partition);
-                let news = if news.is_empty() { news } else { format!("  ({news})") };
+                let changes = change(before, partition);
+                let changes = if changes.is_empty() { changes } else { format!("  ({changes})") };
                 let (isr, replicas) = (ids(&partition.isr), ids(&partition.replicas));
-                format!("{time} {topic}-{index} leader={leader} isr={isr} replicas={replicas}{news}")
+                format!("{time} {topic}-{index} leader={leader} isr={isr} replicas={replicas}{changes}")
             }
             Output::Json => {
                 let list = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Vec<i32>>();
                 json!({
-                    "time_ms": SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64,
+                    "time_ms": UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
                     "topic": topic,
                     "partition": index.0,
                     "leader": partition.leader.map(|id| id.0),
@@ -118,17 +115,17 @@ fn tell(asked: &TopicWatch, known: &Picture, seen: &Picture) -> Outcome<Written>
                 .to_string()
             }
         };
-        if written(writeln!(out, "{line}"))? == Written::Enough {
-            return Ok(Written::Enough);
+        if written(writeln!(out, "{line}"))? == Written::Closed {
+            return Ok(Written::Closed);
         }
     }
     for (topic, index) in known.keys().filter(|place| !seen.contains_key(*place)) {
-        let line = match asked.connection.output {
+        let line = match args.connection.output {
             Output::Table => format!("{time} {topic}-{index} is gone"),
             Output::Json => json!({"topic": topic, "partition": index.0, "gone": true}).to_string(),
         };
-        if written(writeln!(out, "{line}"))? == Written::Enough {
-            return Ok(Written::Enough);
+        if written(writeln!(out, "{line}"))? == Written::Closed {
+            return Ok(Written::Closed);
         }
     }
     written(out.flush())
@@ -139,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_names_who_went_and_who_came() {
+    fn a_change_lists_removed_and_added_replicas() {
         let view = |leader: Option<i32>, isr: &[i32]| PartitionView {
             index: PartitionIndex::ZERO,
             leader: leader.map(BrokerId),

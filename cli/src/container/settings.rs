@@ -1,34 +1,33 @@
-//! What a node in a container runs with: the image's defaults, completed from what the environment and a mounted file say.
+//! Derives a container's configuration from the image defaults, the environment and a mounted file.
 //!
-//! The variables are those of the Apache and Bitnami images: `KAFKA_` or `KAFKA_CFG_`, then the key in capitals with `_` for `.`. They
-//! are added to the defaults and never replace them, and an empty variable is no variable. Where the environment says one half of
-//! something (the advertised listeners, a broker id), the other half follows from it here; the keys themselves reach the node through
-//! its own reading of the environment.
+//! Variables are named as in the Apache and Bitnami images: `KAFKA_` or `KAFKA_CFG_`, then the key in upper
+//! case with `_` for `.`. Setting one keeps the other defaults, and an empty variable counts as unset. This
+//! module only derives missing settings, such as listeners from advertised listeners. The node reads the
+//! variables itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use minikafka_node::parse_properties;
+use minikafka_command::bare_address;
+use minikafka_model::properties;
 
-use crate::args::Part;
+use crate::args::CONTAINER_HTTP;
 
-/// The cluster of containers that were given no id: the one Apache's image uses, so that they find each other.
+/// The default cluster id, which is the same as in Apache's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
-/// Where the image keeps its data: a volume that any user may write to.
+/// The data volume, writable by any user.
 const DATA: &str = "/var/lib/kafka/data";
-/// HTTP of a container's node, for its own health check.
-pub(crate) const HTTP: &str = "127.0.0.1:9644";
 const KAFKA_PORT: &str = "9092";
 const CONTROLLER_PORT: &str = "9093";
 const ADVERTISED: &str = "advertised.listeners";
 const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
-/// How a listener without a host looks: `PLAINTEXT://:9092`.
+/// Matches a listener without a host, such as `PLAINTEXT://:9092`.
 const NO_HOST: &str = "://:";
-/// Variables that name the cluster, strongest first.
+/// Variables that set the cluster id, in order of precedence.
 const CLUSTER_NAMES: [&str; 3] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
-/// Variables of other images that set up a JVM, or the image itself, and mean nothing here.
-const WITHOUT_EFFECT: [&str; 18] = [
+/// Variables that configure the JVM or another image and are ignored.
+const IGNORED_VARIABLES: [&str; 18] = [
     "KAFKA_HEAP_OPTS",
     "KAFKA_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
@@ -49,34 +48,60 @@ const WITHOUT_EFFECT: [&str; 18] = [
     "KAFKA_URL",
 ];
 
+/// The role of the container's node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// A broker.
+    Broker,
+    /// A controller.
+    Controller,
+    /// Both in one process.
+    Node,
+}
+
+impl Role {
+    /// Returns the subcommand that runs this role.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Role::Broker => "broker",
+            Role::Controller => "controller",
+            Role::Node => "node",
+        }
+    }
+
+    pub(crate) const fn is_broker(self) -> bool {
+        matches!(self, Role::Broker | Role::Node)
+    }
+
+    pub(crate) const fn is_controller(self) -> bool {
+        matches!(self, Role::Controller | Role::Node)
+    }
+}
+
 /// How to run the node of this container.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// Which role.
-    pub(crate) part: Part,
-    /// The text of its `.properties` file, below the environment in strength.
+    pub(crate) role: Role,
+    /// The generated `.properties` text. The environment overrides it.
     pub(crate) properties: String,
-    /// Variables that must not reach it: they are dealt with here.
-    pub(crate) dealt_with: Vec<String>,
-    /// What the user should hear, a line each.
+    /// Variables that were handled here and must be removed from the node's environment.
+    pub(crate) consumed_variables: Vec<String>,
     pub(crate) warnings: Vec<String>,
 }
 
-/// Completes what was said. `file` is the text of a mounted `.properties` file, if there is one; `host` is the container's name, by which
-/// other containers find it.
+/// Fills in missing settings. `file` is the mounted configuration and `host` the container's host name.
 ///
-/// # Errors
-/// `process.roles` that name no role, in a sentence.
+/// Fails if `process.roles` is invalid.
 pub(crate) fn complete(
     env: &BTreeMap<String, String>,
     file: Option<&str>,
     host: &str,
 ) -> Result<Settings, String> {
-    let said = Said { env, file: keys_of(file.unwrap_or_default()) };
+    let sources = Sources { env, file: keys_of(file.unwrap_or_default()) };
     let mut lines: Vec<(&str, String)> = Vec::new();
-    let roles = said.or("process.roles", "broker,controller", &mut lines);
-    let part = part(&roles)?;
-    let id = match (said.key("node.id"), said.key("broker.id")) {
+    let roles = sources.or("process.roles", "broker,controller", &mut lines);
+    let role = role(&roles)?;
+    let id = match (sources.key("node.id"), sources.key("broker.id")) {
         (Some(id), _) => id,
         (None, broker) => {
             let id = broker.unwrap_or_else(|| "1".to_owned());
@@ -84,73 +109,78 @@ pub(crate) fn complete(
             id
         }
     };
-    let cluster = CLUSTER_NAMES.iter().find_map(|name| said.variable(name));
-    if said.key("minikafka.cluster.id").is_none() || cluster.is_some() {
+    let cluster = CLUSTER_NAMES.iter().find_map(|name| sources.variable(name));
+    if sources.key("minikafka.cluster.id").is_none() || cluster.is_some() {
         lines.push(("minikafka.cluster.id", cluster.unwrap_or_else(|| CLUSTER_ID.to_owned())));
     }
-    let controllers = said.or("controller.listener.names", "CONTROLLER", &mut lines);
-    let listeners = listeners(&said, part, &controllers, host, &mut lines);
+    let controllers = sources.or("controller.listener.names", "CONTROLLER", &mut lines);
+    let listeners = listeners(&sources, role, &controllers, host, &mut lines);
     let mut warnings = Vec::new();
-    if let Some(place) = only_controller(&said, part, &controllers, &listeners) {
-        let at = place.rsplit_once(':').map_or("", |(at, _)| at);
+    if let Some(address) = only_controller(&sources, role, &controllers, &listeners) {
+        let at = address.rsplit_once(':').map_or("", |(at, _)| at);
         if !["localhost", "127.0.0.1", "[::1]", host].contains(&at) {
             warnings.push(format!(
-                "{SERVERS} names one controller, {place}: this node takes it for itself and is a quorum of one; \
-                 where there are more controllers, {VOTERS} (KAFKA_CONTROLLER_QUORUM_VOTERS) has to name them all"
+                "{SERVERS} names one controller, {address}: assuming that it is this node, in a quorum of \
+                 one; if there are more controllers, {VOTERS} (KAFKA_CONTROLLER_QUORUM_VOTERS) has to name \
+                 them all"
             ));
         }
-        lines.push((VOTERS, format!("{id}@{place}")));
+        lines.push((VOTERS, format!("{id}@{address}")));
     }
-    if said.key("log.dir").is_none() {
-        said.or("log.dirs", DATA, &mut lines);
+    if sources.key("log.dir").is_none() {
+        sources.or("log.dirs", DATA, &mut lines);
     }
-    said.or("minikafka.http.listen", HTTP, &mut lines);
-    // The mounted file comes first: its lines keep their numbers in what the node says of them, and of two lines the later one holds.
+    sources.or("minikafka.http.listen", CONTAINER_HTTP, &mut lines);
+    // The mounted file comes first, so that errors cite its line numbers and derived values override it.
     let mut properties = file.map_or_else(String::new, |file| format!("{file}\n"));
     properties.push_str("# The image's defaults, completed from the environment.\n");
     for (key, value) in &lines {
-        writeln!(properties, "{key}={}", value.replace('\\', "\\\\")).expect("a String takes all text");
+        writeln!(properties, "{key}={}", value.replace('\\', "\\\\"))
+            .expect("writing to a String cannot fail");
     }
-    let unused: Vec<String> =
-        WITHOUT_EFFECT.iter().filter(|name| said.variable(name).is_some()).map(|n| (*n).to_owned()).collect();
+    let unused: Vec<String> = IGNORED_VARIABLES
+        .iter()
+        .filter(|name| sources.variable(name).is_some())
+        .map(|n| (*n).to_owned())
+        .collect();
     if !unused.is_empty() {
         warnings.push(format!(
-            "{} set up a Java process or another image and have no effect here",
+            "{} configure the JVM or another image and have no effect here",
             unused.join(", ")
         ));
     }
     let empty = env.iter().filter(|(name, value)| name.starts_with("KAFKA_") && value.trim().is_empty());
-    let mut dealt_with: BTreeSet<String> = empty.map(|(name, _)| name.clone()).collect();
-    dealt_with.extend(unused);
-    dealt_with.extend(CLUSTER_NAMES.iter().map(|name| (*name).to_owned()));
-    dealt_with.extend(["KAFKA_BROKER_ID", "KAFKA_CFG_BROKER_ID"].map(str::to_owned));
+    let mut consumed_variables: BTreeSet<String> = empty.map(|(name, _)| name.clone()).collect();
+    consumed_variables.extend(unused);
+    consumed_variables.extend(CLUSTER_NAMES.iter().map(|name| (*name).to_owned()));
+    consumed_variables.extend(["KAFKA_BROKER_ID", "KAFKA_CFG_BROKER_ID"].map(str::to_owned));
     if lines.iter().any(|(key, _)| *key == ADVERTISED) {
-        // Completed above; as the variable has it, it would be stronger.
-        dealt_with.extend(variables(ADVERTISED));
+        // The variable would override the value derived above.
+        consumed_variables.extend(variables(ADVERTISED));
     }
-    Ok(Settings { part, properties, dealt_with: dealt_with.into_iter().collect(), warnings })
+    Ok(Settings { role, properties, consumed_variables: consumed_variables.into_iter().collect(), warnings })
 }
 
-/// Listeners, what they are advertised as, their protocols, and which of them the brokers use.
-/// Returns the listeners.
+/// Derives the listeners, advertised listeners, protocol map and inter-broker listener. Returns the
+/// listeners.
 fn listeners(
-    said: &Said<'_>,
-    part: Part,
+    sources: &Sources<'_>,
+    role: Role,
     controllers: &str,
     host: &str,
     lines: &mut Vec<(&str, String)>,
 ) -> String {
-    let advertised = said.key(ADVERTISED);
-    let listeners = said.key("listeners").unwrap_or_else(|| {
+    let advertised = sources.key(ADVERTISED);
+    let listeners = sources.key("listeners").unwrap_or_else(|| {
         let mut listeners: Vec<String> = Vec::new();
         match &advertised {
             Some(advertised) => {
                 listeners.extend(split(advertised).map(|(name, _, port)| format!("{name}://:{port}")));
             }
-            None if part.is_broker() => listeners.push(format!("PLAINTEXT://:{KAFKA_PORT}")),
+            None if role.is_broker() => listeners.push(format!("PLAINTEXT://:{KAFKA_PORT}")),
             None => {}
         }
-        if part.is_controller()
+        if role.is_controller()
             && !advertised.as_deref().is_some_and(|a| split(a).any(|(n, _, _)| is_one_of(controllers, n)))
         {
             let name = controllers.split(',').next().unwrap_or(controllers).trim();
@@ -162,32 +192,32 @@ fn listeners(
     });
     let of_broker: Vec<(&str, &str, &str)> =
         split(&listeners).filter(|(name, _, _)| !is_one_of(controllers, name)).collect();
-    if part.is_broker() {
-        // Where a listener has no host Kafka tells others the machine's name. A container that nobody said anything about is one for
-        // programs outside, which reach it by its published port.
-        let host = if advertised.is_none() && said.key("listeners").is_none() && said.is_alone(part) {
+    if role.is_broker() {
+        // Kafka advertises the host name for a listener without a host. An unconfigured single node
+        // advertises localhost instead, because its clients connect through a published port.
+        let host = if advertised.is_none() && sources.key("listeners").is_none() && sources.is_alone(role) {
             "localhost"
         } else {
             host
         };
-        let told = advertised.unwrap_or_else(|| {
+        let addresses = advertised.unwrap_or_else(|| {
             let all: Vec<String> =
                 of_broker.iter().map(|(name, host, port)| format!("{name}://{host}:{port}")).collect();
             all.join(",")
         });
-        if told.contains(NO_HOST) {
-            lines.push((ADVERTISED, told.replace(NO_HOST, &format!("://{host}:"))));
+        if addresses.contains(NO_HOST) {
+            lines.push((ADVERTISED, addresses.replace(NO_HOST, &format!("://{host}:"))));
         }
     }
-    if said.key("listener.security.protocol.map").is_none() {
+    if sources.key("listener.security.protocol.map").is_none() {
         let names: BTreeSet<&str> =
             split(&listeners).map(|(name, _, _)| name).chain(controllers.split(',').map(str::trim)).collect();
         let map: Vec<String> = names.into_iter().map(|name| format!("{name}:PLAINTEXT")).collect();
         lines.push(("listener.security.protocol.map", map.join(",")));
     }
     let chosen =
-        said.key("inter.broker.listener.name").or_else(|| said.key("security.inter.broker.protocol"));
-    if let (true, None, Some((first, _, _))) = (part.is_broker(), chosen, of_broker.first()) {
+        sources.key("inter.broker.listener.name").or_else(|| sources.key("security.inter.broker.protocol"));
+    if let (true, None, Some((first, _, _))) = (role.is_broker(), chosen, of_broker.first()) {
         let name =
             if of_broker.iter().any(|(name, _, _)| *name == "PLAINTEXT") { "PLAINTEXT" } else { first };
         lines.push(("inter.broker.listener.name", name.to_owned()));
@@ -195,14 +225,15 @@ fn listeners(
     listeners
 }
 
-/// Where this node is, if it is the only controller and nobody named the voters. Since Kafka 4 a bootstrap server may be all that is said.
-fn only_controller(said: &Said<'_>, part: Part, controllers: &str, listeners: &str) -> Option<String> {
-    if said.key(VOTERS).is_some() || !part.is_controller() {
+/// Returns this node's address if it is the only controller and no voters are configured. Since Kafka 4, a
+/// configuration may name only a bootstrap server (KIP-853).
+fn only_controller(sources: &Sources<'_>, role: Role, controllers: &str, listeners: &str) -> Option<String> {
+    if sources.key(VOTERS).is_some() || !role.is_controller() {
         return None;
     }
-    match said.key(SERVERS) {
-        Some(servers) => Some(servers).filter(|servers| !servers.contains(',')),
-        None if part == Part::Node => {
+    match sources.key(SERVERS) {
+        Some(servers) => (!servers.contains(',')).then(|| bare_address(&servers).to_owned()),
+        None if role == Role::Node => {
             let own = split(listeners).find(|(name, _, _)| is_one_of(controllers, name));
             Some(format!("localhost:{}", own.map_or(CONTROLLER_PORT, |(_, _, port)| port)))
         }
@@ -210,15 +241,16 @@ fn only_controller(said: &Said<'_>, part: Part, controllers: &str, listeners: &s
     }
 }
 
-fn part(roles: &str) -> Result<Part, String> {
+fn role(roles: &str) -> Result<Role, String> {
     let mut roles: Vec<&str> = roles.split(',').map(str::trim).filter(|role| !role.is_empty()).collect();
     roles.sort_unstable();
     match roles.as_slice() {
-        ["broker"] => Ok(Part::Broker),
-        ["controller"] => Ok(Part::Controller),
-        ["broker", "controller"] => Ok(Part::Node),
+        ["broker"] => Ok(Role::Broker),
+        ["controller"] => Ok(Role::Controller),
+        ["broker", "controller"] => Ok(Role::Node),
         _ => Err(format!(
-            "process.roles (KAFKA_PROCESS_ROLES) is {roles:?}; broker, controller, or broker,controller is wanted"
+            "process.roles (KAFKA_PROCESS_ROLES) is {roles:?}; expected broker, controller, or \
+             broker,controller"
         )),
     }
 }
@@ -232,30 +264,30 @@ fn split(listeners: &str) -> impl Iterator<Item = (&str, &str, &str)> {
     })
 }
 
-/// Whether a listener is among `controller.listener.names`, which are compared without case.
+/// Whether a listener is in `controller.listener.names`, ignoring case.
 fn is_one_of(controllers: &str, name: &str) -> bool {
     controllers.split(',').any(|controller| controller.trim().eq_ignore_ascii_case(name))
 }
 
 /// The keys of a `.properties` text that have a value.
 fn keys_of(text: &str) -> BTreeMap<String, String> {
-    let all = parse_properties(text).into_iter().map(|(_, key, value)| (key, value));
+    let all = properties::parse(text).into_iter().map(|(_, key, value)| (key, value));
     all.filter(|(_, value)| !value.trim().is_empty()).collect()
 }
 
-/// The variables that set a key, the stronger first.
+/// Returns the variables that set a key, in order of precedence.
 fn variables(key: &str) -> [String; 2] {
     let name = key.to_uppercase().replace('-', "___").replace('_', "__").replace('.', "_");
     [format!("KAFKA_{name}"), format!("KAFKA_CFG_{name}")]
 }
 
-struct Said<'a> {
+struct Sources<'a> {
     env: &'a BTreeMap<String, String>,
     file: BTreeMap<String, String>,
 }
 
-impl Said<'_> {
-    /// A variable that is set and not empty.
+impl Sources<'_> {
+    /// Returns a variable unless it is unset or empty.
     fn variable(&self, name: &str) -> Option<String> {
         self.env.get(name).map(|value| value.trim()).filter(|value| !value.is_empty()).map(str::to_owned)
     }
@@ -265,13 +297,13 @@ impl Said<'_> {
         variables(key).iter().find_map(|name| self.variable(name)).or_else(|| self.file.get(key).cloned())
     }
 
-    /// Whether nobody says that there are other nodes.
-    fn is_alone(&self, part: Part) -> bool {
+    /// Whether this is a combined node whose configuration mentions no other node.
+    fn is_alone(&self, role: Role) -> bool {
         let controllers = self.key(VOTERS).or_else(|| self.key(SERVERS));
-        part == Part::Node && !controllers.is_some_and(|controllers| controllers.contains(','))
+        role == Role::Node && !controllers.is_some_and(|controllers| controllers.contains(','))
     }
 
-    /// The value of a key; where nobody says one, the default, which becomes a line.
+    /// Returns a key's value. If it is unset, appends the default to `lines` and returns that.
     fn or<'k>(&self, key: &'k str, default: &str, lines: &mut Vec<(&'k str, String)>) -> String {
         self.key(key).unwrap_or_else(|| {
             lines.push((key, default.to_owned()));
@@ -289,15 +321,15 @@ mod tests {
         complete(&env, file, "box").expect("complete")
     }
 
-    /// The line that holds: the last one.
+    /// Returns the effective value, which is the last one.
     fn line<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
         settings.properties.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     }
 
     #[test]
-    fn nothing_said_is_one_node_that_is_everything() {
+    fn the_default_is_one_combined_node() {
         let settings = completed(&[], None);
-        assert_eq!(settings.part, Part::Node);
+        assert_eq!(settings.role, Role::Node);
         assert_eq!(line(&settings, "listeners"), Some("PLAINTEXT://:9092,CONTROLLER://:9093"));
         assert_eq!(line(&settings, "advertised.listeners"), Some("PLAINTEXT://localhost:9092"));
         assert_eq!(line(&settings, "controller.quorum.voters"), Some("1@localhost:9093"));
@@ -307,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_is_not_said_again_and_the_rest_follows_from_it() {
+    fn only_missing_settings_are_derived() {
         let settings = completed(
             &[
                 ("KAFKA_PROCESS_ROLES", "broker"),
@@ -320,7 +352,7 @@ mod tests {
             ],
             None,
         );
-        assert_eq!(settings.part, Part::Broker);
+        assert_eq!(settings.role, Role::Broker);
         assert_eq!(line(&settings, "node.id"), Some("3"));
         assert_eq!(line(&settings, "listeners"), Some("INSIDE://:19092,HOST://:9096"));
         assert_eq!(line(&settings, "inter.broker.listener.name"), Some("INSIDE"));
@@ -335,15 +367,15 @@ mod tests {
         assert_eq!(settings.warnings.len(), 1);
         assert!(settings.warnings[0].starts_with("KAFKA_HEAP_OPTS "), "{:?}", settings.warnings);
         for name in ["KAFKA_HEAP_OPTS", "KAFKA_BROKER_ID", "KAFKA_RACK", "CLUSTER_ID"] {
-            assert!(settings.dealt_with.contains(&name.to_owned()), "{name}");
+            assert!(settings.consumed_variables.contains(&name.to_owned()), "{name}");
         }
     }
 
     #[test]
-    fn a_mounted_file_stands_below_the_environment_and_above_the_defaults() {
+    fn a_mounted_file_overrides_only_the_defaults() {
         let file = "process.roles=controller\nnode.id = 101\nlisteners=C://:1\ncontroller.listener.names=C\n";
         let settings = completed(&[("KAFKA_NODE_ID", "102")], Some(file));
-        assert_eq!(settings.part, Part::Controller);
+        assert_eq!(settings.role, Role::Controller);
         assert!(settings.properties.starts_with(file), "its lines keep their numbers");
         assert_eq!(settings.properties.matches("node.id").count(), 1);
         assert_eq!(line(&settings, "listener.security.protocol.map"), Some("C:PLAINTEXT"));
@@ -375,7 +407,7 @@ mod tests {
             (vec![], Some("listeners=PLAINTEXT://:9092,controller://:9093"), Some("PLAINTEXT://box:9092")),
             (vec![], Some("advertised.listeners=A\\://:1,B://h:2"), Some("A://box:1,B://h:2")),
             (vec![("KAFKA_LISTENERS", "PLAINTEXT://10.0.0.1:9092,CONTROLLER://:9093")], None, None),
-            // One of several, although nothing is said of listeners.
+            // A node of a larger cluster, with no listeners configured.
             (vec![("KAFKA_CONTROLLER_QUORUM_VOTERS", THREE)], None, Some("PLAINTEXT://box:9092")),
             (vec![("KAFKA_PROCESS_ROLES", "broker")], None, Some("PLAINTEXT://box:9092")),
         ] {
@@ -384,7 +416,7 @@ mod tests {
             let found = found.filter_map(|line| line.strip_prefix("advertised.listeners=")).next();
             assert_eq!(found, wanted, "{env:?} {file:?}");
             for name in ["KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_ADVERTISED_LISTENERS"] {
-                let stays_out = settings.dealt_with.contains(&name.to_owned());
+                let stays_out = settings.consumed_variables.contains(&name.to_owned());
                 assert_eq!(stays_out, wanted.is_some(), "{name} is stronger than the file: {env:?}");
             }
         }
@@ -392,19 +424,21 @@ mod tests {
 
     #[test]
     fn the_only_bootstrap_server_is_the_only_controller() {
-        // What Kafka 4 ships as config/server.properties.
-        let stock = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers=localhost:9093\n\
+        // Kafka 4's config/server.properties.
+        let stock = "process.roles=broker,controller\nnode.id=1\n\
+            controller.quorum.bootstrap.servers=localhost:9093\n\
             listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ninter.broker.listener.name=PLAINTEXT\n\
             advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n\
             controller.listener.names=CONTROLLER\n\
-            listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT\n";
+            listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,\
+            SASL_PLAINTEXT:SASL_PLAINTEXT\n";
         let settings = completed(&[], Some(stock));
         assert_eq!(line(&settings, VOTERS), Some("1@localhost:9093"));
         assert!(settings.warnings.is_empty());
         const NAME: &str = "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS";
         for (roles, servers, wanted, warnings) in [
             ("broker,controller", "box:9093", Some("7@box:9093"), 0),
-            // By the name of its service, or another node: nobody can tell from here.
+            // The name could be this container's service or another node.
             ("controller", "kafka:9093", Some("7@kafka:9093"), 1),
             ("controller", "a:9093,b:9093", None, 0),
             ("broker", "a:9093", None, 0),
@@ -417,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_that_are_none_are_refused() {
+    fn unknown_roles_are_rejected() {
         let env = BTreeMap::from([("KAFKA_PROCESS_ROLES".to_owned(), "zookeeper".to_owned())]);
         let refusal = complete(&env, None, "box").expect_err("no role");
         assert!(refusal.contains("zookeeper") && refusal.contains("KAFKA_PROCESS_ROLES"), "{refusal}");

@@ -83,7 +83,7 @@ fn to_text(event: &Event<'_>) -> String {
             for process in *processes {
                 text.push_str(&line(process));
             }
-            text.push_str("waiting for all of them ...");
+            text.push_str("waiting for the nodes to become ready ...");
             text
         }
         Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),

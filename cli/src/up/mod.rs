@@ -6,9 +6,9 @@ mod supervise;
 use std::time::Instant;
 
 use minikafka_cluster::{Cluster, Environment, Shape, Spec, recorded_shape};
+use minikafka_command::{Failure, Outcome};
 
 use crate::args::Up;
-use crate::failure::{Failure, Outcome};
 
 /// The number of brokers and of controllers if neither the flags nor the data directory give one.
 const DEFAULT_COUNT: u16 = 3;

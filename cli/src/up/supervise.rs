@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
 use minikafka_cluster::{Cluster, Health, Http, Node, Role, Signal, StopSignals};
+use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
-use crate::failure::{Failure, Kind, Outcome};
 
 /// Readiness is polled quickly at first, because a new cluster starts in less than a second.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);

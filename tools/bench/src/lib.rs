@@ -1,1 +1,35 @@
-//! Benchmarks of any Kafka-compatible cluster.
+//! The benchmarks of `minikafka bench`: throughput, latency, failover and replica catch-up.
+
+mod args;
+mod brokers;
+mod chart;
+mod cluster;
+mod compare;
+mod consume;
+mod failover;
+mod fetchers;
+mod kafka;
+mod latency;
+mod load;
+mod machine;
+mod metrics;
+mod produce;
+mod report;
+mod topic;
+mod warmup;
+
+use minikafka_command::Outcome;
+
+pub use args::Bench;
+
+/// Runs a benchmark and prints its results.
+pub fn run(args: &Bench) -> Outcome {
+    match args {
+        Bench::Produce(args) => produce::produce(args),
+        Bench::Consume(args) => consume::consume(args),
+        Bench::Compare(args) => compare::compare(args),
+        Bench::Fetchers(args) => fetchers::fetchers(args),
+        Bench::Failover(args) => failover::failover(args),
+        Bench::Report(args) => report::report(args),
+    }
+}

@@ -1,1 +1,13 @@
-//! What all commands share: failures and exit codes, connection flags, output formats.
+//! Code that all commands share: failures and exit codes, connection flags, input and output.
+
+mod connect;
+mod failure;
+mod flags;
+mod input;
+mod output;
+
+pub use connect::{connect, run};
+pub use failure::{Failure, Kind, Outcome};
+pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
+pub use input::{LineError, Lines, read_text};
+pub use output::{Written, print_line, written};

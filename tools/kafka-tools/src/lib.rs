@@ -1,1 +1,82 @@
-//! Imitations of Kafka's command-line tools.
+//! Native versions of Apache Kafka 4.4's command-line tools, with the same flags, output and exit codes.
+//!
+//! Run a tool as `minikafka kafka-topics.sh ...`, or through a link with the tool's name. Exceptions are
+//! printed as in Java, without stack frames.
+
+mod broker_api_versions;
+mod configs;
+mod connect;
+mod console_consumer;
+mod console_producer;
+mod dump_log;
+mod dump_text;
+mod features;
+mod get_offsets;
+mod java;
+mod kafka_cli;
+mod leader_election;
+mod log_dirs;
+mod metadata_quorum;
+mod options;
+mod subcommands;
+mod tool;
+mod topic_filter;
+mod topics;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+pub use broker_api_versions::api_name;
+pub use dump_text::{RecordText, batch_text, facts_text};
+use tool::err;
+
+/// Runs one tool with its arguments and returns its exit code.
+type Main = fn(&[String]) -> u8;
+
+/// The script name, Java class and entry point of each tool.
+const TOOLS: &[(&str, &str, Main)] = &[
+    ("kafka-broker-api-versions", "BrokerApiVersionsCommand", broker_api_versions::main),
+    ("kafka-cli", "KafkaCli", kafka_cli::main),
+    ("kafka-configs", "ConfigCommand", configs::main),
+    ("kafka-console-consumer", "ConsoleConsumer", console_consumer::main),
+    ("kafka-console-producer", "ConsoleProducer", console_producer::main),
+    ("kafka-dump-log", "DumpLogSegments", dump_log::main),
+    ("kafka-features", "FeatureCommand", features::main),
+    ("kafka-get-offsets", "GetOffsetShell", get_offsets::main),
+    ("kafka-leader-election", "LeaderElectionCommand", leader_election::main),
+    ("kafka-log-dirs", "LogDirsCommand", log_dirs::main),
+    ("kafka-metadata-quorum", "MetadataQuorumCommand", metadata_quorum::main),
+    ("kafka-run-class", "RunClass", run_class),
+    ("kafka-topics", "TopicCommand", topics::main),
+];
+
+/// Runs the tool named by the program name or the first argument. Returns `None` if neither names a tool.
+pub fn run(words: impl IntoIterator<Item = String>) -> Option<ExitCode> {
+    let words: Vec<String> = words.into_iter().collect();
+    let (program, rest) = words.split_first()?;
+    let program = Path::new(program).file_name()?.to_str()?;
+    let (main, arguments) = match tool(program) {
+        Some(main) => (main, rest),
+        None => (tool(rest.first()?)?, &rest[1..]),
+    };
+    Some(ExitCode::from(main(arguments)))
+}
+
+/// `kafka-run-class.sh org.apache.kafka.tools.TopicCommand ...`.
+fn run_class(arguments: &[String]) -> u8 {
+    match arguments.split_first().and_then(|(class, rest)| Some((tool(class)?, rest))) {
+        Some((main, rest)) => main(rest),
+        None => {
+            err("only the classes of Kafka's command line tools are supported, for example \
+                 org.apache.kafka.tools.TopicCommand");
+            1
+        }
+    }
+}
+
+fn tool(name: &str) -> Option<Main> {
+    let script = name.strip_suffix(".sh").unwrap_or(name);
+    let class = name.rsplit('.').next().unwrap_or(name);
+    let found = TOOLS.iter().find(|(known, java, _)| *known == script || *java == class);
+    found.map(|(_, _, main)| *main)
+}

@@ -1,0 +1,74 @@
+//! Argument types and value parsers that several subcommands use.
+
+use clap::Args;
+
+/// One topic, given by position or with `--topic`.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct TopicName {
+    /// Topic name
+    #[arg(value_name = "TOPIC")]
+    positional: Option<String>,
+    /// Topic name, instead of the positional argument
+    #[arg(long = "topic", value_name = "TOPIC")]
+    flag: Option<String>,
+}
+
+impl TopicName {
+    pub(crate) fn name(&self) -> &String {
+        self.positional.as_ref().or(self.flag.as_ref()).expect("clap requires one of the two")
+    }
+}
+
+/// Any number of topics, given by position or with `--topic`.
+#[derive(Debug, Args)]
+#[group(id = "topics", multiple = true)]
+pub(crate) struct TopicNames {
+    /// Topic names
+    #[arg(value_name = "TOPIC")]
+    positional: Vec<String>,
+    /// Topic name, instead of a positional argument; may be repeated
+    #[arg(long = "topic", value_name = "TOPIC")]
+    flag: Vec<String>,
+}
+
+impl TopicNames {
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.positional.iter().chain(&self.flag).cloned().collect()
+    }
+}
+
+/// The broker ids of each partition's replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Assignment(pub(crate) Vec<Vec<i32>>);
+
+/// A position in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Position {
+    Beginning,
+    End,
+    Offset(i64),
+    /// A number of records before the end.
+    BeforeEnd(i64),
+    /// Unix time in milliseconds.
+    Time(i64),
+}
+
+pub(super) fn assignment(text: &str) -> Result<Assignment, String> {
+    let partition = |part: &str| part.split(':').map(|id| id.trim().parse()).collect::<Result<Vec<i32>, _>>();
+    let partitions = text.split(',').map(partition).collect::<Result<Vec<Vec<i32>>, _>>();
+    partitions.map(Assignment).map_err(|_| "expected broker ids such as 1:2:3,2:3:1".to_owned())
+}
+
+pub(super) fn position(text: &str) -> Result<Position, String> {
+    let wrong = || "expected beginning, end, an offset, -N or @MS".to_owned();
+    match text {
+        "beginning" | "earliest" | "start" => Ok(Position::Beginning),
+        "end" | "latest" => Ok(Position::End),
+        _ => match (text.strip_prefix('@'), text.strip_prefix('-')) {
+            (Some(time), _) => time.parse().map(Position::Time).map_err(|_| wrong()),
+            (_, Some(before)) => before.parse().map(Position::BeforeEnd).map_err(|_| wrong()),
+            _ => text.parse().map(Position::Offset).map_err(|_| wrong()),
+        },
+    }
+}

@@ -1,0 +1,447 @@
+//! The flags of `minikafka bench`. Names follow Kafka's performance tools where possible.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use minikafka_command::{BOOTSTRAP, Connection, Output, duration, key_and_value};
+
+/// The benchmark subcommands.
+#[derive(Debug, Subcommand)]
+pub enum Bench {
+    /// Measure write throughput and latency
+    Produce(Produce),
+    /// Measure read throughput
+    Consume(Consume),
+    /// Run the same workloads on temporary minikafka and Apache Kafka clusters
+    Compare(Compare),
+    /// Measure follower catch-up by fetcher threads, round-trip time, partitions and fetch size
+    Fetchers(Fetchers),
+    /// Measure how long writes stall when nodes of a temporary cluster stop or crash
+    Failover(Failover),
+    /// Generate a Markdown report from JSON results
+    Report(Report),
+}
+
+impl Bench {
+    /// Returns the output format, which also applies to errors.
+    pub fn output(&self) -> Output {
+        let json = match self {
+            Bench::Produce(args) => args.target.json,
+            Bench::Consume(args) => args.target.json,
+            Bench::Compare(args) => args.json,
+            Bench::Fetchers(args) => args.json,
+            Bench::Failover(args) => args.json,
+            Bench::Report(_) => false,
+        };
+        if json { Output::Json } else { Output::Table }
+    }
+}
+
+/// Connection and output flags of the benchmarks that use an existing cluster.
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// Comma-separated addresses of brokers to connect to
+    #[arg(
+        short,
+        long = "bootstrap-server",
+        visible_alias = "bootstrap-servers",
+        value_name = "HOST:PORT,..",
+        env = "MINIKAFKA_BOOTSTRAP",
+        default_value = BOOTSTRAP
+    )]
+    bootstrap: String,
+    /// Set client configs
+    #[arg(
+        short = 'X',
+        long = "command-property",
+        visible_alias = "producer-props",
+        value_name = "KEY=VALUE",
+        num_args = 1..,
+        value_parser = key_and_value
+    )]
+    set: Vec<(String, String)>,
+    /// Client configuration file (.properties)
+    #[arg(long, visible_alias = "producer.config", value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Print results as one JSON object; progress goes to standard error
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+impl Target {
+    pub(crate) fn connection(&self) -> Connection {
+        Connection {
+            bootstrap: self.bootstrap.clone(),
+            timeout: None,
+            set: self.set.clone(),
+            command_config: self.command_config.clone(),
+            output: Output::Table,
+        }
+    }
+}
+
+/// Settings for a topic that the benchmark creates if it is missing, and then deletes.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Topic creation")]
+pub(crate) struct TopicShape {
+    /// Number of partitions
+    #[arg(long, value_name = "N", default_value_t = 6)]
+    pub(crate) partitions: i32,
+    /// Replicas per partition [default: the number of brokers, at most 3]
+    #[arg(long, value_name = "R")]
+    pub(crate) replication_factor: Option<i16>,
+    /// Set a topic config [default: min.insync.replicas=2 with three or more replicas]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) topic_config: Vec<(String, String)>,
+    /// Keep the topic after the benchmark
+    #[arg(long)]
+    pub(crate) keep: bool,
+}
+
+impl Default for TopicShape {
+    fn default() -> TopicShape {
+        TopicShape { partitions: 6, replication_factor: None, topic_config: Vec::new(), keep: false }
+    }
+}
+
+/// Measure write throughput and latency.
+///
+/// Without --throughput, records are sent as fast as buffer.memory allows. At a fixed rate, latency is
+/// measured from each record's scheduled send time, so a stall also counts for the records queued behind it.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench produce --num-records 1000000 --record-size 1024 -X batch.size=65536 linger.ms=2
+  minikafka bench produce --duration 10s --record-size 1000 --throughput 100000 -X linger.ms=1
+  minikafka bench produce --num-records 20000 --record-size 1024 --window 1 --repeat 5 --json")]
+pub struct Produce {
+    /// Topic name
+    #[arg(long, value_name = "TOPIC", default_value = "bench")]
+    topic: String,
+    /// Topic name, instead of --topic
+    #[arg(value_name = "TOPIC", conflicts_with = "topic")]
+    positional: Option<String>,
+    /// Number of records to send
+    #[arg(long, value_name = "N", required_unless_present = "duration", conflicts_with = "duration")]
+    pub(crate) num_records: Option<u64>,
+    /// Send for this long, for example 10s
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) duration: Option<Duration>,
+    /// Size of each value in bytes
+    #[arg(
+        long,
+        value_name = "BYTES",
+        default_value_t = 1024,
+        conflicts_with_all = ["payload_file", "payload_monotonic"]
+    )]
+    pub(crate) record_size: usize,
+    /// Choose each value at random from this file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) payload_file: Option<PathBuf>,
+    /// Separator between the values in the payload file
+    #[arg(long, value_name = "TEXT", default_value = "\\n")]
+    pub(crate) payload_delimiter: String,
+    /// Use consecutive integers from 0 as values
+    #[arg(long, conflicts_with = "payload_file")]
+    pub(crate) payload_monotonic: bool,
+    /// Records per second, or -1 for no limit
+    #[arg(long, value_name = "N", default_value_t = -1.0, allow_negative_numbers = true)]
+    pub(crate) throughput: f64,
+    /// Maximum number of unacknowledged records; 1 also sets linger.ms=0
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) window: Option<u16>,
+    /// Warm up until retention deletes segments, so that the run reuses their memory; requires
+    /// log.retention.check.interval.ms=200 on the brokers
+    #[arg(long)]
+    pub(crate) warmup: bool,
+    /// Number of unmeasured records to send before each run
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) warmup_records: u64,
+    /// Progress interval in milliseconds
+    #[arg(
+        long,
+        value_name = "MS",
+        default_value_t = 5000,
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
+    pub(crate) reporting_interval: u64,
+    /// Number of runs; reports the median, minimum and maximum
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) repeat: u16,
+    #[command(flatten)]
+    pub(crate) shape: TopicShape,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+impl Produce {
+    pub(crate) fn topic(&self) -> &String {
+        self.positional.as_ref().unwrap_or(&self.topic)
+    }
+}
+
+/// Measure read throughput from the beginning of a topic.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench consume --topic orders --num-records 1000000
+  minikafka bench consume --topic orders --num-records 1000000 --repeat 5 --json")]
+pub struct Consume {
+    /// Topic name
+    #[arg(long, value_name = "TOPIC", default_value = "bench")]
+    topic: String,
+    /// Topic name, instead of --topic
+    #[arg(value_name = "TOPIC", conflicts_with = "topic")]
+    positional: Option<String>,
+    /// Number of records to read
+    #[arg(long, visible_alias = "messages", value_name = "N")]
+    pub(crate) num_records: u64,
+    /// Fail if no record arrives for this many milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 10_000)]
+    pub(crate) timeout: u64,
+    /// Start at the end of the log
+    #[arg(long)]
+    pub(crate) from_latest: bool,
+    /// Value of max.partition.fetch.bytes
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) fetch_size: Option<usize>,
+    /// Omit the column names
+    #[arg(long)]
+    pub(crate) hide_header: bool,
+    /// Number of runs; reports the median, minimum and maximum
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) repeat: u16,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+impl Consume {
+    pub(crate) fn topic(&self) -> &String {
+        self.positional.as_ref().unwrap_or(&self.topic)
+    }
+}
+
+/// The event that triggers a failover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Event {
+    /// Controlled shutdown of a leader with SIGTERM
+    Stop,
+    /// kill -9 of a leader
+    Kill,
+    /// kill -9 of the active controller
+    KillController,
+}
+
+impl Event {
+    /// Returns the name used on the command line and in JSON.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Event::Stop => "stop",
+            Event::Kill => "kill",
+            Event::KillController => "kill-controller",
+        }
+    }
+
+    pub(crate) const fn to_text(self) -> &'static str {
+        match self {
+            Event::Stop => "SIGTERM of a leader",
+            Event::Kill => "kill -9 of a leader",
+            Event::KillController => "kill -9 of the active controller",
+        }
+    }
+}
+
+/// Measure the longest gap between acknowledged writes while nodes stop or crash.
+///
+/// The cluster has three controllers and three brokers. Each of three partitions receives one record at a
+/// time with acks=all, one millisecond apart.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench failover
+  minikafka bench failover --events stop --trials 50 --json
+  minikafka bench failover --events kill --node-config broker.session.timeout.ms=3000")]
+pub struct Failover {
+    /// Events to measure
+    #[arg(
+        long,
+        value_name = "EVENT,..",
+        value_enum,
+        value_delimiter = ',',
+        default_value = "stop,kill,kill-controller"
+    )]
+    pub(crate) events: Vec<Event>,
+    /// Number of trials per event
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) trials: u16,
+    /// Set a config on all nodes
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    node_config: Vec<(String, String)>,
+    /// Set a client config
+    #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Print results as one JSON object; progress goes to standard error
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+impl Failover {
+    pub(crate) fn cluster_settings(&self) -> Vec<(&str, String)> {
+        self.node_config.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
+    }
+}
+
+/// The size limit of a follower's fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum FetchSize {
+    /// Kafka's defaults: 10 MiB per response and 1 MiB per partition
+    Default,
+    /// 256 KiB per response
+    Small,
+}
+
+impl FetchSize {
+    /// `replica.fetch.response.max.bytes`.
+    pub(crate) const fn response_bytes(self) -> u64 {
+        match self {
+            FetchSize::Default => 10 << 20,
+            FetchSize::Small => 256 << 10,
+        }
+    }
+}
+
+/// How partitions are spread over threads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ThreadSpread {
+    /// Evenly over the threads of each leader
+    Even,
+    /// By Kafka's hash
+    Kafka,
+}
+
+impl ThreadSpread {
+    /// `minikafka.replica.fetcher.spread`.
+    pub(crate) const fn value(self) -> &'static str {
+        match self {
+            ThreadSpread::Even => "even",
+            ThreadSpread::Kafka => "kafka",
+        }
+    }
+}
+
+/// Measure how fast a follower catches up from an empty disk, and identify the bottleneck.
+///
+/// Brokers 1 and 2 lead alternate partitions and broker 3 follows both. Fault injection holds its fetches
+/// until it has started, and then delays responses by the round-trip time. Finally, writes at a fixed rate
+/// measure the steady state.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench fetchers --html fetchers.html
+  minikafka bench fetchers --threads 1,8 --rtt 20 --partitions 96 --sizes small --repeat 3 --json")]
+pub struct Fetchers {
+    /// Values of num.replica.fetchers
+    #[arg(
+        long,
+        value_name = "N,..",
+        value_delimiter = ',',
+        default_value = "1,2,4,8",
+        value_parser = clap::value_parser!(u16).range(1..=64)
+    )]
+    pub(crate) threads: Vec<u16>,
+    /// Round-trip times between the follower and the leaders, in milliseconds
+    #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,5,20")]
+    pub(crate) rtt: Vec<u64>,
+    /// Partition counts
+    #[arg(
+        long,
+        value_name = "N,..",
+        value_delimiter = ',',
+        default_value = "12,96",
+        value_parser = clap::value_parser!(i32).range(2..)
+    )]
+    pub(crate) partitions: Vec<i32>,
+    /// Fetch sizes
+    #[arg(long, value_name = "SIZE,..", value_enum, value_delimiter = ',', default_value = "default,small")]
+    pub(crate) sizes: Vec<FetchSize>,
+    /// Strategies for assigning partitions to threads
+    #[arg(long, value_name = "STRATEGY,..", value_enum, value_delimiter = ',', default_value = "even,kafka")]
+    pub(crate) spread: Vec<ThreadSpread>,
+    /// Amount of data to replicate, in MB
+    #[arg(long, value_name = "MB", default_value_t = 256, value_parser = clap::value_parser!(u64).range(8..))]
+    pub(crate) volume: u64,
+    /// Number of runs per combination
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) repeat: u16,
+    /// Write a self-contained HTML page with charts
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+    /// Print results as one JSON object; progress goes to standard error
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// A system under test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum System {
+    /// This program
+    Minikafka,
+    /// Apache Kafka 4.4.0, fetched with Maven; needs Java 17
+    Kafka,
+}
+
+impl System {
+    /// Returns the name used on the command line and in JSON.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            System::Minikafka => "minikafka",
+            System::Kafka => "kafka",
+        }
+    }
+
+    pub(crate) const fn to_text(self) -> &'static str {
+        match self {
+            System::Minikafka => "minikafka",
+            System::Kafka => "Apache Kafka",
+        }
+    }
+}
+
+/// Run the same workloads on each system in turn.
+///
+/// Each cluster has three controllers and three brokers. The topic has six partitions, three replicas and
+/// min.insync.replicas=2. Memory and the JVM are warmed up before measuring.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench compare --repeat 5 --json > compare.json
+  minikafka bench compare --systems minikafka --only '64 KiB'")]
+pub struct Compare {
+    /// Systems to measure, in order
+    #[arg(
+        long,
+        value_name = "SYSTEM,..",
+        value_enum,
+        value_delimiter = ',',
+        default_value = "kafka,minikafka"
+    )]
+    pub(crate) systems: Vec<System>,
+    /// Run only the workloads whose name contains this text
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) only: Option<String>,
+    /// Duration of each run
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// Number of runs per workload
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) repeat: u16,
+    /// Print results as one JSON object; progress goes to standard error
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Generate a Markdown report from the --json output of `compare`, `failover` and `fetchers`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  minikafka bench report compare.json failover.json fetchers.json > docs/performance.md")]
+pub struct Report {
+    /// JSON result files
+    #[arg(required = true)]
+    pub(crate) files: Vec<PathBuf>,
+}

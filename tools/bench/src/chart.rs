@@ -1,0 +1,200 @@
+//! SVG line charts with range bars. The y axis is logarithmic so that small and large rates are both
+//! readable.
+
+use std::fmt::Write;
+
+const WIDTH: f64 = 720.0;
+const HEIGHT: f64 = 340.0;
+const LEFT: f64 = 56.0;
+const RIGHT: f64 = 12.0;
+const TOP: f64 = 30.0;
+const BOTTOM: f64 = 46.0;
+/// The size of a legend entry. The legend has a row per color and a column per line style.
+const LEGEND_WIDTH: f64 = 220.0;
+const LEGEND_HEIGHT: f64 = 20.0;
+
+/// How a curve is drawn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Line {
+    Solid,
+    Dashed,
+}
+
+/// A value with its minimum and maximum.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Point {
+    pub(crate) x: u64,
+    pub(crate) y: f64,
+    pub(crate) least: f64,
+    pub(crate) most: f64,
+}
+
+/// A data series. `color` indexes the six colors of the style sheet.
+#[derive(Debug, Clone)]
+pub(crate) struct Curve {
+    pub(crate) name: String,
+    pub(crate) color: usize,
+    pub(crate) line: Line,
+    pub(crate) points: Vec<Point>,
+}
+
+/// A chart whose distinct x values are evenly spaced.
+#[derive(Debug, Clone)]
+pub(crate) struct Chart {
+    pub(crate) x_label: String,
+    pub(crate) y_label: String,
+    pub(crate) curves: Vec<Curve>,
+}
+
+impl Chart {
+    pub(crate) fn svg(&self) -> String {
+        let mut places: Vec<u64> =
+            self.curves.iter().flat_map(|curve| &curve.points).map(|point| point.x).collect();
+        places.sort_unstable();
+        places.dedup();
+        let points = || self.curves.iter().flat_map(|curve| &curve.points);
+        let ticks = ticks(
+            points().map(|point| point.least).fold(f64::INFINITY, f64::min),
+            points().map(|point| point.most).fold(0.0, f64::max),
+        );
+        let (bottom, top) = (ticks[0], ticks[ticks.len() - 1]);
+        let legend =
+            self.curves.iter().map(|curve| curve.color + 1).max().unwrap_or(0) as f64 * LEGEND_HEIGHT;
+        let x = |place: u64| {
+            let index = places.iter().position(|known| *known == place).unwrap_or(0) as f64;
+            LEFT + (index + 0.5) * (WIDTH - LEFT - RIGHT) / places.len().max(1) as f64
+        };
+        let y = |value: f64| {
+            TOP + (HEIGHT - TOP - BOTTOM) * (1.0 - (value.max(bottom) / bottom).ln() / (top / bottom).ln())
+        };
+        let mut out = format!(
+            "<svg viewBox=\"0 0 {WIDTH} {:.0}\" role=\"img\" aria-label=\"{} by {}\">",
+            HEIGHT + legend,
+            escape(&self.y_label),
+            escape(&self.x_label)
+        );
+        for value in &ticks {
+            let (at, right) = (y(*value), WIDTH - RIGHT);
+            let _ = write!(
+                out,
+                "<line class=\"grid\" x1=\"{LEFT}\" x2=\"{right}\" y1=\"{at:.1}\" y2=\"{at:.1}\"/>\
+                 <text x=\"{}\" y=\"{:.1}\" text-anchor=\"end\">{value}</text>",
+                LEFT - 8.0,
+                at + 4.0
+            );
+        }
+        for place in &places {
+            let _ = write!(
+                out,
+                "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"middle\">{place}</text>",
+                x(*place),
+                HEIGHT - BOTTOM + 18.0
+            );
+        }
+        let _ = write!(
+            out,
+            "<text x=\"{}\" y=\"{}\" text-anchor=\"middle\">{}</text><text x=\"4\" y=\"{}\">{}</text>",
+            f64::midpoint(LEFT, WIDTH),
+            HEIGHT - 8.0,
+            escape(&self.x_label),
+            TOP - 16.0,
+            escape(&self.y_label)
+        );
+        for curve in &self.curves {
+            draw(&mut out, curve, x, y);
+            let (column, row) = (f64::from(curve.line as u8), curve.color as f64);
+            let (left, at) = (LEFT + column * LEGEND_WIDTH, HEIGHT + row * LEGEND_HEIGHT + 8.0);
+            let _ = write!(
+                out,
+                "<path class=\"curve\" {} d=\"M{left} {at}h28\"/><text x=\"{}\" y=\"{}\">{}</text>",
+                style(curve),
+                left + 36.0,
+                at + 4.0,
+                escape(&curve.name)
+            );
+        }
+        out.push_str("</svg>");
+        out
+    }
+}
+
+fn style(curve: &Curve) -> String {
+    let dashes = match curve.line {
+        Line::Solid => "",
+        Line::Dashed => " stroke-dasharray=\"7 4\"",
+    };
+    format!("style=\"stroke:var(--c{})\"{dashes}", curve.color % 6)
+}
+
+fn draw(out: &mut String, curve: &Curve, x: impl Fn(u64) -> f64, y: impl Fn(f64) -> f64) {
+    let mut points = curve.points.clone();
+    points.sort_by_key(|point| point.x);
+    let path: Vec<String> =
+        points.iter().map(|point| format!("{:.1} {:.1}", x(point.x), y(point.y))).collect();
+    let _ = write!(out, "<path class=\"curve\" {} d=\"M{}\"/>", style(curve), path.join("L"));
+    for point in &points {
+        let (at, color) = (x(point.x), curve.color % 6);
+        if point.most > point.least {
+            let _ = write!(
+                out,
+                "<line x1=\"{at:.1}\" x2=\"{at:.1}\" y1=\"{:.1}\" y2=\"{:.1}\" \
+                 style=\"stroke:var(--c{color})\"/>",
+                y(point.least),
+                y(point.most)
+            );
+        }
+        let _ = write!(
+            out,
+            "<circle cx=\"{at:.1}\" cy=\"{:.1}\" r=\"3.2\" style=\"fill:var(--c{color})\"><title>{}: \
+             {:.0}</title></circle>",
+            y(point.y),
+            escape(&curve.name),
+            point.y
+        );
+    }
+}
+
+/// Returns round numbers (1, 2, 5, 10, ...) that enclose the range and span a decade if possible.
+fn ticks(least: f64, most: f64) -> Vec<f64> {
+    let most = most.max(1.0);
+    let least = least.clamp(1.0, most);
+    let round = |power: i32| [1.0, 2.0, 5.0].map(|digit| digit * 10_f64.powi(power));
+    let all: Vec<f64> = (0..=12).flat_map(round).collect();
+    let from = all.partition_point(|tick| *tick <= least).saturating_sub(1);
+    let to = all.partition_point(|tick| *tick < most).max(from + 1).min(all.len() - 1);
+    all[from.min(to.saturating_sub(3))..=to].to_vec()
+}
+
+/// Escapes text for HTML.
+pub(crate) fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_at_round_numbers_around_all_values() {
+        assert_eq!(ticks(21.0, 480.0), [20.0, 50.0, 100.0, 200.0, 500.0]);
+        assert_eq!(ticks(20.0, 500.0), [20.0, 50.0, 100.0, 200.0, 500.0]);
+        assert_eq!(ticks(0.0, 0.0), [1.0, 2.0]);
+        assert_eq!(ticks(f64::INFINITY, 0.0), [1.0, 2.0], "no values");
+        assert_eq!(ticks(300.0, 480.0), [50.0, 100.0, 200.0, 500.0], "small differences stay small");
+    }
+
+    #[test]
+    fn every_curve_is_named_and_drawn() {
+        let point = |x: u64, y: f64| Point { x, y, least: y - 1.0, most: y + 1.0 };
+        let curve = Curve {
+            name: "a<b".to_owned(),
+            color: 1,
+            line: Line::Dashed,
+            points: vec![point(8, 40.0), point(1, 10.0)],
+        };
+        let chart = Chart { x_label: "threads".to_owned(), y_label: "MB/s".to_owned(), curves: vec![curve] };
+        let svg = chart.svg();
+        assert!(svg.contains("a&lt;b") && svg.contains("stroke-dasharray=\"7 4\""));
+        assert_eq!(svg.matches("<circle").count(), 2);
+    }
+}

@@ -1,0 +1,135 @@
+//! A temporary local cluster for a benchmark.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use minikafka_cluster::{Cluster, Environment, Http, Node, PortRange, Shape, Signal, Spec};
+use minikafka_command::{Failure, Kind, Outcome};
+use serde_json::Value;
+use tokio::signal::unix::SignalKind;
+
+/// The longest wait for a node to start or exit, or for an election.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A cluster whose processes and data are removed when it is dropped.
+pub(crate) struct BenchCluster {
+    cluster: Box<Cluster>,
+    pub(crate) bootstrap: String,
+    _ports: PortRange,
+}
+
+/// Runs a benchmark so that SIGINT and SIGTERM drop its clusters.
+pub(crate) fn run<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    minikafka_command::run(async {
+        let mut terminated = tokio::signal::unix::signal(SignalKind::terminate()).map_err(Failure::error)?;
+        tokio::select! {
+            outcome = work => outcome,
+            _ = terminated.recv() => Err(Failure::of(Kind::Interrupted, "terminated")),
+        }
+    })
+}
+
+impl BenchCluster {
+    /// Starts three brokers and the given number of controllers, and waits until they are ready.
+    pub(crate) async fn start(controllers: u16, settings: &[(&str, String)]) -> Outcome<BenchCluster> {
+        let shape = Shape { brokers: 3, controllers, combined: false };
+        let ports = PortRange::reserve(shape)?;
+        let name = format!("minikafka-bench-{}-{}", std::process::id(), rand::random::<u32>());
+        let spec = Spec {
+            program: std::env::current_exe().map_err(Failure::error)?,
+            shape,
+            base_port: ports.base(),
+            data_dir: std::env::temp_dir().join(name),
+            fresh: true,
+            settings: settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
+            environment: Environment::Isolated,
+        };
+        let cluster = Box::new(Cluster::create(spec, |warning| eprintln!("note: {warning}"))?);
+        let bench = BenchCluster { bootstrap: cluster.bootstrap(), cluster, _ports: ports };
+        for node in bench.cluster.nodes() {
+            bench.cluster.start(node, &[])?;
+        }
+        for node in bench.cluster.nodes() {
+            bench.cluster.wait_until_ready(node, TIMEOUT).await?;
+        }
+        Ok(bench)
+    }
+
+    /// Looks up a node. Broker ids start at 1, controller ids at 101.
+    pub(crate) fn node(&self, id: i32) -> Outcome<&Node> {
+        Ok(self.cluster.node(id)?)
+    }
+
+    pub(crate) fn pid(&self, id: i32) -> Outcome<u32> {
+        self.cluster.pid(self.node(id)?).ok_or_else(|| Failure::error(format!("node {id} is not running")))
+    }
+
+    pub(crate) async fn state(&self, id: i32) -> Outcome<Value> {
+        Http::new(self.node(id)?.http).get("/v1/state").await.map_err(Failure::error)
+    }
+
+    /// Injects a fault into a node and returns the fault's id.
+    pub(crate) async fn fault(&self, id: i32, fault: &Value) -> Outcome<u64> {
+        Http::new(self.node(id)?.http).set_fault(fault).await.map_err(Failure::error)
+    }
+
+    /// Removes one fault from a node, or all of them.
+    pub(crate) async fn clear_fault(&self, id: i32, fault: Option<u64>) -> Outcome {
+        Http::new(self.node(id)?.http).clear_faults(fault).await.map_err(Failure::error)
+    }
+
+    /// Waits until a controller is active and returns its id.
+    pub(crate) async fn active_controller(&self) -> Outcome<i32> {
+        let started = Instant::now();
+        while started.elapsed() < TIMEOUT {
+            for node in self.cluster.nodes().iter().filter(|node| node.controller.is_some()) {
+                if self.state(node.id).await.is_ok_and(|state| state["controller"]["active"] == true) {
+                    return Ok(node.id);
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(timed_out("an active controller"))
+    }
+
+    pub(crate) fn signal(&self, id: i32, signal: Signal) -> Outcome {
+        self.cluster.signal(self.node(id)?, signal);
+        Ok(())
+    }
+
+    /// Waits until a node has exited.
+    pub(crate) async fn wait_for_exit(&mut self, id: i32) -> Outcome {
+        let exit = tokio::time::timeout(TIMEOUT, self.cluster.wait_for_exit(|node| node.id == id));
+        exit.await.map_err(|_| timed_out(&format!("node {id} to exit")))??;
+        Ok(())
+    }
+
+    /// Starts a node with `overrides` on top of its configuration, and waits until it is ready.
+    pub(crate) async fn restart(&mut self, id: i32, overrides: &[(&str, String)]) -> Outcome {
+        let node = self.node(id)?;
+        self.cluster.start(node, overrides)?;
+        Ok(self.cluster.wait_until_ready(node, TIMEOUT).await?)
+    }
+}
+
+impl Drop for BenchCluster {
+    fn drop(&mut self) {
+        self.cluster.kill_all();
+        remove(self.cluster.data_dir());
+    }
+}
+
+/// Removes a directory, with retries because a process that was just killed may still write to it.
+pub(crate) fn remove(directory: &Path) {
+    for _ in 0..20 {
+        if std::fs::remove_dir_all(directory).is_ok() || !directory.exists() {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn timed_out(what: &str) -> Failure {
+    Failure::of(Kind::TimedOut, format!("timed out after {} s waiting for {what}", TIMEOUT.as_secs()))
+}

@@ -1,0 +1,125 @@
+//! `minikafka bench consume`: measures read throughput.
+
+use std::time::{Duration, SystemTime};
+
+use futures::{FutureExt, StreamExt};
+use minikafka_client::{Client, Start};
+use minikafka_command::{Failure, Kind, Outcome, connect, print_line, run};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::args::Consume;
+use crate::brokers::BrokerProcesses;
+use crate::metrics::{CpuClock, Metrics, format_metric, spread};
+
+/// The columns of `kafka-consumer-perf-test.sh`.
+const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
+    rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
+
+pub(crate) fn consume(args: &Consume) -> Outcome {
+    run(async {
+        let size = args.fetch_size.map(|size| size.to_string());
+        let size = size.as_ref().map(|size| ("max.partition.fetch.bytes", size.as_str()));
+        let mut extra = vec![("allow.auto.create.topics", "false")];
+        extra.extend(size);
+        let client = connect(&args.target.connection(), &extra).await?;
+        if !args.target.json && !args.hide_header {
+            print_line(HEADER)?;
+        }
+        let mut runs = Vec::new();
+        for _ in 0..args.repeat {
+            let started = SystemTime::now();
+            let metrics = one_run(args, &client).await?;
+            if !args.target.json {
+                print_line(&line(&metrics, started))?;
+            }
+            runs.push(serde_json::to_value(metrics).map_err(Failure::error)?);
+        }
+        if args.target.json {
+            let spread = spread(&runs);
+            print_line(
+                &json!({"schema": 1, "bench": "consume", "runs": runs, "spread": spread}).to_string(),
+            )?;
+        } else if runs.len() > 1 {
+            print_line(&to_text(&spread(&runs), runs.len()))?;
+        }
+        Ok(())
+    })
+}
+
+async fn one_run(args: &Consume, client: &Client) -> Outcome<Metrics> {
+    let topics = client.admin().describe_topics(std::slice::from_ref(args.topic())).await?;
+    let partitions: Vec<i32> =
+        topics.iter().flat_map(|topic| topic.partitions.keys()).map(|partition| partition.0).collect();
+    if partitions.is_empty() {
+        return Err(Failure::of(Kind::NotFound, format!("topic {} does not exist", args.topic()))
+            .hint("`minikafka bench produce --keep` creates and keeps one"));
+    }
+    let processes = BrokerProcesses::of(client).await?;
+    let start = if args.from_latest { Start::Latest } else { Start::Earliest };
+    let builder = client.consumer();
+    let builder = partitions.iter().fold(builder, |b, partition| b.assign(args.topic(), *partition, start));
+    let cpu = CpuClock::start(&processes);
+    let started = Instant::now();
+    let mut consumer = builder.start();
+    let (mut records, mut bytes) = (0, 0);
+    let timeout = Duration::from_millis(args.timeout);
+    while records < args.num_records {
+        // Avoid a timer per record: it costs more than reading the record.
+        let next = match consumer.next().now_or_never() {
+            Some(next) => Ok(next),
+            None => tokio::time::timeout(timeout, consumer.next()).await,
+        };
+        match next {
+            Ok(Some(record)) => {
+                let record = record?;
+                let length = |part: Option<&bytes::Bytes>| part.map_or(0, |part| part.len() as u64);
+                records += 1;
+                bytes += length(record.key.as_ref()) + length(record.value.as_ref());
+            }
+            Ok(None) => break,
+            Err(_) => {
+                let text = format!(
+                    "received only {records} of {} records; none arrived for {timeout:?}",
+                    args.num_records
+                );
+                return Err(Failure::of(Kind::TimedOut, text));
+            }
+        }
+    }
+    let mut metrics = Metrics::new(records, bytes, started.elapsed());
+    metrics.cpu_s_per_gb = Some(cpu.per_gb(bytes));
+    Ok(metrics)
+}
+
+/// Formats a result as Kafka's tool does. The rebalance time is 0 because there is no group.
+fn line(metrics: &Metrics, started: SystemTime) -> String {
+    let mib = metrics.bytes as f64 / 1_048_576.0;
+    let Metrics { records, seconds, records_per_s, .. } = metrics;
+    let end = started + Duration::from_secs_f64(*seconds);
+    format!(
+        "{}, {}, {mib:.4}, {:.4}, {records}, {records_per_s:.4}, 0, {:.0}, {:.4}, {records_per_s:.4}",
+        clock(started),
+        clock(end),
+        mib / seconds,
+        seconds * 1000.0,
+        mib / seconds
+    )
+}
+
+/// Formats a time as Kafka's tool does, but always in UTC.
+fn clock(at: SystemTime) -> String {
+    minikafka_node::log_time(at).replace(',', ":")
+}
+
+fn to_text(spread: &Value, runs: usize) -> String {
+    let of = |path: &str, digits| format_metric(spread, path, digits);
+    format!(
+        "median (min-max) of {runs} runs: {} records/s, {} MB/s (10^6 bytes); CPU seconds per GB: brokers \
+         {}, client {}",
+        of("/records_per_s", 0),
+        of("/mb_per_s", 1),
+        of("/cpu_s_per_gb/brokers", 2),
+        of("/cpu_s_per_gb/client", 2),
+    )
+}

@@ -1,0 +1,126 @@
+//! Identifies the bottleneck of a catch-up.
+//!
+//! A fetcher thread has one request in flight, so it transfers at most one response per round trip plus
+//! service time. More threads raise the rate until a resource is saturated.
+
+use serde_json::{Value, json};
+
+/// The maximum bytes per partition in a response (`replica.fetch.max.bytes`).
+const PARTITION_BYTES: f64 = 1_048_576.0;
+/// The utilization at which a resource counts as saturated.
+const FULL_PERCENT: f64 = 88.0;
+/// The round trip is the bottleneck once the rate reaches this fraction of its ceiling.
+const NEAR: f64 = 0.55;
+
+/// The measurements of one combination.
+#[derive(Debug, Clone, Copy)]
+struct Measured {
+    threads: f64,
+    /// The number of threads that have partitions, over both leaders.
+    holding: f64,
+    rtt_s: f64,
+    in_flight: f64,
+    rate: f64,
+    cpu_percent: f64,
+    busiest_percent: f64,
+}
+
+impl Measured {
+    fn of(cell: &Value) -> Measured {
+        let figure = |name: &str| cell["figures"][name]["median"].as_f64().unwrap_or(0.0);
+        let number = |name: &str| cell[name].as_f64().unwrap_or(0.0);
+        let holding = figure("threads_with_partitions").max(1.0);
+        let of_one_thread = (number("partitions") / holding).max(1.0);
+        Measured {
+            threads: number("threads"),
+            holding,
+            rtt_s: number("rtt_ms") / 1000.0,
+            in_flight: number("response_bytes").min(of_one_thread * PARTITION_BYTES),
+            rate: figure("mb_per_s") * 1e6,
+            cpu_percent: figure("cpu_percent"),
+            busiest_percent: figure("busiest_thread_percent"),
+        }
+    }
+
+    /// Returns the maximum bytes per second that the round-trip time allows.
+    fn ceiling(&self) -> f64 {
+        if self.rtt_s > 0.0 { self.holding * self.in_flight / self.rtt_s } else { f64::INFINITY }
+    }
+
+    fn limit(&self) -> (&'static str, String) {
+        let kib = self.in_flight / 1024.0;
+        let Measured { holding, rate, .. } = *self;
+        let fetch_ms = 1000.0 * holding * self.in_flight / rate.max(1.0);
+        if rate >= self.ceiling() * NEAR {
+            let sentence = format!(
+                "{holding} threads x {kib:.0} KiB in flight / {:.0} ms allow {:.0} MB/s; the rest is \
+                 service time",
+                self.rtt_s * 1000.0,
+                self.ceiling() / 1e6
+            );
+            ("round trip", sentence)
+        } else if self.cpu_percent >= FULL_PERCENT {
+            let sentence = format!("the cores of the machine are {:.0} % busy", self.cpu_percent);
+            ("CPU", sentence)
+        } else if self.busiest_percent >= FULL_PERCENT {
+            ("one thread", format!("the busiest fetcher thread uses {:.0} % of a core", self.busiest_percent))
+        } else {
+            let sentence = format!(
+                "no resource is saturated: each of {holding} threads waits {fetch_ms:.1} ms for {kib:.0} \
+                 KiB, mostly for leaders and disk"
+            );
+            ("service time", sentence)
+        }
+    }
+
+    /// Returns the number of configured threads without a partition.
+    fn idle_threads(&self) -> f64 {
+        (2.0 * self.threads - self.holding).max(0.0)
+    }
+}
+
+/// Adds the bottleneck to each cell.
+pub(super) fn explain(cells: &mut [Value]) {
+    for cell in cells {
+        let measured = Measured::of(cell);
+        let (short, mut sentence) = measured.limit();
+        if measured.idle_threads() > 0.0 {
+            sentence.push_str(&format!(
+                "; {} of {} threads hold no partition",
+                measured.idle_threads(),
+                2.0 * measured.threads
+            ));
+        }
+        cell["limit"] = json!({"short": short, "sentence": sentence});
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(threads: u16, holding: u16, rtt_ms: u16, mb_per_s: f64, cpu: f64) -> (String, String) {
+        let one = |value: f64| json!({"median": value});
+        let mut cells = [json!({
+            "threads": threads, "rtt_ms": rtt_ms, "partitions": 96, "response_bytes": 262_144,
+            "figures": {
+                "mb_per_s": one(mb_per_s), "cpu_percent": one(cpu), "busiest_thread_percent": one(20.0),
+                "threads_with_partitions": one(f64::from(holding)),
+            },
+        })];
+        explain(&mut cells);
+        let text = |name: &str| cells[0]["limit"][name].as_str().expect("a text").to_owned();
+        (text("short"), text("sentence"))
+    }
+
+    #[test]
+    fn each_bottleneck_is_identified() {
+        let (short, sentence) = limit(1, 2, 20, 21.0, 30.0);
+        assert_eq!(short, "round trip");
+        assert!(sentence.contains("2 threads x 256 KiB in flight / 20 ms allow 26 MB/s"), "{sentence}");
+        assert_eq!(limit(8, 16, 0, 500.0, 97.0).0, "CPU");
+        assert_eq!(limit(1, 2, 0, 100.0, 60.0).0, "service time");
+        let (_, sentence) = limit(2, 2, 20, 21.0, 30.0);
+        assert!(sentence.ends_with("2 of 4 threads hold no partition"), "{sentence}");
+    }
+}

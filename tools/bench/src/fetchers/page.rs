@@ -1,0 +1,197 @@
+//! Renders the results as a self-contained HTML page.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use serde_json::Value;
+
+use crate::chart::{Chart, Curve, Line, Point, escape};
+
+const STYLE: &str = include_str!("../page.css");
+
+pub(super) fn page(report: &Value) -> String {
+    let cells: Vec<&Value> = report["cells"].as_array().into_iter().flatten().collect();
+    let mut charts: BTreeMap<(u64, u64), Vec<&Value>> = BTreeMap::new();
+    for cell in &cells {
+        charts.entry((number(cell, "partitions"), number(cell, "response_bytes"))).or_default().push(cell);
+    }
+    let mut body = String::new();
+    for ((partitions, bytes), cells) in &charts {
+        let _ = write!(
+            body,
+            "<section><h2>{partitions} partitions, responses of at most {}</h2><div \
+             class=\"wide\">{}</div><p>{}</p></section>",
+            size(*bytes),
+            chart(cells).svg(),
+            escape(&reading(cells)),
+        );
+    }
+    let machine = &report["machine"];
+    let text = |name: &str| escape(&machine[name].to_string().replace('"', ""));
+    format!(
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
+         content=\"width=device-width\"><title>How many fetcher \
+         threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1><p>A follower with \
+         an empty disk catches up with {} MB from two leaders. Each fetcher thread has one fetch in \
+         flight, so</p><p class=\"law\">rate &le; threads with partitions &times; response size / (round \
+         trip + service time)</p><p>until the CPU is saturated. More threads help when the round trip is \
+         long and responses are small; with Kafka's default sizes one thread moves 10 MiB per round trip, \
+         so a second one adds little. Solid: partitions spread evenly over the threads of their leader. \
+         Dashed: by Kafka's hash, which leaves threads without partitions where leaders alternate. Bars \
+         span the minimum and maximum of the runs ({}).</p>{body}{}{}<p class=\"machine\">{}, {} cores, {} \
+         GiB, kernel {}; {} % CPU steal time; minikafka {}; {} UTC. Leaders, follower and controller share \
+         the machine; fault injection adds the round-trip time.</p></main></html>\n",
+        report["volume_mb"],
+        report["repeat"],
+        slow_source(&report["slow_source"]),
+        table(&cells),
+        text("processor"),
+        text("cores"),
+        text("memory_gib"),
+        text("kernel"),
+        text("stolen_percent"),
+        text("version"),
+        text("at").split(',').next().unwrap_or_default(),
+    )
+}
+
+fn number(cell: &Value, name: &str) -> u64 {
+    cell[name].as_u64().unwrap_or(0)
+}
+
+fn figure(cell: &Value, path: &str) -> f64 {
+    cell.pointer(&format!("/figures/{path}")).and_then(Value::as_f64).unwrap_or(0.0)
+}
+
+fn size(bytes: u64) -> String {
+    if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
+}
+
+/// Builds one curve per round-trip time and assignment strategy.
+fn chart(cells: &[&Value]) -> Chart {
+    let mut curves: BTreeMap<(u64, bool), Vec<Point>> = BTreeMap::new();
+    for cell in cells {
+        let point = Point {
+            x: number(cell, "threads"),
+            y: figure(cell, "mb_per_s/median"),
+            least: figure(cell, "mb_per_s/min"),
+            most: figure(cell, "mb_per_s/max"),
+        };
+        curves.entry((number(cell, "rtt_ms"), cell["spread"] == "kafka")).or_default().push(point);
+    }
+    let mut colors: Vec<u64> = curves.keys().map(|(rtt, _)| *rtt).collect();
+    colors.dedup();
+    let color = |rtt: u64| colors.iter().position(|known| *known == rtt).unwrap_or(0);
+    let drawn: Vec<Curve> = curves
+        .into_iter()
+        .map(|((rtt, by_hash), points)| Curve {
+            name: format!("{rtt} ms{}", if by_hash { ", Kafka's hash" } else { "" }),
+            color: color(rtt),
+            line: if by_hash { Line::Dashed } else { Line::Solid },
+            points,
+        })
+        .collect();
+    Chart {
+        x_label: "num.replica.fetchers".to_owned(),
+        y_label: "MB/s, logarithmic".to_owned(),
+        curves: drawn,
+    }
+}
+
+/// Summarizes the speed-up at the longest round trip, and the bottlenecks with the fewest and most threads.
+fn reading(cells: &[&Value]) -> String {
+    let even: Vec<&&Value> = cells.iter().filter(|cell| cell["spread"] == "even").collect();
+    let Some(farthest) = even.iter().map(|cell| number(cell, "rtt_ms")).max() else { return String::new() };
+    let mut far: Vec<&&Value> = even.into_iter().filter(|cell| number(cell, "rtt_ms") == farthest).collect();
+    far.sort_by_key(|cell| number(cell, "threads"));
+    let (Some(few), Some(many)) = (far.first(), far.last()) else { return String::new() };
+    let rate = |cell: &Value| figure(cell, "mb_per_s/median");
+    let gain = rate(many) / rate(few).max(1e-9);
+    let verdict = if gain < 1.5 { "one thread is enough" } else { "more threads help" };
+    format!(
+        "At {farthest} ms {} for each leader give{} {:.0} MB/s and {} give {:.0}, {gain:.1} times as much: \
+         {verdict}. Bottleneck with {} per leader: {}. With {}: {}.",
+        if few["threads"] == 1 { "one thread".to_owned() } else { format!("{} threads", few["threads"]) },
+        if few["threads"] == 1 { "s" } else { "" },
+        rate(few),
+        many["threads"],
+        rate(many),
+        few["threads"],
+        few["limit"]["sentence"].as_str().unwrap_or_default(),
+        many["threads"],
+        many["limit"]["sentence"].as_str().unwrap_or_default(),
+    )
+}
+
+fn slow_source(found: &Value) -> String {
+    let rate = |path: &str| found.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
+    format!(
+        "<section><h2>One slow source</h2><p>Each leader has fetcher threads of its own. With leader 1 {} \
+         ms away, its partitions catch up with {:.0} MB/s instead of {:.0}; those of leader 2 with {:.0}, \
+         compared with {:.0} without the delay.</p></section>",
+        found["rtt_ms"],
+        rate("/slow/1"),
+        rate("/near/1"),
+        rate("/slow/2"),
+        rate("/near/2"),
+    )
+}
+
+fn table(cells: &[&Value]) -> String {
+    let mut rows = String::new();
+    for cell in cells {
+        let spread = cell["spread"].as_str().unwrap_or_default();
+        let _ = write!(
+            rows,
+            "<tr><td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{:.0}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
+             <td>{:.1}<td class=\"text\">{}",
+            cell["threads"],
+            cell["rtt_ms"],
+            cell["partitions"],
+            size(number(cell, "response_bytes")),
+            figure(cell, "mb_per_s/median"),
+            figure(cell, "cpu_percent/median"),
+            figure(cell, "busiest_thread_percent/median"),
+            figure(cell, "threads_with_partitions/median"),
+            2 * number(cell, "threads"),
+            figure(cell, "steady_latency_ms/p99/median"),
+            escape(cell["limit"]["sentence"].as_str().unwrap_or_default()),
+        );
+    }
+    format!(
+        "<section><h2>Every combination</h2><div class=\"wide\"><table><tr><th>threads<th>round trip\
+         <th>partitions<th>response<th>spread<th>MB/s<th>CPU %<th>busiest thread %<th>threads with \
+         partitions<th>steady write p99 ms<th class=\"text\">bottleneck{rows}</table></div><p>Steady \
+         write: acks=all at 2000 records a second once the follower was in sync, from the moment each \
+         record was due.</p></section>"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_page_is_self_contained() {
+        let one = |value: f64| json!({"median": value, "min": value, "max": value});
+        let cell = |threads: u64, rate: f64| {
+            json!({
+                "threads": threads,
+                "rtt_ms": 20,
+                "partitions": 96,
+                "response_bytes": 262_144,
+                "spread": "even",
+                "figures": {"mb_per_s": one(rate), "threads_with_partitions": one(2.0 * threads as f64)},
+                "limit": {"short": "round trip", "sentence": "a < b"},
+            })
+        };
+        let report =
+            json!({"cells": [cell(1, 21.0), cell(8, 160.0)], "machine": {}, "volume_mb": 256, "repeat": 1});
+        let page = page(&report);
+        assert!(page.contains("7.6 times as much: more threads help") && page.contains("a &lt; b"));
+        assert!(!page.contains("Apache Kafka"), "the page shows measured results only");
+        assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("<script"));
+    }
+}

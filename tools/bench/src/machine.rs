@@ -1,0 +1,44 @@
+//! Describes the machine that a benchmark ran on.
+
+use minikafka_node::platform;
+use serde_json::{Value, json};
+
+/// The machine's CPU counters at the start of a benchmark.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CpuBaseline {
+    stolen: f64,
+    all: f64,
+}
+
+impl CpuBaseline {
+    pub(crate) fn begin() -> CpuBaseline {
+        let (stolen, all) = processor_time();
+        CpuBaseline { stolen, all }
+    }
+
+    /// Returns the percentage of CPU time that the hypervisor has stolen since the start.
+    fn stolen_percent(self) -> f64 {
+        let (stolen, all) = processor_time();
+        (100.0 * (stolen - self.stolen) / (all - self.all).max(1.0)).round()
+    }
+}
+
+/// Returns the stolen and total ticks.
+fn processor_time() -> (f64, f64) {
+    platform::cpu_ticks().map_or((0.0, 0.0), |ticks| (ticks.stolen as f64, ticks.total as f64))
+}
+
+/// Returns the processor, memory, kernel and steal time, as far as the platform reports them.
+pub(crate) fn describe(watch: CpuBaseline) -> Value {
+    let machine = platform::machine();
+    let memory = machine.memory_bytes.map(|bytes| (bytes as f64 / f64::from(1 << 30)).round() as u64);
+    json!({
+        "processor": machine.processor,
+        "cores": std::thread::available_parallelism().map_or(0, usize::from),
+        "memory_gib": memory,
+        "kernel": machine.kernel.unwrap_or_default(),
+        "version": env!("CARGO_PKG_VERSION"),
+        "stolen_percent": watch.stolen_percent(),
+        "at": minikafka_node::log_time(std::time::SystemTime::now()),
+    })
+}

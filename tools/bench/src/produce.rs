@@ -1,0 +1,267 @@
+//! `minikafka bench produce`: measures write throughput and latency.
+
+use std::cell::Cell;
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use minikafka_client::{Client, Producer};
+use minikafka_command::{Failure, Outcome, connect, print_line, run};
+use rand::RngExt;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::args::Produce;
+use crate::brokers::BrokerProcesses;
+use crate::load::{Amount, Collector, Load, Results, Values, send};
+use crate::metrics::{CpuClock, LatencyMs, Metrics, format_metric, spread};
+use crate::{topic, warmup};
+
+/// Kafka's tools print MiB as "MB".
+const MIB: f64 = 1_048_576.0;
+const MAX_PAYLOAD_FILE_BYTES: u64 = 1 << 30;
+
+pub(crate) fn produce(args: &Produce) -> Outcome {
+    let load = load(args)?;
+    let created = Cell::new(false);
+    let measured = run(async {
+        let linger = if args.window == Some(1) { [("linger.ms", "0")].as_slice() } else { &[] };
+        let client = connect(&args.target.connection(), linger).await?;
+        let rolling = if args.warmup { warmup::TOPIC_CONFIGS.as_slice() } else { &[] };
+        created.set(topic::create_if_missing(&client, args.topic(), &args.shape, rolling).await?);
+        let runs = measure(args, &client, &load).await?;
+        if args.target.json {
+            let spread = spread(&runs);
+            print_line(
+                &json!({"schema": 1, "bench": "produce", "runs": runs, "spread": spread}).to_string(),
+            )?;
+        } else if runs.len() > 1 {
+            print_line(&to_text(&spread(&runs), runs.len()))?;
+        }
+        Ok(())
+    });
+    if !created.get() || args.shape.keep {
+        return measured;
+    }
+    // A second runtime deletes the topic even after Ctrl-C.
+    let removed =
+        run(async { topic::remove(&connect(&args.target.connection(), &[]).await?, args.topic()).await });
+    measured.and(removed)
+}
+
+/// Builds the workload from the flags.
+fn load(args: &Produce) -> Outcome<Load> {
+    let values = if args.payload_monotonic {
+        Values::Numbers
+    } else if let Some(path) = &args.payload_file {
+        let text =
+            read_payloads(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
+        Values::Drawn(split(&text, &args.payload_delimiter)?)
+    } else {
+        // Random capital letters, as in Kafka's tool. They are slightly compressible.
+        let mut rng = rand::rng();
+        Values::Same((0..args.record_size).map(|_| rng.random_range(b'A'..=b'Z')).collect())
+    };
+    let amount = match (args.num_records, args.duration) {
+        (Some(count), _) => Amount::Records(count),
+        (None, Some(time)) => Amount::For(time),
+        (None, None) => return Err(Failure::usage("--num-records or --duration is missing")),
+    };
+    let rate = (args.throughput > 0.0).then_some(args.throughput);
+    Ok(Load { topic: args.topic().as_str().into(), values, amount, rate, window: args.window })
+}
+
+fn read_payloads(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_PAYLOAD_FILE_BYTES).read_to_end(&mut bytes)? as u64
+        == MAX_PAYLOAD_FILE_BYTES
+    {
+        return Err(io::Error::other("a payload file must be smaller than 1 GiB"));
+    }
+    Ok(minikafka_model::properties::decode(&bytes))
+}
+
+fn split(text: &str, delimiter: &str) -> Outcome<Vec<Bytes>> {
+    let delimiter = delimiter.replace("\\n", "\n").replace("\\t", "\t");
+    let values: Vec<Bytes> = text
+        .split(delimiter.as_str())
+        .map(|value| if delimiter == "\n" { value.trim_end_matches('\r') } else { value })
+        .filter(|value| !value.is_empty())
+        .map(|value| Bytes::copy_from_slice(value.as_bytes()))
+        .collect();
+    if values.is_empty() { Err(Failure::usage("the payload file contains no values")) } else { Ok(values) }
+}
+
+async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Value>> {
+    let producer = client.producer();
+    if args.warmup {
+        warmup::warm_up(client, &producer, load).await?;
+    }
+    let mut runs = Vec::new();
+    for _ in 0..args.repeat {
+        if args.warmup_records > 0 {
+            let warmup = Load { amount: Amount::Records(args.warmup_records), rate: None, ..load.clone() };
+            send(&producer, &warmup, &Collector::default()).await?;
+        }
+        let mut progress = Progress::new(args, load);
+        let metrics = one_run(client, &producer, load, Some(&mut progress)).await?;
+        let line = summary_line(&metrics);
+        if args.target.json {
+            eprintln!("{line}");
+        } else {
+            print_line(&line)?;
+        }
+        runs.push(serde_json::to_value(metrics).map_err(Failure::error)?);
+    }
+    Ok(runs)
+}
+
+/// Runs the workload once and returns its metrics.
+pub(crate) async fn one_run(
+    client: &Client,
+    producer: &Producer,
+    load: &Load,
+    mut progress: Option<&mut Progress>,
+) -> Outcome<Metrics> {
+    let processes = BrokerProcesses::of(client).await?;
+    let cpu = CpuClock::start(&processes);
+    let collector = Collector::default();
+    let mut all = Results::default();
+    let sending = send(producer, load, &collector);
+    tokio::pin!(sending);
+    let took = match &mut progress {
+        None => sending.await?,
+        Some(progress) => loop {
+            tokio::select! {
+                result = &mut sending => break result?,
+                () = tokio::time::sleep(progress.interval) => all.merge(progress.report(collector.take())),
+            }
+        },
+    };
+    if let Some(progress) = progress {
+        progress.end();
+    }
+    all.merge(collector.take());
+    if let Some(error) = all.first_error {
+        eprintln!("{} records failed; the first one:", all.failed);
+        return Err(error.into());
+    }
+    let mut metrics = Metrics::new(all.latencies.count(), all.bytes, took);
+    metrics.latency_ms = Some(LatencyMs::from(&all.latencies));
+    metrics.cpu_s_per_gb = Some(cpu.per_gb(all.bytes));
+    Ok(metrics)
+}
+
+/// Reports progress: a bar on a terminal, otherwise lines in Kafka's format.
+pub(crate) struct Progress {
+    interval: Duration,
+    bar: bool,
+    started: Instant,
+    last: Instant,
+    amount: Amount,
+    done: u64,
+    json: bool,
+}
+
+const BAR_INTERVAL: Duration = Duration::from_millis(200);
+const BAR_WIDTH: usize = 30;
+
+impl Progress {
+    fn new(args: &Produce, load: &Load) -> Progress {
+        let bar = io::stderr().is_terminal();
+        let interval = if bar { BAR_INTERVAL } else { Duration::from_millis(args.reporting_interval) };
+        let now = Instant::now();
+        Progress {
+            interval,
+            bar,
+            started: now,
+            last: now,
+            amount: load.amount,
+            done: 0,
+            json: args.target.json,
+        }
+    }
+
+    /// Reports the results of one interval and returns them.
+    fn report(&mut self, new: Results) -> Results {
+        let now = Instant::now();
+        let metrics = Metrics::new(new.latencies.count(), new.bytes, now - self.last);
+        self.last = now;
+        self.done += metrics.records;
+        if self.bar {
+            let part = match self.amount {
+                Amount::Records(count) => self.done as f64 / count as f64,
+                Amount::For(time) => (now - self.started).as_secs_f64() / time.as_secs_f64(),
+            };
+            let full = ((part * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
+            let _ = write!(
+                io::stderr(),
+                "\r[{:<BAR_WIDTH$}] {:3.0} %  {:.0} records/s  {:.1} MB/s   ",
+                "#".repeat(full),
+                part.min(1.0) * 100.0,
+                metrics.records_per_s,
+                metrics.mb_per_s
+            );
+        } else {
+            let line = format!(
+                "{} records sent, {:.1} records/sec ({:.2} MB/sec), {:.1} ms avg latency, {:.1} ms max \
+                 latency.",
+                metrics.records,
+                metrics.records_per_s,
+                metrics.mb_per_s * 1e6 / MIB,
+                new.latencies.mean_ms(),
+                new.latencies.max_ms()
+            );
+            // A closed output does not stop the benchmark.
+            let _ =
+                if self.json { writeln!(io::stderr(), "{line}") } else { writeln!(io::stdout(), "{line}") };
+        }
+        new
+    }
+
+    fn end(&self) {
+        if self.bar {
+            let _ = write!(io::stderr(), "\r{:width$}\r", "", width = BAR_WIDTH + 50);
+        }
+    }
+}
+
+/// Formats the summary line of Kafka's tool, followed by CPU use.
+fn summary_line(metrics: &Metrics) -> String {
+    let mut line = format!(
+        "{} records sent, {:.6} records/sec ({:.2} MB/sec)",
+        metrics.records,
+        metrics.records_per_s,
+        metrics.mb_per_s * 1e6 / MIB
+    );
+    if let Some(LatencyMs { mean, p50, p95, p99, p999, max }) = metrics.latency_ms {
+        line.push_str(&format!(
+            ", {mean:.2} ms avg latency, {max:.2} ms max latency, {p50:.2} ms 50th, {p95:.2} ms 95th, \
+             {p99:.2} ms 99th, {p999:.2} ms 99.9th."
+        ));
+    }
+    if let Some(cpu) = &metrics.cpu_s_per_gb {
+        line.push_str(&format!("\nCPU seconds per GB: client {:.2}", cpu.client));
+        for (id, seconds) in &cpu.broker {
+            line.push_str(&format!(", broker {id} {seconds:.2}"));
+        }
+    }
+    line
+}
+
+/// Formats the median and range of several runs.
+fn to_text(spread: &Value, runs: usize) -> String {
+    let of = |path: &str, digits| format_metric(spread, path, digits);
+    format!(
+        "median (min-max) of {runs} runs: {} records/s, {} MB/s (10^6 bytes), ms 50th {}, 99th {}; CPU \
+         seconds per GB: brokers {}, client {}",
+        of("/records_per_s", 0),
+        of("/mb_per_s", 1),
+        of("/latency_ms/p50", 2),
+        of("/latency_ms/p99", 2),
+        of("/cpu_s_per_gb/brokers", 2),
+        of("/cpu_s_per_gb/client", 2),
+    )
+}

@@ -1,0 +1,74 @@
+//! Creates and deletes the topic of a benchmark.
+
+use std::time::Duration;
+
+use minikafka_client::{Client, NewTopic};
+use minikafka_command::{Failure, Outcome};
+use minikafka_model::ErrorCode;
+
+use crate::args::TopicShape;
+
+/// How long to wait until every partition has a leader and a full ISR.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Creates the topic if it is missing and returns whether it did. Configs in `shape` override `configs`.
+pub(crate) async fn create_if_missing(
+    client: &Client,
+    name: &str,
+    shape: &TopicShape,
+    configs: &[(&str, &str)],
+) -> Outcome<bool> {
+    let admin = client.admin();
+    let brokers = admin.describe_cluster().await?.nodes.len();
+    let most = i16::try_from(brokers).unwrap_or(i16::MAX).min(3);
+    let factor = shape.replication_factor.unwrap_or(most);
+    let mut topic = NewTopic::new(name).partitions(shape.partitions).replication_factor(factor);
+    let two_copies = (factor >= 3).then_some(("min.insync.replicas", "2"));
+    for (key, value) in configs.iter().copied().chain(two_copies) {
+        if !shape.topic_config.iter().any(|(known, _)| known == key) {
+            topic = topic.config(key, value);
+        }
+    }
+    topic.configs.extend(shape.topic_config.iter().cloned());
+    let created = match admin.create_topics(&[topic], false).await?.into_iter().next() {
+        Some((_, Ok(_))) => true,
+        Some((_, Err(error))) if error.code == ErrorCode::TopicAlreadyExists => false,
+        Some((_, Err(error))) => return Err(Failure::kafka(error.code, format!("topic {name}: {error}"))),
+        None => return Err(Failure::error(format!("the broker's response omits topic {name}"))),
+    };
+    wait_until_in_sync(client, name).await?;
+    Ok(created)
+}
+
+/// Waits until every partition has a leader and all its replicas are in sync.
+pub(crate) async fn wait_until_in_sync(client: &Client, name: &str) -> Outcome {
+    let looking = async {
+        loop {
+            let topics = client.admin().describe_topics(&[name.to_owned()]).await?;
+            let settled = topics.iter().any(|topic| {
+                let mut partitions = topic.partitions.values();
+                !topic.partitions.is_empty()
+                    && partitions
+                        .all(|known| known.leader.is_some() && known.isr.len() == known.replicas.len())
+            });
+            if settled {
+                return Outcome::Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(SYNC_TIMEOUT, looking).await.unwrap_or_else(|_| {
+        Err(Failure::error(format!(
+            "not all replicas of topic {name} are in sync after {} s",
+            SYNC_TIMEOUT.as_secs()
+        )))
+    })
+}
+
+pub(crate) async fn remove(client: &Client, name: &str) -> Outcome {
+    for (_, result) in client.admin().delete_topics(&[name.to_owned()]).await? {
+        result.map_err(|error| Failure::kafka(error.code, format!("topic {name}: {error}")))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,215 @@
+//! Command failures: a message, an optional hint, and a stable exit code.
+
+use std::fmt;
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use minikafka_client::{EnqueueError, Error, GaveUp, ProduceError};
+use minikafka_model::ErrorCode;
+use serde_json::json;
+
+use crate::flags::Output;
+
+/// The result of a command.
+pub type Outcome<T = ()> = Result<T, Failure>;
+
+/// The kinds of failure and their exit codes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Any other failure.
+    Error = 1,
+    /// Invalid arguments or configuration. clap uses the same code.
+    Usage = 2,
+    /// A topic, partition or file does not exist.
+    NotFound = 3,
+    /// No broker could be reached.
+    CannotConnect = 4,
+    /// The operation timed out.
+    TimedOut = 5,
+    /// The current state of the cluster does not allow the operation.
+    Refused = 6,
+    /// A node is not ready.
+    Unhealthy = 10,
+    /// The user interrupted the command.
+    Interrupted = 130,
+}
+
+/// An error to report to the user.
+#[derive(Debug)]
+pub struct Failure {
+    kind: Kind,
+    message: String,
+    hint: Option<String>,
+    code: Option<ErrorCode>,
+    retriable: bool,
+}
+
+impl Failure {
+    /// A failure with exit code 1.
+    pub fn error(message: impl fmt::Display) -> Failure {
+        Failure::of(Kind::Error, message)
+    }
+
+    /// A failure with exit code 2.
+    pub fn usage(message: impl fmt::Display) -> Failure {
+        Failure::of(Kind::Usage, message)
+    }
+
+    /// A failure of this kind.
+    pub fn of(kind: Kind, message: impl fmt::Display) -> Failure {
+        Failure { kind, message: message.to_string(), hint: None, code: None, retriable: false }
+    }
+
+    /// Creates a failure whose exit code follows from a Kafka error code.
+    pub fn kafka(code: ErrorCode, message: impl fmt::Display) -> Failure {
+        let kind = kind_of(code).unwrap_or(Kind::Error);
+        Failure { code: Some(code), ..Failure::of(kind, message) }
+    }
+
+    /// Adds advice on how to fix the problem.
+    pub fn hint(mut self, hint: impl fmt::Display) -> Failure {
+        self.hint = Some(hint.to_string());
+        self
+    }
+
+    /// Returns the kind, which determines the exit code.
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Prints the failure to standard error and returns the exit code.
+    pub fn report(&self, output: Output) -> ExitCode {
+        let text = match output {
+            Output::Table => self.to_string(),
+            Output::Json => json!({"error": {
+                "code": self.kind as u8,
+                "kafka_code": self.code.map(ErrorCode::code),
+                "name": self.code.map(ErrorCode::name),
+                "retriable": self.retriable,
+                "message": self.message,
+                "hint": self.hint,
+            }})
+            .to_string(),
+        };
+        // If standard error is closed, the exit code still reports the failure.
+        let _ = writeln!(io::stderr(), "{text}");
+        ExitCode::from(self.kind as u8)
+    }
+}
+
+impl From<minikafka_cluster::Error> for Failure {
+    fn from(error: minikafka_cluster::Error) -> Failure {
+        use minikafka_cluster::Error;
+        let hint = match &error {
+            Error::Config(_) => return Failure::usage(error),
+            Error::NotReady { .. } => return Failure::of(Kind::TimedOut, error),
+            Error::ForeignDirectory { .. } => "choose an empty or a new directory with --data-dir",
+            Error::ForeignFile(_) => "move it away, or choose another --data-dir",
+            Error::MalformedManifest { .. } => "restore it, or choose another --data-dir",
+            Error::Locked { .. } => "stop it, or choose another --data-dir and --base-port",
+            Error::NodeRunning(_) => "stop it, or wait until it has exited",
+            Error::Port { .. } => "stop what listens there, or choose other ports with --base-port",
+            _ => return Failure::error(error),
+        };
+        Failure::error(error).hint(hint)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "error: {}", self.message)?;
+        if let Some(hint) = &self.hint {
+            write!(f, "\n  {hint}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Maps the Kafka errors that have a dedicated exit code.
+fn kind_of(code: ErrorCode) -> Option<Kind> {
+    match code {
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => Some(Kind::NotFound),
+        ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend
+        | ErrorCode::LeaderNotAvailable
+        | ErrorCode::PreferredLeaderNotAvailable
+        | ErrorCode::EligibleLeadersNotAvailable => Some(Kind::Refused),
+        ErrorCode::RequestTimedOut => Some(Kind::TimedOut),
+        _ => None,
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let kind = match &error {
+            Error::Config(_) => Kind::Usage,
+            Error::Unreachable { .. } => Kind::CannotConnect,
+            Error::TimedOut { last: Some(last), .. } if matches!(**last, Error::Unreachable { .. }) => {
+                Kind::CannotConnect
+            }
+            Error::TimedOut { .. } => error.kafka_code().and_then(kind_of).unwrap_or(Kind::TimedOut),
+            _ => error.kafka_code().and_then(kind_of).unwrap_or(Kind::Error),
+        };
+        let failure = Failure {
+            code: error.kafka_code(),
+            retriable: error.is_retriable(),
+            ..Failure::of(kind, &error)
+        };
+        match kind {
+            Kind::CannotConnect => {
+                failure.hint("is the cluster running? `minikafka up` starts one; -b names its brokers")
+            }
+            _ => failure,
+        }
+    }
+}
+
+impl From<EnqueueError> for Failure {
+    fn from(error: EnqueueError) -> Failure {
+        let text = error.to_string();
+        let retriable = error.is_retriable();
+        match error {
+            EnqueueError::Metadata { error, .. } => Failure { message: text, ..Failure::from(error) },
+            EnqueueError::NoSuchPartition { .. } => Failure::of(Kind::NotFound, text),
+            EnqueueError::PromiseTooWeak { .. } => Failure::of(Kind::Refused, text),
+            EnqueueError::BufferFull { .. } => Failure { retriable, ..Failure::of(Kind::TimedOut, text) },
+            _ => Failure::error(text),
+        }
+    }
+}
+
+impl From<ProduceError> for Failure {
+    fn from(error: ProduceError) -> Failure {
+        let by_code = error.kafka_code().and_then(kind_of);
+        let kind = match error.gave_up() {
+            GaveUp::Deadline { .. } => by_code.unwrap_or(Kind::TimedOut),
+            _ => by_code.unwrap_or(Kind::Error),
+        };
+        Failure { code: error.kafka_code(), retriable: error.is_retriable(), ..Failure::of(kind, &error) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn unreachable() -> Error {
+        let address = "127.0.0.1:1".parse().expect("an address");
+        Error::Unreachable { attempts: vec![(address, "connection refused".to_owned())] }
+    }
+
+    #[test]
+    fn exit_codes_follow_the_cause() {
+        assert_eq!(Failure::from(unreachable()).kind(), Kind::CannotConnect);
+        let last = Some(Box::new(unreachable()));
+        let late = Error::TimedOut { what: "x".to_owned(), after: Duration::from_secs(1), last };
+        assert_eq!(Failure::from(late).kind(), Kind::CannotConnect, "the cause, not the clock");
+        let late = Error::TimedOut { what: "x".to_owned(), after: Duration::from_secs(1), last: None };
+        assert_eq!(Failure::from(late).kind(), Kind::TimedOut);
+        assert_eq!(Failure::kafka(ErrorCode::UnknownTopicOrPartition, "x").kind(), Kind::NotFound);
+        assert_eq!(Failure::kafka(ErrorCode::NotEnoughReplicas, "x").kind(), Kind::Refused);
+        assert_eq!(Failure::kafka(ErrorCode::TopicAlreadyExists, "x").kind(), Kind::Error);
+    }
+}

@@ -1,0 +1,79 @@
+//! Flags and value parsers that several commands use.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+/// The default brokers of `minikafka up`. All are listed so that commands work while one is down.
+pub const BOOTSTRAP: &str = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096";
+
+/// Connection and output flags.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Connection")]
+pub struct Connection {
+    /// Comma-separated addresses of brokers to connect to
+    #[arg(
+        short,
+        long = "bootstrap-server",
+        visible_alias = "bootstrap-servers",
+        value_name = "HOST:PORT,..",
+        env = "MINIKAFKA_BOOTSTRAP",
+        default_value = BOOTSTRAP
+    )]
+    pub bootstrap: String,
+    /// Timeout, for example 500ms, 2s or 1m [default: 10s, or 30s for writes]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub timeout: Option<Duration>,
+    /// Set a client config
+    #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub set: Vec<(String, String)>,
+    /// Client configuration file (.properties)
+    #[arg(long, value_name = "FILE")]
+    pub command_config: Option<PathBuf>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub output: Output,
+}
+
+/// The output format of a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    /// Human-readable text
+    Table,
+    /// JSON, with one object per line for records
+    Json,
+}
+
+/// Parses a duration such as `500ms`, `2s` or `1m`. The default unit is seconds.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = match &text[digits.len()..] {
+        "ms" => 1,
+        "" | "s" => 1000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        _ => return Err("the unit must be ms, s, m or h".to_owned()),
+    };
+    let number: f64 = digits.parse().map_err(|_| "expected a duration such as 500ms, 2s or 1m".to_owned())?;
+    let millis = number * f64::from(unit);
+    if (1.0..=1e9).contains(&millis) {
+        Ok(Duration::from_millis(millis as u64))
+    } else {
+        Err("the duration must be between 1 ms and 277 h".to_owned())
+    }
+}
+
+/// Splits `key=value` at the first equals sign.
+pub fn key_and_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
+        _ => Err("expected key=value, for example min.insync.replicas=2".to_owned()),
+    }
+}
+
+/// Removes whitespace, a scheme and trailing slashes: `PLAINTEXT://host:9092/` becomes `host:9092`.
+pub fn bare_address(address: &str) -> &str {
+    let address = address.trim();
+    address.split_once("://").map_or(address, |(_, rest)| rest).trim_end_matches('/')
+}

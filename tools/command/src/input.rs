@@ -1,0 +1,177 @@
+//! Reads text files and standard input with bounded memory.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use bytes::{Buf, Bytes};
+use minikafka_model::properties;
+use tokio::sync::mpsc;
+
+const CHUNK_BYTES: usize = 64 << 10;
+const QUEUED_CHUNKS: usize = 8;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Reads a text file in UTF-8, UTF-16 or Latin-1. Binary and oversized files are errors.
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    File::open(path).and_then(properties::read_text)
+}
+
+/// Why a line could not be read.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages document the variants and their fields")]
+pub enum LineError {
+    #[error("line {number} of standard input is longer than max.request.size ({limit} bytes)")]
+    TooLong { number: u64, limit: usize },
+    #[error("cannot read standard input: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// Splits a producer's input into lines that end with LF or CRLF.
+///
+/// A leading byte order mark is dropped, and UTF-16 text that has one becomes UTF-8. All other bytes are
+/// passed on unchanged, because records need not be text.
+#[derive(Debug)]
+pub struct Lines {
+    chunks: mpsc::Receiver<io::Result<Bytes>>,
+    chunk: Bytes,
+    limit: usize,
+    number: u64,
+    /// The rest of an oversized line has yet to be discarded.
+    skipping: bool,
+}
+
+impl Lines {
+    /// Reads `source` on a separate thread, because reads from a terminal block. `limit` is in bytes.
+    pub fn spawn(source: impl Read + Send + 'static, limit: usize) -> Lines {
+        let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
+        std::thread::spawn(move || {
+            if let Err(error) = read_chunks(source, |chunk| sender.blocking_send(Ok(chunk)).is_ok()) {
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
+        Lines { chunks, chunk: Bytes::new(), limit, number: 0, skipping: false }
+    }
+
+    /// Returns the next line, or `None` at the end of the input. Not cancel safe.
+    ///
+    /// A line fails as soon as it exceeds the limit. The next call continues after that line.
+    pub async fn next_line(&mut self) -> Option<Result<Vec<u8>, LineError>> {
+        self.number += 1;
+        let mut line = Vec::new();
+        loop {
+            if self.chunk.is_empty() {
+                match self.chunks.recv().await {
+                    Some(Ok(chunk)) => self.chunk = chunk,
+                    Some(Err(error)) => return Some(Err(error.into())),
+                    None if line.is_empty() => return None,
+                    None => break,
+                }
+            }
+            let read = io::BufRead::read_until(&mut &self.chunk[..], b'\n', &mut line);
+            self.chunk.advance(read.expect("reading a slice cannot fail"));
+            let complete = line.pop_if(|byte| *byte == b'\n').is_some();
+            if self.skipping {
+                self.skipping = !complete;
+                line.clear();
+            } else if line.len() > self.limit {
+                self.skipping = !complete;
+                return Some(Err(LineError::TooLong { number: self.number, limit: self.limit }));
+            } else if complete {
+                break;
+            }
+        }
+        line.pop_if(|byte| *byte == b'\r');
+        if self.number == 1 && line.starts_with(BYTE_ORDER_MARK) {
+            line.drain(..BYTE_ORDER_MARK.len());
+        }
+        Some(Ok(line))
+    }
+}
+
+/// Passes the input to `send` until it ends or `send` returns false.
+fn read_chunks(mut source: impl Read, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
+    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut decoder: Option<Option<Utf16>> = None;
+    loop {
+        let bytes = match source.read(&mut buffer) {
+            Ok(0) => return decoder.flatten().map_or(Ok(()), |utf16| utf16.finish()),
+            Ok(count) => &buffer[..count],
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return Err(error),
+        };
+        let chunk = match decoder.get_or_insert_with(|| Utf16::detect(bytes)) {
+            Some(utf16) => utf16.decode(bytes)?.into(),
+            None => Bytes::copy_from_slice(bytes),
+        };
+        if !send(chunk) {
+            return Ok(());
+        }
+    }
+}
+
+/// An incremental UTF-16 decoder.
+struct Utf16 {
+    unit: fn([u8; 2]) -> u16,
+    /// The start of a character that the next chunk completes.
+    pending: Vec<u8>,
+}
+
+impl Utf16 {
+    /// Requires a UTF-16 newline as well as the mark, because a binary record can start with the same bytes.
+    fn detect(start: &[u8]) -> Option<Utf16> {
+        let unit: fn([u8; 2]) -> u16 = match start {
+            [0xff, 0xfe, ..] => u16::from_le_bytes,
+            [0xfe, 0xff, ..] => u16::from_be_bytes,
+            _ => return None,
+        };
+        let has_newline = start.as_chunks().0.iter().any(|pair| unit(*pair) == u16::from(b'\n'));
+        has_newline.then_some(Utf16 { unit, pending: Vec::new() })
+    }
+
+    fn decode(&mut self, bytes: &[u8]) -> io::Result<String> {
+        self.pending.extend_from_slice(bytes);
+        let mut units: Vec<u16> = self.pending.as_chunks().0.iter().copied().map(self.unit).collect();
+        // A high surrogate needs the unit after it.
+        units.pop_if(|unit| (0xd800..0xdc00).contains(&*unit));
+        self.pending.drain(..2 * units.len());
+        String::from_utf16(&units).map_err(io::Error::other)
+    }
+
+    fn finish(&self) -> io::Result<()> {
+        if self.pending.is_empty() { Ok(()) } else { Err(io::Error::other("incomplete UTF-16 character")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_endless_line_fails() {
+        let line = Lines::spawn(io::repeat(b'x'), 1 << 20).next_line().await;
+        assert!(matches!(line, Some(Err(LineError::TooLong { number: 1, .. }))));
+    }
+
+    #[tokio::test]
+    async fn reading_continues_after_an_oversized_line() {
+        let mut lines = Lines::spawn(io::repeat(b'x').take(200_000).chain(&b"\na\r\n\n\xffb"[..]), 10);
+        assert!(lines.next_line().await.unwrap().is_err());
+        for expected in [&b"a"[..], b"", b"\xffb"] {
+            assert_eq!(lines.next_line().await.unwrap().unwrap(), expected);
+        }
+        assert!(lines.next_line().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn utf16_characters_may_span_chunks() {
+        let bytes: Vec<u8> = "\u{feff}a\n\u{1f600}\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for split in 6..bytes.len() {
+            let part = |bytes: &[u8]| io::Cursor::new(bytes.to_vec());
+            let mut lines = Lines::spawn(Read::chain(part(&bytes[..split]), part(&bytes[split..])), 10);
+            for expected in ["a", "\u{1f600}"] {
+                assert_eq!(lines.next_line().await.unwrap().unwrap(), expected.as_bytes());
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Writes to standard output. A closed pipe is not an error.
+
+use std::io::{self, Write};
+
+use crate::failure::{Failure, Outcome};
+
+/// Converts the result of a write to standard output. A closed pipe is not a failure.
+pub fn written(result: io::Result<()>) -> Outcome<Written> {
+    match result {
+        Ok(()) => Ok(Written::Yes),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Written::Closed),
+        Err(error) => Err(Failure::error(format!("standard output: {error}"))),
+    }
+}
+
+/// Whether standard output is still open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Written {
+    /// The output was written.
+    Yes,
+    /// The reader closed the pipe, so the command should exit quietly.
+    Closed,
+}
+
+/// Prints text with one trailing newline to standard output.
+pub fn print_line(text: &str) -> Outcome {
+    let mut out = io::stdout().lock();
+    written(writeln!(out, "{}", text.trim_end_matches('\n')).and_then(|()| out.flush())).map(|_| ())
+}

@@ -1,0 +1,393 @@
+//! `kafka-configs.sh`.
+
+use std::net::{IpAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use minikafka_client::{Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+use minikafka_model::BrokerId;
+
+use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
+use crate::java::{Exception, hash_order};
+use crate::options::{Opt, ParsedOptions, flag, value};
+use crate::tool::{Stop, check_conflicts, err, finish, help_or_version, out};
+use crate::topic_filter::find;
+
+const OPTIONS: &[Opt] = &[
+    value("add-config", "String", "Configs to set: k1=v1,k2=[v1,v2]."),
+    value("add-config-file", "String", "A file with configs to set."),
+    flag("all", "Describe defaults and static values too."),
+    flag("alter", "Change configs."),
+    value(
+        "bootstrap-controller",
+        "String: controller to connect to",
+        "Not supported; use --bootstrap-server.",
+    ),
+    value("bootstrap-server", "String: server to connect to", "Brokers to connect to."),
+    value("broker", "String", "Id of a broker."),
+    flag("broker-defaults", "The defaults of all brokers."),
+    value("broker-logger", "String", "Id of a broker, for its loggers."),
+    value("client", "String", "Id of a client."),
+    flag("client-defaults", "The defaults of all clients."),
+    value("client-metrics", "String", "Name of a subscription of client metrics."),
+    value("command-config", "String: command config property file", "Client configuration file."),
+    value("delete-config", "String", "Configs to remove: k1,k2."),
+    flag("describe", "List configs."),
+    flag("entity-default", "The defaults of the entity type."),
+    value("entity-name", "String", "Name of the entity."),
+    value("entity-type", "String", "topics, brokers, clients, users, ips, groups or client-metrics."),
+    value("group", "String", "Id of a group."),
+    value("ip", "String", "Address of a client."),
+    flag("ip-defaults", "The defaults of all addresses."),
+    value("topic", "String", "Name of a topic."),
+    value("user", "String", "Name of a user."),
+    flag("user-defaults", "The defaults of all users."),
+];
+
+const ABOUT: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, \
+    broker, ip, client-metrics or group";
+/// The timeout of each admin call.
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Each entity type, with the options that select one entity and the defaults.
+const TYPES: &[(&str, &str, Option<&str>)] = &[
+    ("topics", "topic", None),
+    ("clients", "client", Some("client-defaults")),
+    ("users", "user", Some("user-defaults")),
+    ("brokers", "broker", Some("broker-defaults")),
+    ("broker-loggers", "broker-logger", None),
+    ("ips", "ip", Some("ip-defaults")),
+    ("client-metrics", "client-metrics", None),
+    ("groups", "group", None),
+];
+const TYPE_NAMES: &str = "broker-loggers, topics, clients, users, brokers, ips, client-metrics, groups";
+/// Types whose defaults can be changed.
+const WITH_DEFAULTS: &[&str] = &["users", "clients", "brokers", "ips"];
+
+/// The entity selected on the command line.
+#[derive(Debug)]
+struct Entity<'a> {
+    kind: &'a str,
+    /// `None` selects all entities of the type.
+    name: Option<&'a str>,
+    default: bool,
+}
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    let args = match ParsedOptions::read(OPTIONS, arguments) {
+        Ok(args) => args,
+        Err(exception) => {
+            err(exception.message());
+            return 1;
+        }
+    };
+    let result = help_or_version(&args, ABOUT).and_then(|()| run(&args)).map_err(|stop| match stop {
+        Stop::Thrown(exception) | Stop::Caused(exception, _) => {
+            let words = arguments.join(" ");
+            err(format_args!("Error while executing config command with args '{words}'"));
+            err(exception);
+            Stop::Exit(1)
+        }
+        other => other,
+    });
+    finish(&args, result)
+}
+
+fn terse<T>(line: impl Into<String>) -> Result<T, Stop> {
+    Err(Stop::Terse(line.into()))
+}
+
+fn run(args: &ParsedOptions) -> Result<(), Stop> {
+    if args.has("alter") == args.has("describe") {
+        return Err(Stop::Usage("Command must include exactly one action: --describe, --alter".to_owned()));
+    }
+    let entity = entity(args)?;
+    check(args, &entity)?;
+    if args.has("bootstrap-controller") {
+        return terse(NO_KAFKA_CONTROLLER);
+    }
+    let settings = Settings::admin(args, "adminclient-1")?.limit(LIMIT);
+    if args.has("describe") {
+        block_on(async {
+            let admin = settings.admin_client()?.admin();
+            describe(&admin, &entity, args.has("all")).await.map_err(Stop::Thrown)
+        })
+    } else {
+        let changes = changes(args)?;
+        block_on(async {
+            let admin = settings.admin_client()?.admin();
+            alter(&admin, &entity, &changes).await.map_err(Stop::Thrown)
+        })
+    }
+}
+
+/// Reads the entity from `--entity-type` and `--entity-name`, or from a shorthand such as `--topic`.
+fn entity(args: &ParsedOptions) -> Result<Entity<'_>, Stop> {
+    let mut kinds = args.values("entity-type");
+    let mut name = args.values("entity-name").first().copied();
+    let mut default = args.has("entity-default");
+    for (kind, one, all) in TYPES {
+        let all = all.is_some_and(|all| args.has(all));
+        if !args.has(one) && !all {
+            continue;
+        }
+        if kinds.contains(kind) {
+            return terse(format!("Duplicate entity type(s) specified: {kind}"));
+        }
+        kinds.push(kind);
+        default |= all;
+        let named = args.value(one).map_err(|exception| Stop::Terse(exception.message().to_owned()))?;
+        name = named.or(name);
+    }
+    if let Some(unknown) = kinds.iter().find(|kind| !TYPES.iter().any(|(known, ..)| known == *kind)) {
+        return terse(format!(
+            "Invalid entity type {unknown}, the entity type must be one of {TYPE_NAMES} with a \
+             --bootstrap-server or --bootstrap-controller argument"
+        ));
+    }
+    match kinds.as_slice() {
+        [] => terse("At least one entity type must be specified"),
+        [kind] => Ok(Entity { kind, name, default }),
+        ["users", "clients"] | ["clients", "users"] => Ok(Entity { kind: "users", name, default }),
+        _ => terse("Only 'users' and 'clients' entity types may be specified together"),
+    }
+}
+
+fn check(args: &ParsedOptions, entity: &Entity<'_>) -> Result<(), Stop> {
+    let Entity { kind, default, .. } = *entity;
+    if args.has("bootstrap-server") == args.has("bootstrap-controller") {
+        return terse(if args.has("bootstrap-server") {
+            "Only one of --bootstrap-server or --bootstrap-controller can be specified"
+        } else {
+            "Either --bootstrap-server or --bootstrap-controller must be specified."
+        });
+    }
+    check_conflicts(args, "describe", &["add-config", "add-config-file", "delete-config"])?;
+    let named = entity.name.filter(|name| !name.is_empty());
+    if let Some(name) = named {
+        if matches!(kind, "brokers" | "broker-loggers") && name.parse::<i32>().is_err() {
+            return terse(format!(
+                "The entity name for {kind} must be a valid integer broker id, but it is: {name}"
+            ));
+        }
+        let known = || name.parse::<IpAddr>().is_ok() || (name, 0).to_socket_addrs().is_ok();
+        if kind == "ips" && !known() {
+            return terse(format!(
+                "The entity name for ips must be a valid IP or resolvable host, but it is: {name}"
+            ));
+        }
+    }
+    if args.has("describe") {
+        if kind == "broker-loggers" && named.is_none() && !default {
+            return terse("An entity name must be specified with --describe of broker-loggers");
+        }
+        if kind == "topics" && entity.name == Some("") {
+            return terse("Topic name is invalid: the empty string is not allowed");
+        }
+        if default && !WITH_DEFAULTS.contains(&kind) {
+            return terse(format!("--entity-default must not be specified with --describe of {kind}"));
+        }
+        return Ok(());
+    }
+    if WITH_DEFAULTS.contains(&kind) {
+        // An empty name selects the defaults.
+        if entity.name.is_none() && !default {
+            return terse(
+                "An entity-name or default entity must be specified with --alter of users, clients, \
+                 brokers or ips",
+            );
+        }
+    } else if named.is_none() {
+        return terse(format!("An entity name must be specified with --alter of {kind}"));
+    }
+    match (args.has("add-config"), args.has("add-config-file"), args.has("delete-config")) {
+        (true, true, _) => terse("Only one of --add-config or --add-config-file must be specified"),
+        (false, false, false) => terse(
+            "At least one of --add-config, --add-config-file, or --delete-config must be specified with \
+             --alter",
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Splits at the commas that are outside brackets.
+fn outside_brackets(text: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    let (mut begin, mut inside) = (0, false);
+    for (at, c) in text.char_indices() {
+        match c {
+            '[' => inside = true,
+            ']' => inside = false,
+            ',' if !inside => {
+                parts.push(&text[begin..at]);
+                begin = at + 1;
+            }
+            _ => {}
+        }
+    }
+    parts.push(&text[begin..]);
+    parts
+}
+
+fn changes(args: &ParsedOptions) -> Result<Vec<(String, ConfigChange)>, Stop> {
+    let mut changes = Vec::new();
+    if let Some(file) = args.value("add-config-file")? {
+        let set = properties(file)?.into_iter();
+        changes.extend(set.map(|(key, value)| (key, ConfigChange::Set(value))));
+    }
+    if let Some(text) = args.value("add-config")? {
+        for part in outside_brackets(text) {
+            let [key, value] = part.split('=').collect::<Vec<&str>>()[..] else {
+                return terse(
+                    "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
+                     \"key=[val1,val2]\" to group values which contain commas.",
+                );
+            };
+            let value = value.replace(['[', ']'], "");
+            changes.push((key.trim().to_owned(), ConfigChange::Set(value.trim().to_owned())));
+        }
+    }
+    if let Some(text) = args.value("delete-config")? {
+        changes.extend(text.split(',').map(|key| (key.trim().to_owned(), ConfigChange::Unset)));
+    }
+    Ok(changes)
+}
+
+impl Entity<'_> {
+    /// Returns the config resource, or an error for an unsupported entity type.
+    fn resource(&self, name: &str) -> Result<ConfigResource, Exception> {
+        match (self.kind, name) {
+            ("topics", name) => Ok(ConfigResource::Topic(name.to_owned())),
+            ("brokers", "") => Ok(ConfigResource::ClusterDefault),
+            ("brokers", name) => Ok(ConfigResource::Broker(BrokerId(name.parse().unwrap_or(-1)))),
+            ("broker-loggers", name) => {
+                Ok(ConfigResource::BrokerLogger(BrokerId(name.parse().unwrap_or(-1))))
+            }
+            (kind, _) => {
+                let text = format!("minikafka keeps no configs of {kind}");
+                Err(Exception::kafka("UnsupportedVersionException", text).in_a_future())
+            }
+        }
+    }
+}
+
+async fn alter(
+    admin: &Admin,
+    entity: &Entity<'_>,
+    changes: &[(String, ConfigChange)],
+) -> Result<(), Exception> {
+    let name = entity.name.unwrap_or_default();
+    let resource = entity.resource(name)?;
+    let altered = admin.alter_configs(&resource, changes, false).await;
+    altered.map_err(|error| Exception::of_call("incrementalAlterConfigs", &error).in_a_future())?;
+    if name.is_empty() {
+        out(format_args!("Completed updating default config for {} in the cluster.", entity.kind));
+    } else {
+        let kind = entity.kind.trim_end_matches('s');
+        out(format_args!("Completed updating config for {kind} {name}."));
+    }
+    Ok(())
+}
+
+async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), Exception> {
+    let existing: Vec<String> = match entity.kind {
+        "topics" => {
+            let mut topics = find(admin, None, true).await.map_err(Exception::in_a_future)?;
+            hash_order(&mut topics, |topic| &topic.name);
+            topics.into_iter().map(|topic| topic.name).collect()
+        }
+        "brokers" | "broker-loggers" => {
+            let cluster = admin.describe_cluster().await;
+            let cluster = cluster.map_err(|error| Exception::of_call("listNodes", &error).in_a_future())?;
+            let live = cluster.nodes.into_iter().filter(|(_, node)| node.fenced != Some(true));
+            live.map(|(id, _)| id.to_string()).collect()
+        }
+        // Quotas are not supported, so there is nothing to list.
+        "users" | "clients" | "ips" => return Ok(()),
+        _ => Vec::new(),
+    };
+    match entity.name.filter(|name| !name.is_empty()) {
+        Some(name) if existing.iter().any(|existing| existing == name) => {
+            describe_one(admin, entity, name, all).await
+        }
+        Some(name) => {
+            let kind = entity.kind.trim_end_matches('s');
+            out(format_args!("The {kind} '{name}' doesn't exist and doesn't have dynamic config."));
+            Ok(())
+        }
+        None => {
+            if !entity.default {
+                for name in &existing {
+                    describe_one(admin, entity, name, all).await?;
+                }
+            }
+            if entity.kind == "brokers" {
+                describe_one(admin, entity, "", all).await?;
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn describe_one(admin: &Admin, entity: &Entity<'_>, name: &str, all: bool) -> Result<(), Exception> {
+    let resource = entity.resource(name)?;
+    let entries = admin.describe_configs(&resource, None).await;
+    let mut entries = entries.map_err(|error| Exception::of_call("describeConfigs", &error).in_a_future())?;
+    let own = match resource {
+        ConfigResource::Topic(_) => ConfigSource::Topic,
+        ConfigResource::Broker(_) => ConfigSource::DynamicBroker,
+        ConfigResource::ClusterDefault => ConfigSource::DynamicDefaultBroker,
+        ConfigResource::BrokerLogger(_) => ConfigSource::BrokerLogger,
+    };
+    if name.is_empty() {
+        out(format_args!("Default configs for {} in the cluster are:", entity.kind));
+    } else {
+        let which = if all { "All" } else { "Dynamic" };
+        out(format_args!("{which} configs for {} {name} are:", entity.kind.trim_end_matches('s')));
+    }
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    for entry in entries.iter().filter(|entry| all || entry.source == own) {
+        out(line(entry));
+    }
+    Ok(())
+}
+
+fn line(entry: &ConfigEntry) -> String {
+    let null = |value: &Option<String>| value.clone().unwrap_or_else(|| "null".to_owned());
+    let synonyms: Vec<String> = entry
+        .synonyms
+        .iter()
+        .map(|synonym| format!("{}:{}={}", source(synonym.source), synonym.name, null(&synonym.value)))
+        .collect();
+    format!(
+        "  {}={} sensitive={} synonyms={{{}}}",
+        entry.name,
+        null(&entry.value),
+        entry.sensitive,
+        synonyms.join(", ")
+    )
+}
+
+/// Kafka's name of a source.
+fn source(source: ConfigSource) -> &'static str {
+    match source {
+        ConfigSource::Topic => "DYNAMIC_TOPIC_CONFIG",
+        ConfigSource::DynamicBroker => "DYNAMIC_BROKER_CONFIG",
+        ConfigSource::DynamicDefaultBroker => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        ConfigSource::StaticBroker => "STATIC_BROKER_CONFIG",
+        ConfigSource::Default => "DEFAULT_CONFIG",
+        ConfigSource::BrokerLogger => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        ConfigSource::Other(_) => "UNKNOWN",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_keep_a_list_together() {
+        assert_eq!(outside_brackets("a=[b,c],d=e"), ["a=[b,c]", "d=e"]);
+        assert_eq!(outside_brackets("a=b"), ["a=b"]);
+    }
+}

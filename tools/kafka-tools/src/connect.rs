@@ -1,0 +1,145 @@
+//! Builds a client from `--bootstrap-server` and `--command-config`, with the Java client's error messages.
+
+use std::future::Future;
+use std::net::ToSocketAddrs;
+use std::time::Duration;
+
+use minikafka_client::{Client, ConfigError};
+use minikafka_command::{bare_address, read_text};
+use minikafka_model::properties::parse;
+
+use crate::java::Exception;
+use crate::options::ParsedOptions;
+use crate::tool::Stop;
+
+const CONFIG: &str = "org.apache.kafka.common.config.ConfigException";
+
+/// The error for `--bootstrap-controller`: minikafka's controllers serve only gRPC.
+pub(crate) const NO_KAFKA_CONTROLLER: &str =
+    "minikafka's controllers do not serve the Kafka protocol; connect to a broker with --bootstrap-server";
+
+/// Runs a future on a new runtime.
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("failed to create the runtime");
+    let result = runtime.block_on(work);
+    // A thread blocked on standard input must not delay the exit.
+    runtime.shutdown_background();
+    result
+}
+
+/// Reads a `.properties` file.
+pub(crate) fn properties(path: &str) -> Result<Vec<(String, String)>, Exception> {
+    let text = read_text(path).map_err(|error| {
+        let class = match error.kind() {
+            std::io::ErrorKind::IsADirectory => "java.io.IOException",
+            std::io::ErrorKind::NotFound => "java.nio.file.NoSuchFileException",
+            std::io::ErrorKind::PermissionDenied => "java.nio.file.AccessDeniedException",
+            _ => return Exception::new("java.io.IOException", format!("{path}: {error}")),
+        };
+        Exception::new(class, path)
+    })?;
+    Ok(parse(&text).into_iter().map(|(_, key, value)| (key, value)).collect())
+}
+
+/// Validates addresses as the Java client does and returns those that resolve. At least one must.
+pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
+    let all: Vec<&str> = servers.split(',').map(str::trim).collect();
+    if servers.is_empty() {
+        return Err(Exception::new(CONFIG, "You must set either bootstrap.servers or bootstrap.controllers"));
+    }
+    if all.iter().any(|server| server.is_empty()) {
+        return Err(Exception::new(CONFIG, "Configuration 'bootstrap.servers' values must not be empty."));
+    }
+    let mut known = Vec::new();
+    for server in all {
+        let bad =
+            |what: &str| Exception::new(CONFIG, format!("Invalid {what} in bootstrap.servers: {server}"));
+        let (host, port) = bare_address(server).rsplit_once(':').ok_or_else(|| bad("url"))?;
+        if host.is_empty() || port.is_empty() || port.bytes().any(|byte| !byte.is_ascii_digit()) {
+            return Err(bad("url"));
+        }
+        let port: u16 = port.parse().map_err(|_| bad("port"))?;
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        if (host, port).to_socket_addrs().is_ok_and(|mut addresses| addresses.next().is_some()) {
+            known.push(bare_address(server).to_owned());
+        }
+    }
+    if known.is_empty() {
+        return Err(Exception::new(CONFIG, "No resolvable bootstrap urls given in bootstrap.servers"));
+    }
+    Ok(known)
+}
+
+/// The client configuration of a tool.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Settings {
+    /// Settings that the tool requires. They override the file.
+    pub(crate) own: Vec<(String, String)>,
+    /// `bootstrap.servers`.
+    pub(crate) servers: String,
+    /// The settings from `--command-config`. Unknown keys are ignored, as in Kafka.
+    pub(crate) file: Vec<(String, String)>,
+}
+
+impl Settings {
+    /// Reads `--bootstrap-server` and `--command-config`.
+    pub(crate) fn admin(args: &ParsedOptions, client_id: &str) -> Result<Settings, Exception> {
+        let servers = args.value("bootstrap-server")?.unwrap_or_default().to_owned();
+        let file = args.value("command-config")?.map(properties).transpose()?.unwrap_or_default();
+        Ok(Settings { own: vec![("client.id".to_owned(), client_id.to_owned())], servers, file })
+    }
+
+    /// Sets the timeout of each call, unless the file sets one.
+    pub(crate) fn limit(mut self, limit: Duration) -> Settings {
+        self.file.insert(0, ("default.api.timeout.ms".to_owned(), limit.as_millis().to_string()));
+        self
+    }
+
+    /// Builds the client without connecting.
+    pub(crate) fn client(&self) -> Result<Client, Exception> {
+        let mut builder = Client::builder();
+        for (key, value) in self.file.iter().chain(&self.own) {
+            builder = match builder.clone().set(key, value) {
+                Ok(builder) => builder,
+                Err(ConfigError::UnknownKey { .. }) => builder,
+                Err(error) => return Err(Exception::new(CONFIG, bad_value(key, value, &error))),
+            };
+        }
+        let servers = check_addresses(&self.servers)?;
+        let wrong = |error: ConfigError| Exception::new(CONFIG, error.to_string());
+        // Java accepts port 0 and then fails to connect.
+        let servers: Vec<&str> = servers.iter().map(String::as_str).filter(|s| !s.ends_with(":0")).collect();
+        let servers = if servers.is_empty() { "127.0.0.1:1".to_owned() } else { servers.join(",") };
+        builder.set("bootstrap.servers", servers).map_err(wrong)?.build().map_err(wrong)
+    }
+
+    /// Like [`Settings::client`], but wraps errors as Java's admin client does.
+    pub(crate) fn admin_client(&self) -> Result<Client, Stop> {
+        self.client().map_err(|cause| {
+            // Java validates the values before it constructs the client.
+            if cause.message().starts_with("Invalid value") || cause.message().starts_with("Configuration") {
+                return Stop::Thrown(cause);
+            }
+            let text = "Failed to create new KafkaAdminClient";
+            Stop::Caused(Exception::new("org.apache.kafka.common.KafkaException", text), cause)
+        })
+    }
+}
+
+/// The allowed values of enumerated keys, in Kafka's order.
+const CHOICES: &[(&str, &str)] = &[
+    ("acks", "all, -1, 0, 1"),
+    ("compression.type", "none, gzip, snappy, lz4, zstd"),
+    ("isolation.level", "read_committed, read_uncommitted"),
+];
+
+fn bad_value(key: &str, value: &str, error: &ConfigError) -> String {
+    let what = match CHOICES.iter().find(|(known, _)| *known == key) {
+        Some((_, words)) => format!("String must be one of: {words}"),
+        None if !matches!(error, ConfigError::BadValue { .. }) => return error.to_string(),
+        None if value.parse::<i64>().is_ok() => "Value must be at least 0".to_owned(),
+        None => "Not a number of type INT".to_owned(),
+    };
+    format!("Invalid value {value} for configuration {key}: {what}")
+}

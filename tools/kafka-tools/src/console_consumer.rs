@@ -1,0 +1,424 @@
+//! `kafka-console-consumer.sh`. Partitions are always assigned manually, as consumer groups are not
+//! supported.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use futures::StreamExt;
+use minikafka_client::{Admin, Client, Consumer, ConsumerRecord, Error, Positions, Start};
+use minikafka_model::{ErrorCode, Offset};
+
+use crate::connect::{Settings, block_on, properties};
+use crate::console_producer::pair;
+use crate::java::Exception;
+use crate::options::{Opt, ParsedOptions, flag, value};
+use crate::tool::{Stop, err, finish, help_or_version, out, require};
+use crate::topic_filter::TopicFilter;
+
+const OPTIONS: &[Opt] = &[
+    value("bootstrap-server", "String: server to connect to", "REQUIRED: brokers to connect to."),
+    value("command-config", "String: config file", "Configuration file of the consumer."),
+    value("command-property", "String: consumer_prop", "A setting of the consumer: key=value."),
+    value("consumer-property", "String: consumer_prop", "Deprecated; use --command-property."),
+    value("consumer.config", "String: config file", "Deprecated; use --command-config."),
+    flag("enable-systest-events", "Print shutdown_complete on exit."),
+    value(
+        "formatter",
+        "String: class",
+        "DefaultMessageFormatter, LoggingMessageFormatter or NoOpMessageFormatter.",
+    ),
+    value("formatter-config", "String: config file", "Configuration file of the formatter."),
+    value(
+        "formatter-property",
+        "String: prop",
+        "print.timestamp, print.partition, print.offset, print.epoch, print.delivery, print.headers, \
+         print.key, print.value, key.separator, line.separator, headers.separator, null.literal.",
+    ),
+    flag("from-beginning", "Start at the earliest offset."),
+    value("group", "String: consumer group id", "Ignored: groups are not supported."),
+    value("include", "String: Java regex (String)", "A regular expression for topics."),
+    value("isolation-level", "String", "read_uncommitted or read_committed."),
+    value("key-deserializer", "String: deserializer for keys", "Keys are printed as they are."),
+    value("max-messages", "Integer: num_messages", "Exit after this many records."),
+    value("offset", "String: consume offset", "With --partition: earliest, latest or an offset."),
+    value("partition", "Integer: partition", "Only this partition."),
+    value("property", "String: prop", "Deprecated; use --formatter-property."),
+    flag("skip-message-on-error", "Has no effect."),
+    value("timeout-ms", "Long: timeout_ms", "Exit if no record arrives for this long."),
+    value("topic", "String: topic", "The topic to read."),
+    value("value-deserializer", "String: deserializer for values", "Values are printed as they are."),
+];
+
+const FORMATTERS: &str = "org.apache.kafka.tools.consumer.";
+/// The metadata polling interval before and after the first topic is found.
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    let args = match ParsedOptions::read(OPTIONS, arguments) {
+        Ok(args) => args,
+        Err(exception) => {
+            let nothing = ParsedOptions::read(OPTIONS, &[]).expect("no arguments are fine");
+            return finish(&nothing, Err(Stop::Usage(exception.message().to_owned())));
+        }
+    };
+    let about = "This tool helps to read data from Kafka topics and outputs it to standard output.";
+    let result = help_or_version(&args, about).and_then(|()| run(&args)).map_err(|stop| match stop {
+        Stop::Thrown(exception) | Stop::Caused(exception, _) => {
+            err(format_args!("Exception in thread \"main\" {exception}"));
+            Stop::Exit(1)
+        }
+        other => other,
+    });
+    finish(&args, result)
+}
+
+fn usage<T>(line: impl Into<String>) -> Result<T, Stop> {
+    Err(Stop::Usage(line.into()))
+}
+
+/// Returns the values of an option or of its deprecated name, which prints a warning.
+fn renamed<'a>(args: &'a ParsedOptions, old: &str, new: &str) -> Result<Vec<&'a str>, Stop> {
+    if args.has(new) && args.has(old) {
+        return usage(format!("Options --{old} and --{new} cannot be specified together."));
+    }
+    if args.has(old) {
+        out(format_args!(
+            "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
+        ));
+    }
+    Ok(args.values(new).into_iter().chain(args.values(old)).collect())
+}
+
+/// The partitions to read, the start position and the limits.
+struct Subscription {
+    topics: Topics,
+    partition: Option<i32>,
+    start: Start,
+    max: Option<u64>,
+    timeout: Option<Duration>,
+}
+
+enum Topics {
+    One(String),
+    Like(TopicFilter),
+}
+
+fn run(args: &ParsedOptions) -> Result<(), Stop> {
+    if args.has("topic") == args.has("include") {
+        return usage("Exactly one of the following arguments is required: [topic], [include]");
+    }
+    let partition: Option<i32> = args.number("partition")?;
+    if partition.is_some() && !args.has("topic") {
+        return usage("The topic is required when partition is specified.");
+    }
+    if args.has("offset") && partition.is_none() {
+        return usage("The partition is required when offset is specified.");
+    }
+    if args.has("offset") && args.has("from-beginning") {
+        return usage("Options from-beginning and offset cannot be specified together.");
+    }
+    if args.has("group") && partition.is_some() {
+        return usage("Options group and partition cannot be specified together.");
+    }
+    require(args, &["bootstrap-server"])?;
+    let own = renamed(args, "consumer-property", "command-property")?;
+    let files = renamed(args, "consumer.config", "command-config")?;
+    let formatter = formatter(args)?;
+    let mut file = files.first().map(|path| properties(path)).transpose()?.unwrap_or_default();
+    file.extend(own.into_iter().map(pair));
+    let start = start(args, &file)?;
+    let group = args
+        .value("group")?
+        .or_else(|| file.iter().rev().find(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
+    if let Some(group) = group {
+        err(format_args!("minikafka has no consumer groups yet: {group} is not joined and keeps no offsets"));
+    }
+    let mut settings = vec![("client.id".to_owned(), "console-consumer".to_owned())];
+    if let Some(level) = args.value("isolation-level")? {
+        settings.push(("isolation.level".to_owned(), level.to_owned()));
+    }
+    let subscription = Subscription {
+        topics: match args.value("include")? {
+            Some(pattern) => Topics::Like(TopicFilter::new(pattern)?),
+            None => Topics::One(args.value("topic")?.unwrap_or_default().to_owned()),
+        },
+        partition,
+        start,
+        max: args.number::<i64>("max-messages")?.and_then(|max| u64::try_from(max).ok()),
+        timeout: args
+            .number::<i64>("timeout-ms")?
+            .and_then(|millis| u64::try_from(millis).ok())
+            .map(Duration::from_millis),
+    };
+    let servers = args.value("bootstrap-server")?.unwrap_or_default().to_owned();
+    let settings = Settings { own: settings, servers, file };
+    block_on(async {
+        let client = settings.client().map_err(|cause| {
+            let text = "Failed to construct kafka consumer";
+            Stop::Terse(match cause.message().starts_with("Invalid value") {
+                true => cause.to_string(),
+                false => Exception::new("org.apache.kafka.common.KafkaException", text).to_string(),
+            })
+        })?;
+        if partition.is_none() {
+            err("The consumer rebalance protocol (KIP-848) is production-ready! Set \
+                 group.protocol=consumer to try it out. See \
+                 https://kafka.apache.org/documentation/#consumer_rebalance_protocol");
+        }
+        let code = read(&client, &subscription, &formatter).await;
+        if args.has("enable-systest-events") {
+            out("shutdown_complete");
+        }
+        if code == 0 { Ok(()) } else { Err(Stop::Exit(code)) }
+    })
+}
+
+fn start(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Start, Stop> {
+    let reset = settings.iter().rev().find(|(key, _)| key == "auto.offset.reset").map(|(_, to)| to.as_str());
+    if args.has("from-beginning") {
+        return match reset {
+            Some(reset) if reset != "earliest" => usage(format!(
+                "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please \
+                 remove one option"
+            )),
+            _ => Ok(Start::Earliest),
+        };
+    }
+    match args.value("offset")? {
+        Some("earliest") => Ok(Start::Earliest),
+        Some("latest") => Ok(Start::Latest),
+        Some(text) => match text.parse() {
+            Ok(offset) if offset >= 0 => Ok(Start::At(Offset(offset))),
+            _ => usage(format!(
+                "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', \
+                 or a non-negative long."
+            )),
+        },
+        None if reset == Some("earliest") => Ok(Start::Earliest),
+        None => Ok(Start::Latest),
+    }
+}
+
+/// Assigns newly discovered partitions. Returns whether any matching topic exists.
+async fn assign_partitions(
+    admin: &Admin,
+    positions: &Positions,
+    subscription: &Subscription,
+) -> Result<bool, Exception> {
+    let found = match &subscription.topics {
+        Topics::One(topic) => admin.describe_topics(std::slice::from_ref(topic)).await,
+        Topics::Like(filter) => admin
+            .describe_all_topics()
+            .await
+            .map(|cluster| cluster.topics.into_values().filter(|topic| filter.takes(&topic.name)).collect()),
+    };
+    // The next poll retries.
+    let Ok(found) = found else { return Ok(false) };
+    let assigned = positions.assigned();
+    let mut known = false;
+    for topic in &found {
+        if topic.error == Some(ErrorCode::InvalidTopicException) {
+            let text = format!("Invalid topics: [{}]", topic.name);
+            return Err(Exception::kafka("InvalidTopicException", text));
+        }
+        for partition in topic.partitions.keys().map(|partition| partition.0) {
+            known = true;
+            if !assigned.contains(&(topic.name.clone(), partition)) {
+                positions.assign(&topic.name, partition, subscription.start);
+            }
+        }
+    }
+    Ok(known)
+}
+
+/// Consumes until a limit is reached and returns the exit code.
+async fn read(client: &Client, subscription: &Subscription, formatter: &Formatter) -> u8 {
+    let admin = client.admin();
+    let mut builder = client.consumer();
+    if let Topics::One(topic) = &subscription.topics {
+        // Every topic has a partition 0. Requesting it triggers automatic topic creation, if enabled.
+        builder = builder.assign(topic, subscription.partition.unwrap_or(0), subscription.start);
+    }
+    let mut consumer = builder.start();
+    let positions = consumer.positions();
+    let mut output = io::BufWriter::new(io::stdout());
+    let mut count = 0;
+    let mut code = 0;
+    let discovery = async {
+        let mut known = false;
+        while subscription.partition.is_none() {
+            known |= assign_partitions(&admin, &positions, subscription).await?;
+            tokio::time::sleep(POLL_INTERVALS[usize::from(known)]).await;
+        }
+        std::future::pending::<Result<(), Exception>>().await
+    };
+    tokio::pin!(discovery);
+    while subscription.max.is_none_or(|max| count < max) {
+        let next = tokio::select! {
+            next = next(&mut consumer, subscription.timeout, &mut output) => next,
+            failed = &mut discovery => failed.map(|()| None),
+            _ = tokio::signal::ctrl_c() => {
+                code = 130;
+                break;
+            }
+        };
+        match next {
+            Ok(Some(record)) => {
+                count += 1;
+                if output.write_all(&formatter.text(&record)).is_err() {
+                    break;
+                }
+            }
+            Ok(None) => break,
+            Err(exception) => {
+                let _ = output.flush();
+                err(exception);
+                break;
+            }
+        }
+    }
+    let _ = output.flush();
+    err(format_args!("Processed a total of {count} messages"));
+    code
+}
+
+/// Returns the next record, flushing the output before it waits.
+async fn next(
+    consumer: &mut Consumer,
+    timeout: Option<Duration>,
+    output: &mut impl Write,
+) -> Result<Option<ConsumerRecord>, Exception> {
+    let late = || Exception::silent("org.apache.kafka.common.errors.TimeoutException");
+    let end = timeout.map(|limit| tokio::time::Instant::now() + limit);
+    loop {
+        let next = tokio::select! {
+            biased;
+            next = consumer.next() => next,
+            () = std::future::ready(()) => {
+                let _ = output.flush();
+                match end {
+                    Some(end) => tokio::time::timeout_at(end, consumer.next()).await.map_err(|_| late())?,
+                    None => consumer.next().await,
+                }
+            }
+        };
+        match next {
+            Some(Ok(record)) => return Ok(Some(record)),
+            Some(Err(Error::LogTruncation { .. })) => {}
+            // For example, a topic that is being created is briefly unknown.
+            Some(Err(error)) if error.is_retriable() => {}
+            Some(Err(error)) => return Err(Exception::of_call("fetch", &error)),
+            None => return Ok(None),
+        }
+    }
+}
+
+/// How records are printed.
+#[derive(Debug)]
+struct Formatter {
+    silent: bool,
+    timestamp: bool,
+    partition: bool,
+    offset: bool,
+    delivery: bool,
+    epoch: bool,
+    headers: bool,
+    key: bool,
+    value: bool,
+    between: String,
+    end: String,
+    between_headers: String,
+    null: String,
+}
+
+fn formatter(args: &ParsedOptions) -> Result<Formatter, Stop> {
+    let class = args.value("formatter")?.unwrap_or("org.apache.kafka.tools.consumer.DefaultMessageFormatter");
+    let silent = match class.strip_prefix(FORMATTERS) {
+        Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => false,
+        Some("NoOpMessageFormatter") => true,
+        _ => return usage(class),
+    };
+    let mut formatter = Formatter {
+        silent,
+        timestamp: false,
+        partition: false,
+        offset: false,
+        delivery: false,
+        epoch: false,
+        headers: false,
+        key: false,
+        value: true,
+        between: "\t".to_owned(),
+        end: "\n".to_owned(),
+        between_headers: ",".to_owned(),
+        null: "null".to_owned(),
+    };
+    let own = renamed(args, "property", "formatter-property")?;
+    let file = match args.value("formatter-config")? {
+        Some(path) => properties(path).map_err(|_| Stop::Usage(path.to_owned()))?,
+        None => Vec::new(),
+    };
+    for (key, value) in file.into_iter().chain(own.into_iter().map(pair)) {
+        formatter.set(&key, value);
+    }
+    Ok(formatter)
+}
+
+impl Formatter {
+    fn set(&mut self, key: &str, value: String) {
+        let yes = value.trim().eq_ignore_ascii_case("true");
+        match key {
+            "print.timestamp" => self.timestamp = yes,
+            "print.partition" => self.partition = yes,
+            "print.offset" => self.offset = yes,
+            "print.delivery" => self.delivery = yes,
+            "print.epoch" => self.epoch = yes,
+            "print.headers" => self.headers = yes,
+            "print.key" => self.key = yes,
+            "print.value" => self.value = yes,
+            "key.separator" => self.between = value,
+            "line.separator" => self.end = value,
+            "headers.separator" => self.between_headers = value,
+            "null.literal" => self.null = value,
+            _ => {}
+        }
+    }
+
+    fn text(&self, record: &ConsumerRecord) -> Vec<u8> {
+        if self.silent {
+            return Vec::new();
+        }
+        let null = self.null.as_bytes();
+        let mut parts: Vec<Vec<u8>> = Vec::new();
+        let facts = [
+            (self.timestamp, format!("CreateTime:{}", record.timestamp.0)),
+            (self.partition, format!("Partition:{}", record.partition)),
+            (self.offset, format!("Offset:{}", record.offset)),
+            // Kafka's tool passes neither on to its formatter.
+            (self.delivery, "Delivery:NOT_PRESENT".to_owned()),
+            (self.epoch, "Epoch:NOT_PRESENT".to_owned()),
+        ];
+        parts.extend(facts.into_iter().filter(|(shown, _)| *shown).map(|(_, text)| text.into_bytes()));
+        if self.headers {
+            let headers = record
+                .headers
+                .iter()
+                .map(|header| [&header.key[..], b":", header.value.as_deref().unwrap_or(null)].concat());
+            let headers: Vec<Vec<u8>> = headers.collect();
+            parts.push(match headers.is_empty() {
+                true => b"NO_HEADERS".to_vec(),
+                false => headers.join(self.between_headers.as_bytes()),
+            });
+        }
+        if self.key {
+            parts.push(record.key.as_deref().unwrap_or(null).to_vec());
+        }
+        if self.value {
+            parts.push(record.value.as_deref().unwrap_or(null).to_vec());
+        }
+        let mut line = parts.join(self.between.as_bytes());
+        line.extend_from_slice(self.end.as_bytes());
+        line
+    }
+}

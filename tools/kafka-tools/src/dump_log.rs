@@ -1,0 +1,162 @@
+//! `kafka-dump-log.sh`.
+
+use std::path::Path;
+
+use minikafka_node::OsDisk;
+use minikafka_storage::dump::{DumpError, Facts, dump_file, dump_log};
+
+use crate::dump_text::{RecordText, batch_text, facts_text};
+use crate::java::{Exception, number_format};
+use crate::options::{Opt, ParsedOptions, Takes, flag, value};
+use crate::tool::{Stop, err, finish, help_or_version, out, require};
+
+const OPTIONS: &[Opt] = &[
+    flag("cluster-metadata-decoder", "Not supported: records of Kafka's own metadata log."),
+    flag("deep-iteration", "Include the records of each batch."),
+    value("files", "String: file1, file2, ...", "REQUIRED: the files to dump."),
+    flag("index-sanity-check", "Only validate the index."),
+    Opt {
+        name: "key-decoder-class",
+        takes: Takes::OptionalValue("String"),
+        help: "Not supported: a Java class.",
+    },
+    value("max-bytes", "Integer: size", "Maximum bytes to read from a .log file."),
+    value("max-message-size", "Integer: size", "Has no effect."),
+    flag("offsets-decoder", "Not supported: records of consumer groups."),
+    flag("print-data-log", "The records of each batch with keys and values."),
+    flag("remote-log-metadata-decoder", "Not supported: records of tiered storage."),
+    flag("share-group-state-decoder", "Not supported: records of share groups."),
+    flag("skip-record-metadata", "Only keys and values of the records."),
+    flag("transaction-log-decoder", "Not supported: records of transactions."),
+    Opt {
+        name: "value-decoder-class",
+        takes: Takes::OptionalValue("String"),
+        help: "Not supported: a Java class.",
+    },
+    flag("verify-index-only", "Only compare an index with its .log."),
+];
+
+/// Unsupported options, which need Kafka's internal record formats or Java classes.
+const DECODERS: &[&str] = &[
+    "cluster-metadata-decoder",
+    "key-decoder-class",
+    "offsets-decoder",
+    "remote-log-metadata-decoder",
+    "share-group-state-decoder",
+    "transaction-log-decoder",
+    "value-decoder-class",
+];
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    let uncaught = |exception: &Exception| {
+        err(format_args!("Exception in thread \"main\" {exception}"));
+        Stop::Exit(1)
+    };
+    let args = match ParsedOptions::read(OPTIONS, arguments) {
+        Ok(args) => args,
+        Err(exception) => {
+            uncaught(&exception);
+            return 1;
+        }
+    };
+    let about = "This tool helps to parse a log file and dump its contents to the console, useful for \
+        debugging a seemingly corrupt log segment.";
+    let result = help_or_version(&args, about).and_then(|()| run(&args)).map_err(|stop| match stop {
+        Stop::Thrown(exception) | Stop::Caused(exception, _) => uncaught(&exception),
+        other => other,
+    });
+    finish(&args, result)
+}
+
+fn run(args: &ParsedOptions) -> Result<(), Stop> {
+    require(args, &["files"])?;
+    if let Some(decoder) = DECODERS.iter().find(|decoder| args.has(decoder)) {
+        return Err(Stop::Terse(format!("minikafka does not decode such records: leave --{decoder} out")));
+    }
+    for file in args.value("files")?.unwrap_or_default().split(',').map(str::trim) {
+        out(format_args!("Dumping {file}"));
+        match file.rsplit_once('.').map(|(_, suffix)| suffix) {
+            Some("log") => log(args, file)?,
+            Some("index" | "timeindex" | "txnindex" | "snapshot") => other(args, file)?,
+            _ => err(format_args!("Ignoring unknown file {file}")),
+        }
+    }
+    Ok(())
+}
+
+fn failed(file: &str, error: &DumpError) -> Exception {
+    match error {
+        DumpError::Missing { .. } => Exception::new("java.nio.file.NoSuchFileException", file),
+        _ => Exception::new("org.apache.kafka.common.KafkaException", error.to_string()),
+    }
+}
+
+fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
+    let name = Path::new(file).file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+    let first: i64 = name.parse().map_err(|_| number_format(name))?;
+    out(format_args!("Log starting offset: {first}"));
+    let limit: Option<u64> = args.number("max-bytes")?;
+    let show = match (args.has("print-data-log"), args.has("skip-record-metadata")) {
+        (true, true) => RecordText::Data,
+        (true, false) => RecordText::All,
+        _ => RecordText::Metadata,
+    };
+    // Skip the records if neither their data nor their metadata is printed.
+    let shown = args.has("print-data-log") || !args.has("skip-record-metadata");
+    let records = shown && (show != RecordText::Metadata || args.has("deep-iteration"));
+    let (mut last, mut gaps) = (-1, Vec::new());
+    let invalid = dump_log(&OsDisk, Path::new(file), records, |batch| {
+        if limit.is_some_and(|limit| batch.position + batch.size as u64 > limit) {
+            return;
+        }
+        for record in batch.records.iter().flatten() {
+            if record.offset != last + 1 {
+                gaps.push((last, record.offset));
+            }
+            last = record.offset;
+        }
+        out(batch_text(&batch, show).trim_end_matches('\n'));
+    })
+    .map_err(|error| failed(file, &error))?;
+    if invalid > 0 && limit.is_none() {
+        let name = Path::new(file).file_name().and_then(|name| name.to_str()).unwrap_or(file);
+        out(format_args!("Found {invalid} invalid bytes at the end of {name}"));
+    }
+    if !gaps.is_empty() {
+        err(format_args!("Non-consecutive offsets in {file}"));
+        for (before, after) in gaps {
+            err(format_args!("  {before} is followed by {after}"));
+        }
+    }
+    Ok(())
+}
+
+fn other(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
+    let facts = dump_file(&OsDisk, Path::new(file), false);
+    let facts = match facts {
+        // Kafka creates a missing transaction index on demand.
+        Err(DumpError::Missing { .. }) if file.ends_with(".txnindex") => return Ok(()),
+        facts => facts.map_err(|error| failed(file, &error))?,
+    };
+    let is_index = matches!(facts, Facts::Index(_) | Facts::TimeIndex(_));
+    let is_empty = match &facts {
+        Facts::Index(index) => index.entries.is_empty(),
+        Facts::TimeIndex(index) => index.entries.is_empty(),
+        _ => false,
+    };
+    // An active index is preallocated, so it can have bytes but no entries.
+    let has_bytes = std::fs::metadata(file).is_ok_and(|facts| facts.len() > 0);
+    if is_index && has_bytes && args.has("index-sanity-check") {
+        // Reading the index has already validated it.
+        out(format_args!("{file} passed sanity check."));
+    } else if is_empty {
+        out(format_args!("{file} is empty."));
+    } else if !(is_index && args.has("verify-index-only")) {
+        let text = facts_text(&facts);
+        if !text.is_empty() {
+            out(text.trim_end_matches('\n'));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! Formats the contents of log files as `kafka-dump-log.sh` does.
+
+use std::fmt::Write;
+
+use minikafka_storage::dump::{BatchFacts, Facts, RecordFacts};
+
+/// Formats a number as Java's `OptionalLong` does.
+fn optional(number: Option<i64>) -> String {
+    number.map_or_else(|| "OptionalLong.empty".to_owned(), |number| format!("OptionalLong[{number}]"))
+}
+
+/// The parts of a record to print.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecordText {
+    /// Metadata, key and value.
+    All,
+    /// Metadata only, such as the offset and sizes.
+    Metadata,
+    /// Key and value only.
+    Data,
+}
+
+/// Formats a batch and its records.
+pub fn batch_text(batch: &BatchFacts, show: RecordText) -> String {
+    let BatchFacts { base_offset, last_offset, count, base_sequence, last_sequence, .. } = batch;
+    let BatchFacts { producer_id, producer_epoch, partition_leader_epoch, is_transactional, .. } = batch;
+    let BatchFacts { is_control, position, timestamp_type, timestamp, size, magic, .. } = batch;
+    let BatchFacts { compresscodec, crc, isvalid, .. } = batch;
+    let horizon = optional(batch.delete_horizon_ms);
+    let mut text = format!(
+        "baseOffset: {base_offset} lastOffset: {last_offset} count: {count} baseSequence: {base_sequence} \
+         lastSequence: {last_sequence} producerId: {producer_id} producerEpoch: {producer_epoch} \
+         partitionLeaderEpoch: {partition_leader_epoch} isTransactional: {is_transactional} isControl: \
+         {is_control} deleteHorizonMs: {horizon} position: {position} {timestamp_type}: {timestamp} size: \
+         {size} magic: {magic} compresscodec: {compresscodec} crc: {crc} isvalid: {isvalid}\n"
+    );
+    for record in batch.records.iter().flatten() {
+        text.push_str(&record_text(record, timestamp_type, show));
+    }
+    if let Some(error) = &batch.records_error {
+        writeln!(text, "| {error}").expect("writing to a String cannot fail");
+    }
+    text
+}
+
+fn record_text(record: &RecordFacts, timestamp_type: &str, show: RecordText) -> String {
+    let RecordFacts { offset, timestamp, key_size, value_size, sequence, header_keys, .. } = record;
+    let mut text = "|".to_owned();
+    if show != RecordText::Data {
+        write!(
+            text,
+            " offset: {offset} {timestamp_type}: {timestamp} keySize: {key_size} valueSize: {value_size} \
+             sequence: {sequence} headerKeys: [{}]",
+            header_keys.join(",")
+        )
+        .expect("writing to a String cannot fail");
+    }
+    if let Some(control) = &record.control {
+        let (marker, epoch) = (control.end_txn_marker, control.coordinator_epoch);
+        write!(text, " endTxnMarker: {marker} coordinatorEpoch: {epoch}")
+            .expect("writing to a String cannot fail");
+    } else if show != RecordText::Metadata {
+        for (name, value) in [("key", &record.key), ("payload", &record.payload)] {
+            if let Some(value) = value {
+                write!(text, " {name}: {value}").expect("writing to a String cannot fail");
+            }
+        }
+    }
+    text.push('\n');
+    text
+}
+
+/// Formats the contents of a file.
+pub fn facts_text(facts: &Facts) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    match facts {
+        Facts::Log { batches, .. } => {
+            return batches.iter().map(|batch| batch_text(batch, RecordText::All)).collect();
+        }
+        Facts::Index(index) => {
+            lines.extend(
+                index.entries.iter().map(|e| format!("offset: {} position: {}", e.offset, e.position)),
+            );
+        }
+        Facts::TimeIndex(index) => {
+            lines.extend(
+                index.entries.iter().map(|e| format!("timestamp: {} offset: {}", e.timestamp, e.offset)),
+            );
+        }
+        Facts::TransactionIndex(index) => lines.extend(index.entries.iter().map(|e| {
+            format!(
+                "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
+                e.version, e.producer_id, e.first_offset, e.last_offset, e.last_stable_offset
+            )
+        })),
+        Facts::Snapshot { producers } => lines.extend(producers.iter().map(|p| {
+            format!(
+                "producerId: {} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} \
+                 lastTimestamp: {} firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} \
+                 timestamp: {}",
+                p.producer_id,
+                p.producer_epoch,
+                p.coordinator_epoch,
+                optional(p.current_txn_first_offset),
+                p.last_timestamp,
+                p.first_sequence,
+                p.last_sequence,
+                p.last_offset,
+                p.offset_delta,
+                p.timestamp
+            )
+        })),
+        Facts::LeaderEpochs { epochs } => {
+            lines
+                .extend(epochs.iter().map(|e| format!("epoch: {} startOffset: {}", e.epoch, e.start_offset)));
+        }
+        Facts::Offsets { entries } => {
+            let line = |topic: &str, partition: i32, offset: i64| {
+                format!("topic: {topic} partition: {partition} offset: {offset}")
+            };
+            lines.extend(entries.iter().map(|e| line(&e.topic, e.partition, e.offset)));
+        }
+        Facts::PartitionMetadata { topic_id } => lines.push(format!("topicId: {topic_id}")),
+        Facts::MetaProperties { cluster_id, node_id, directory_id } => {
+            lines.push(format!("clusterId: {cluster_id} nodeId: {node_id} directoryId: {directory_id}"));
+        }
+        Facts::CleanShutdown { broker_epoch } => {
+            lines.push(format!("brokerEpoch: {}", optional(*broker_epoch)));
+        }
+    }
+    lines.into_iter().map(|line| line + "\n").collect()
+}

@@ -1,0 +1,312 @@
+//! `kafka-features.sh`.
+
+use std::io::{self, Write};
+
+use minikafka_client::{Admin, FeatureChange, FeatureUpdate};
+
+use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
+use crate::java::{Exception, no_node};
+use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, option, switch};
+use crate::tool::{Stop, err, out};
+
+const FEATURE: Arg = option(&["--feature"], "FEATURE", "feature=level; may be repeated.");
+const METADATA: Arg = option(&["--metadata"], "METADATA", "The metadata.version, by its name.");
+const RELEASE: Arg = option(&["--release-version"], "RELEASE_VERSION", "All features as in this release.");
+const DRY_RUN: Arg = switch(&["--dry-run"], "Check only.");
+const UNSAFE: Arg = switch(&["--unsafe"], "Allow a downgrade that loses metadata.");
+
+const PARSER: Parser = Parser {
+    program: "kafka-features",
+    about: "This tool manages feature flags in Kafka.",
+    subcommands: &[
+        Subcommand {
+            name: "describe",
+            options: &[option(&["--node-id"], "NODE_ID", "The node to query.")],
+            help: "Shows the features and their levels.",
+        },
+        Subcommand {
+            name: "upgrade",
+            options: &[METADATA, RELEASE, FEATURE, DRY_RUN],
+            help: "Raises levels.",
+        },
+        Subcommand {
+            name: "downgrade",
+            options: &[METADATA, RELEASE, FEATURE, UNSAFE, DRY_RUN],
+            help: "Lowers levels.",
+        },
+        Subcommand { name: "disable", options: &[FEATURE, UNSAFE, DRY_RUN], help: "Lowers levels to 0." },
+        Subcommand { name: "version-mapping", options: &[RELEASE], help: "The levels of a release." },
+        Subcommand {
+            name: "feature-dependencies",
+            options: &[Arg {
+                names: &["--feature"],
+                value: Some("FEATURE"),
+                required: true,
+                help: "feature=level; may be repeated.",
+            }],
+            help: "Shows the dependencies of a level.",
+        },
+    ],
+};
+
+const METADATA_VERSION: &str = "metadata.version";
+/// Names of the metadata versions, the first of which is 7.
+const VERSIONS: &[&str] = &[
+    "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0",
+    "3.7-IV1", "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2",
+    "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0", "4.4-IV1", "4.4-IV2",
+    "4.5-IV0",
+];
+const FIRST_VERSION: i16 = 7;
+/// The latest production metadata version. Later ones are unstable.
+const LATEST_PRODUCTION: i16 = 33;
+/// Explicit metadata versions of releases. Any other release maps to its last version.
+const RELEASES: &[(&str, i16)] = &[("3.7", 19), ("4.5", 34)];
+
+/// Kafka's other features, with the metadata version from which each level is the default.
+const LEVELS: &[(&str, &[(i16, i16)])] = &[
+    ("kraft.version", &[(1, 21)]),
+    ("transaction.version", &[(2, 24)]),
+    ("group.version", &[(1, 22)]),
+    ("eligible.leader.replicas.version", &[(1, 26)]),
+    ("share.version", &[(1, 28), (2, 31)]),
+    ("streams.version", &[(1, 29)]),
+];
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    let stop = match PARSER.read(arguments).and_then(|parsed| parsed.number(&["--node-id"]).map(|_| parsed)) {
+        Ok(parsed) => match run(&parsed) {
+            Ok(()) => return 0,
+            Err(stop) => stop,
+        },
+        Err(ParseError::Help) => {
+            out(PARSER.help());
+            return 0;
+        }
+        Err(ParseError::Invalid(text)) => {
+            let _ = write!(io::stderr(), "Command line error: {text}. Type --help for help.");
+            return 1;
+        }
+    };
+    match stop {
+        Stop::Exit(code) => return code,
+        Stop::Terse(line) | Stop::Usage(line) => err(line),
+        Stop::Thrown(exception) | Stop::Caused(exception, _) => err(exception.message()),
+    }
+    1
+}
+
+fn run(parsed: &Parsed) -> Result<(), Stop> {
+    if !parsed.has("--bootstrap-server") && !parsed.has("--bootstrap-controller") {
+        let text = "Command line error: You must specify either --bootstrap-controller or \
+            --bootstrap-server.. Type --help for help.";
+        let _ = write!(io::stderr(), "{text}");
+        return Err(Stop::Exit(1));
+    }
+    match parsed.subcommand {
+        "version-mapping" => return mapping(parsed.value("--release-version")),
+        "feature-dependencies" => return parsed.values("--feature").into_iter().try_for_each(dependencies),
+        _ => {}
+    }
+    let updates = updates(parsed)?;
+    if parsed.has("--bootstrap-controller") {
+        return Err(Stop::Terse(NO_KAFKA_CONTROLLER.to_owned()));
+    }
+    let file = parsed.value("--command-config").map(properties).transpose()?.unwrap_or_default();
+    let servers = parsed.value("--bootstrap-server").unwrap_or_default().to_owned();
+    let own = vec![("client.id".to_owned(), "adminclient-1".to_owned())];
+    let settings = Settings { own, servers, file };
+    block_on(async {
+        let admin = settings.admin_client()?.admin();
+        if parsed.subcommand == "describe" {
+            return describe(&admin, parsed.number(&["--node-id"]).ok().flatten()).await;
+        }
+        update(&admin, parsed, &updates).await
+    })
+}
+
+/// Formats a level. Metadata versions are printed by name.
+fn level(feature: &str, level: i16) -> String {
+    match usize::try_from(level - FIRST_VERSION).ok().and_then(|at| VERSIONS.get(at)) {
+        Some(name) if feature == METADATA_VERSION => (*name).to_owned(),
+        _ => level.to_string(),
+    }
+}
+
+async fn describe(admin: &Admin, node: Option<i32>) -> Result<(), Stop> {
+    let offers = admin.api_versions().await.map_err(|error| Exception::of_call("describeFeatures", &error));
+    let offers = offers.map_err(|exception| Stop::Terse(exception.to_string()))?;
+    let mut requested = offers.into_iter().filter(|(broker, _)| node.is_none_or(|node| broker.id.0 == node));
+    let offered = requested.find_map(|(_, offered)| offered.ok());
+    let offered = offered.ok_or_else(|| Stop::Terse(no_node("describeFeatures").to_string()))?;
+    for (name, (min, max)) in &offered.supported_features {
+        let finalized = offered.features.get(name).copied().unwrap_or(0);
+        out(format_args!(
+            "Feature: {name:<41} SupportedMinVersion: {:<16} SupportedMaxVersion: {:<16} \
+             FinalizedVersionLevel: {:<16} Epoch: {}",
+            level(name, *min),
+            level(name, *max),
+            level(name, finalized),
+            offered.features_epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string())
+        ));
+    }
+    Ok(())
+}
+
+/// `feature=level`.
+fn feature(text: &str) -> Result<(&str, i16), Stop> {
+    let wrong = |why: String| Stop::Terse(format!("Can't parse feature=level string {text}: {why}"));
+    let (name, level) = text.split_once('=').ok_or_else(|| wrong("equals sign not found.".to_owned()))?;
+    let level = level.trim().parse().map_err(|_| wrong(format!("unable to parse {level} as a short.")))?;
+    Ok((name.trim(), level))
+}
+
+/// Resolves a release or version name to a metadata version.
+fn metadata_version(text: &str) -> Result<i16, Stop> {
+    let number = |at: usize| FIRST_VERSION + at as i16;
+    let exact = VERSIONS.iter().position(|name| *name == text).map(number);
+    let release = || RELEASES.iter().find(|(name, _)| *name == text).map(|(_, version)| *version);
+    let last = || {
+        VERSIONS.iter().rposition(|name| name.split_once("-IV").is_some_and(|(r, _)| r == text)).map(number)
+    };
+    exact.or_else(release).or_else(last).ok_or_else(|| {
+        let known = VERSIONS.join(", ");
+        Stop::Terse(format!("Unknown metadata.version '{text}'. Supported metadata.version are: {known}"))
+    })
+}
+
+/// The client-side error for an upgrade to level 0.
+const NO_UPGRADE: &str = "The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when \
+    the provided maxVersionLevel:0 is < 1.";
+
+/// The levels of Kafka's features in a release with this metadata version.
+fn of_release(version: i16) -> impl Iterator<Item = (&'static str, i16)> {
+    LEVELS.iter().map(move |(name, levels)| {
+        let level = levels.iter().rev().find(|(_, since)| version >= *since).map_or(0, |(level, _)| *level);
+        (*name, level)
+    })
+}
+
+fn mapping(release: Option<&str>) -> Result<(), Stop> {
+    let version = release.map_or(Ok(LATEST_PRODUCTION), metadata_version)?;
+    let name = release.map_or_else(|| level(METADATA_VERSION, version), str::to_owned);
+    out(format_args!("{METADATA_VERSION}={version} ({name})"));
+    for (name, level) in of_release(version) {
+        out(format_args!("{name}={level}"));
+    }
+    Ok(())
+}
+
+fn dependencies(text: &str) -> Result<(), Stop> {
+    let (name, wanted) = feature(text)?;
+    let shown = if name == METADATA_VERSION {
+        if level(name, wanted) == wanted.to_string() {
+            return Err(Stop::Terse(format!("Unknown metadata.version {wanted}")));
+        }
+        format!("{name}={wanted} ({})", level(name, wanted))
+    } else {
+        let known = LEVELS.iter().find(|(known, _)| *known == name);
+        let (_, levels) = known.ok_or_else(|| Stop::Terse(format!("Unknown feature: {name}")))?;
+        let highest = levels.iter().map(|(level, _)| *level).max().unwrap_or(0);
+        if !(0..=highest).contains(&wanted) {
+            return Err(Stop::Terse(format!("No feature:{name} with feature level {wanted}")));
+        }
+        format!("{name}={wanted}")
+    };
+    // This is the only feature dependency in Kafka 4.4.
+    if (name, wanted) == ("eligible.leader.replicas.version", 1) {
+        out(format_args!("{shown} requires:\n    {METADATA_VERSION}=23 (4.0-IV1)"));
+    } else {
+        out(format_args!("{shown} has no dependencies."));
+    }
+    Ok(())
+}
+
+/// Returns the requested levels.
+fn updates(parsed: &Parsed) -> Result<Vec<(String, i16)>, Stop> {
+    let verb = parsed.subcommand;
+    if verb == "describe" {
+        return Ok(Vec::new());
+    }
+    let mut wanted: Vec<(String, i16)> = Vec::new();
+    if let Some(release) = parsed.value("--release-version") {
+        if parsed.has("--feature") || parsed.has("--metadata") {
+            return Err(Stop::Terse(
+                "Can not specify `release-version` with other feature flags.".to_owned(),
+            ));
+        }
+        let version = metadata_version(release)?;
+        wanted.push((METADATA_VERSION.to_owned(), version));
+        wanted.extend(of_release(version).map(|(name, level)| (name.to_owned(), level)));
+    }
+    if let Some(version) = parsed.value("--metadata") {
+        out(" `metadata` flag is deprecated and may be removed in a future release.");
+        wanted.push((METADATA_VERSION.to_owned(), metadata_version(version)?));
+    }
+    for text in parsed.values("--feature") {
+        let (name, level) = if verb == "disable" { (text, 0) } else { feature(text)? };
+        if wanted.iter().any(|(other, _)| other == name) {
+            return Err(Stop::Terse(format!("Feature {name} was specified more than once.")));
+        }
+        wanted.push((name.to_owned(), level));
+    }
+    if wanted.is_empty() {
+        return Err(Stop::Terse(format!("You must specify at least one feature to {verb}")));
+    }
+    if verb == "upgrade" && wanted.iter().any(|(_, level)| *level < 1) {
+        return Err(Stop::Terse(NO_UPGRADE.to_owned()));
+    }
+    wanted.sort();
+    Ok(wanted)
+}
+
+async fn update(admin: &Admin, parsed: &Parsed, wanted: &[(String, i16)]) -> Result<(), Stop> {
+    let change = match (parsed.subcommand, parsed.has("--unsafe")) {
+        ("upgrade", _) => FeatureChange::Upgrade,
+        (_, true) => FeatureChange::UnsafeDowngrade,
+        _ => FeatureChange::SafeDowngrade,
+    };
+    let updates: Vec<FeatureUpdate> = wanted
+        .iter()
+        .map(|(name, level)| FeatureUpdate { name: name.clone(), level: *level, change })
+        .collect();
+    let dry = parsed.has("--dry-run");
+    let result = admin.update_features(&updates, dry).await;
+    let failure = result.err().map(|error| Exception::of_call("updateFeatures", &error));
+    let (verb, past) = match parsed.subcommand {
+        "upgrade" => ("upgrade", "upgraded"),
+        "downgrade" => ("downgrade", "downgraded"),
+        _ => ("disable", "disabled"),
+    };
+    for (name, level) in wanted {
+        let to = if verb == "disable" { String::new() } else { format!(" to {level}") };
+        match &failure {
+            Some(exception) => {
+                let could = if dry { "Can" } else { "Could" };
+                out(format_args!("{could} not {verb} {name}{to}. {}", exception.message()));
+            }
+            None if dry => out(format_args!("{name} can be {past}{to}.")),
+            None => out(format_args!("{name} was {past}{to}.")),
+        }
+    }
+    match failure {
+        Some(_) => Err(Stop::Terse(format!("{0} out of {0} operation(s) failed.", wanted.len()))),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_are_known_by_name() {
+        for (name, version) in [("4.4", 33), ("4.0", 25), ("3.7", 19), ("3.3-IV3", 7), ("4.5", 34)] {
+            assert_eq!(metadata_version(name).ok(), Some(version), "{name}");
+        }
+        assert!(metadata_version("9.9").is_err());
+        let levels: Vec<i16> = of_release(29).map(|(_, level)| level).collect();
+        assert_eq!(levels, [1, 2, 1, 1, 1, 1]);
+    }
+}

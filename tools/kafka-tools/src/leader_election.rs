@@ -1,0 +1,200 @@
+//! `kafka-leader-election.sh`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use minikafka_client::{BrokerError, ElectionType, Error};
+use minikafka_command::read_text;
+use minikafka_model::{ErrorCode, PartitionIndex};
+use serde_json::Value;
+
+use crate::connect::{Settings, block_on, properties};
+use crate::java::Exception;
+use crate::options::{Opt, ParsedOptions, cannot_parse, flag, value};
+use crate::tool::{Stop, check_conflicts, out, run_tool};
+
+const OPTIONS: &[Opt] = &[
+    value("admin.config", "String: config file", "Deprecated; use --command-config."),
+    flag("all-topic-partitions", "All partitions that need an election."),
+    value("bootstrap-server", "String: host:port", "REQUIRED: brokers to connect to."),
+    value("command-config", "String: Config file", "Client configuration file."),
+    value("election-type", "[PREFERRED,UNCLEAN]: election type", "REQUIRED: the type of election."),
+    value("partition", "Integer: partition id", "With --topic: the partition."),
+    value("path-to-json-file", "String: Path to JSON file", "A file with partitions."),
+    value("topic", "String: topic name", "A topic."),
+];
+
+const ABOUT: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of \
+    elections supported are preferred replicas and unclean replicas.";
+/// The timeout of the election request.
+const LIMIT: Duration = Duration::from_secs(30);
+const FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
+const UNREADABLE: &str = "org.apache.kafka.tools.AdminOperationException";
+
+type TopicPartition = (String, PartitionIndex);
+type Results = Vec<(TopicPartition, Result<(), BrokerError>)>;
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    run_tool(OPTIONS, ABOUT, arguments, |args| {
+        check(args)?;
+        let (election, name) = election_type(args)?;
+        let partitions = partitions(args)?;
+        let mut settings = Settings::admin(args, "adminclient-1")?;
+        if let Some(file) = args.value("admin.config")? {
+            out("Option --admin.config has been deprecated and will be removed in a future version. Use \
+                 --command-config instead.");
+            settings.file = properties(file)?;
+        }
+        let settings = settings.limit(LIMIT);
+        let results = block_on(async {
+            let admin = settings.admin_client()?.admin();
+            let elected = admin.elect_leaders(election, partitions.as_deref()).await;
+            elected.map_err(|error| failed(&error))
+        })?;
+        print_results(name, partitions.as_deref(), results)
+    })
+}
+
+fn failed(error: &Error) -> Stop {
+    let exception = Exception::of_call("electLeaders", error);
+    if exception.to_string().contains("TimeoutException") {
+        let text = "Timeout waiting for election results";
+        out(text);
+        return Stop::Caused(Exception::new(FAILED, text), exception);
+    }
+    Stop::Thrown(exception)
+}
+
+fn check(args: &ParsedOptions) -> Result<(), Stop> {
+    let fail = |text: String| Err(Exception::new(FAILED, text).into());
+    check_conflicts(args, "admin.config", &["command-config"])?;
+    let mut missing: Vec<&str> =
+        ["bootstrap-server", "election-type"].into_iter().filter(|option| !args.has(option)).collect();
+    if missing.is_empty() && args.has("topic") && !args.has("partition") {
+        missing.push("partition");
+    }
+    if !missing.is_empty() {
+        return fail(format!("Missing required option(s): {}", missing.join(", ")));
+    }
+    let targets = ["topic", "all-topic-partitions", "path-to-json-file"];
+    let count = targets.iter().filter(|target| args.has(target)).count();
+    if count != 1 {
+        return fail(format!(
+            "One and only one of the following options is required: {}",
+            targets.join(", ")
+        ));
+    }
+    if args.has("partition") && !args.has("topic") {
+        return fail("Option partition is only allowed if topic is used".to_owned());
+    }
+    Ok(())
+}
+
+fn election_type(args: &ParsedOptions) -> Result<(ElectionType, &'static str), Stop> {
+    let text = args.value("election-type")?.unwrap_or_default();
+    match text.to_ascii_uppercase().as_str() {
+        "PREFERRED" => Ok((ElectionType::Preferred, "PREFERRED")),
+        "UNCLEAN" => Ok((ElectionType::Unclean, "UNCLEAN")),
+        _ => Err(cannot_parse(text, "election-type").into()),
+    }
+}
+
+/// Returns the partitions from the command line or the JSON file, or `None` for all.
+fn partitions(args: &ParsedOptions) -> Result<Option<Vec<TopicPartition>>, Stop> {
+    if let Some(path) = args.value("path-to-json-file")? {
+        let text = read_text(path).map_err(|_| {
+            let cause = Exception::new("java.io.IOException", format!("Unable to read file {path}"));
+            Exception::new("java.lang.RuntimeException", cause.to_string())
+        })?;
+        return Ok(Some(of_file(&text)?));
+    }
+    match args.value("topic")? {
+        Some(topic) => {
+            let partition = args.number("partition")?.unwrap_or_default();
+            Ok(Some(vec![(topic.to_owned(), PartitionIndex(partition))]))
+        }
+        None => Ok(None),
+    }
+}
+
+fn of_file(text: &str) -> Result<Vec<TopicPartition>, Exception> {
+    let wrong = |text: &str| Exception::new(UNREADABLE, text);
+    let json: Value = serde_json::from_str(text).map_err(|_| wrong("Replica election data is empty"))?;
+    let listed = json.get("partitions").and_then(Value::as_array);
+    let listed = listed.ok_or_else(|| wrong("Replica election data is missing \"partitions\" field"))?;
+    let mut places = Vec::new();
+    for entry in listed {
+        let field = |name: &str| {
+            entry.get(name).ok_or_else(|| {
+                let text = format!("No such field exists: `{name}`");
+                let cause = Exception::new("com.fasterxml.jackson.databind.JsonMappingException", text);
+                Exception::new("java.lang.RuntimeException", cause.to_string())
+            })
+        };
+        let topic = field("topic")?.as_str().unwrap_or_default().to_owned();
+        let partition = field("partition")?.as_i64().and_then(|number| i32::try_from(number).ok());
+        places.push((topic, PartitionIndex(partition.unwrap_or(-1))));
+    }
+    let mut seen = BTreeSet::new();
+    let twice: BTreeSet<String> =
+        places.iter().filter(|place| !seen.insert((*place).clone())).map(text_of).collect();
+    if !twice.is_empty() {
+        let twice: Vec<String> = twice.into_iter().collect();
+        let text = format!("Replica election data contains duplicate partitions: [{}]", twice.join(", "));
+        return Err(wrong(&text));
+    }
+    Ok(places)
+}
+
+fn text_of((topic, partition): &TopicPartition) -> String {
+    format!("{topic}-{partition}")
+}
+
+fn print_results(election: &str, requested: Option<&[TopicPartition]>, results: Results) -> Result<(), Stop> {
+    let (mut elected, mut not_needed, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    for (place, result) in results {
+        match result {
+            Ok(()) => elected.push(text_of(&place)),
+            // With `--all-topic-partitions`, unchanged partitions are not listed.
+            Err(error) if error.code == ErrorCode::ElectionNotNeeded => {
+                if requested.is_some() {
+                    not_needed.push(text_of(&place));
+                }
+            }
+            Err(error) => failures.push((place, Exception::of_broker(&error))),
+        }
+    }
+    if !elected.is_empty() {
+        let elected = elected.join(", ");
+        out(format_args!("Successfully completed leader election ({election}) for partitions {elected}"));
+    }
+    if !not_needed.is_empty() {
+        out(format_args!("Valid replica already elected for partitions {}", not_needed.join(", ")));
+    }
+    for (place, exception) in &failures {
+        let place = text_of(place);
+        out(format_args!(
+            "Error completing leader election ({election}) for partition: {place}: {exception}"
+        ));
+    }
+    if failures.is_empty() {
+        return Ok(());
+    }
+    Err(Exception::new(FAILED, format!("{} replica(s) could not be elected", failures.len())).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_names_partitions() {
+        let places = of_file(r#"{"partitions":[{"topic":"a","partition":2}]}"#);
+        assert_eq!(places, Ok(vec![("a".to_owned(), PartitionIndex(2))]));
+        let wrong = |text: &str| of_file(text).expect_err("wrong").message().to_owned();
+        assert_eq!(wrong("partitions: a-0"), "Replica election data is empty");
+        let twice = r#"{"partitions":[{"topic":"a","partition":2},{"topic":"a","partition":2}]}"#;
+        assert_eq!(wrong(twice), "Replica election data contains duplicate partitions: [a-2]");
+    }
+}

@@ -1,0 +1,254 @@
+//! `kafka-metadata-quorum.sh`.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use minikafka_client::{Admin, QuorumDescription, QuorumReplica};
+use minikafka_model::Uuid;
+
+use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
+use crate::java::{Exception, uuid};
+use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, justified, switch};
+use crate::tool::{Stop, err, out, print_exception};
+
+const PARSER: Parser = Parser {
+    program: "kafka-metadata-quorum",
+    about: "This tool describes kraft metadata quorum status.",
+    subcommands: &[
+        Subcommand {
+            name: "describe",
+            options: &[
+                switch(&["--status"], "Show the leader and the maximum voter lag."),
+                switch(&["--replication"], "Show the replication state of each member."),
+                switch(&["--human-readable"], "With --replication: print relative times."),
+            ],
+            help: "Shows the state of the controller quorum.",
+        },
+        Subcommand {
+            name: "add-controller",
+            options: &[switch(&["--dry-run"], "Do nothing.")],
+            help: "Not supported: the voter set is static.",
+        },
+        Subcommand {
+            name: "remove-controller",
+            options: &[
+                Arg {
+                    names: &["--controller-id", "-i"],
+                    value: Some("CONTROLLER_ID"),
+                    required: true,
+                    help: "The controller's id.",
+                },
+                Arg {
+                    names: &["--controller-directory-id", "-d"],
+                    value: Some("CONTROLLER_DIRECTORY_ID"),
+                    required: true,
+                    help: "Id of its directory.",
+                },
+                switch(&["--dry-run"], "Do nothing."),
+                switch(&["--unregister"], "Also unregister the controller."),
+            ],
+            help: "Not supported: the voter set is static.",
+        },
+    ],
+};
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    let parsed = PARSER.read(arguments).and_then(|parsed| {
+        if !parsed.has("--bootstrap-server") && !parsed.has("--bootstrap-controller") {
+            let text = "one of the arguments --bootstrap-server --bootstrap-controller is required";
+            return Err(ParseError::Invalid(text.to_owned()));
+        }
+        parsed.number(&["--controller-id", "-i"])?;
+        Ok(parsed)
+    });
+    let parsed = match parsed {
+        Ok(parsed) => parsed,
+        Err(ParseError::Help) => {
+            out(PARSER.help());
+            return 0;
+        }
+        Err(ParseError::Invalid(text)) => {
+            err(PARSER.usage());
+            err(justified(&format!("{}: error: {text}", PARSER.program)));
+            return 1;
+        }
+    };
+    match run(&parsed) {
+        Ok(()) => return 0,
+        Err(Stop::Exit(code)) => return code,
+        Err(Stop::Terse(line) | Stop::Usage(line)) => err(line),
+        Err(Stop::Thrown(exception)) => print_exception(&exception, None),
+        Err(Stop::Caused(exception, cause)) => print_exception(&exception, Some(&cause)),
+    }
+    1
+}
+
+fn terse(line: &str) -> Result<(), Stop> {
+    Err(Stop::Terse(line.to_owned()))
+}
+
+fn run(parsed: &Parsed) -> Result<(), Stop> {
+    let (status, replication) = (parsed.has("--status"), parsed.has("--replication"));
+    if parsed.subcommand == "describe" {
+        match (status, replication) {
+            (true, true) => {
+                return terse(
+                    "Only one of --status or --replication should be specified with describe sub-command",
+                );
+            }
+            (false, false) => {
+                return terse("One of --status or --replication must be specified with describe sub-command");
+            }
+            (true, false) if parsed.has("--human-readable") => {
+                return terse("The option --human-readable is only supported along with --replication");
+            }
+            _ => {}
+        }
+    }
+    if let Some(directory) = parsed.value("--controller-directory-id") {
+        uuid(directory).map_err(|wrong| {
+            Stop::Terse(format!("Failed to parse --controller-directory-id: {}", wrong.message()))
+        })?;
+    }
+    if let (true, Some(id), Some(directory)) =
+        (parsed.has("--dry-run"), parsed.value("--controller-id"), parsed.value("--controller-directory-id"))
+    {
+        out(format_args!("DRY RUN of removing KRaft controller {id} with directory id {directory}"));
+        return Ok(());
+    }
+    if parsed.subcommand == "add-controller" && !parsed.has("--command-config") {
+        return terse(
+            "You must supply the configuration file of the controller you are adding when using \
+             add-controller.",
+        );
+    }
+    if parsed.has("--bootstrap-controller") {
+        return terse(NO_KAFKA_CONTROLLER);
+    }
+    let file = match parsed.value("--command-config") {
+        Some(path) => {
+            properties(path).map_err(|_| Stop::Terse(format!("Properties file {path} does not exist.")))?
+        }
+        None => Vec::new(),
+    };
+    let servers = parsed.value("--bootstrap-server").unwrap_or_default().to_owned();
+    let own = vec![("client.id".to_owned(), "adminclient-1".to_owned())];
+    let settings = Settings { own, servers, file };
+    block_on(async {
+        let admin = settings.admin_client()?.admin();
+        match parsed.subcommand {
+            "describe" if status => print_status(&admin).await,
+            "describe" => print_replication(&admin, parsed.has("--human-readable")).await,
+            change => {
+                // Changing voters requires kraft.version 1 (KIP-853), which is not supported.
+                let verb = if change == "add-controller" { "adding" } else { "removing" };
+                let text =
+                    format!("Cluster doesn't support {verb} voter because the kraft.version feature is 0");
+                Err(Exception::kafka("UnsupportedVersionException", text).in_a_future())
+            }
+        }
+        .map_err(Stop::Thrown)
+    })
+}
+
+async fn describe_quorum(admin: &Admin) -> Result<QuorumDescription, Exception> {
+    let quorum = admin.describe_quorum().await;
+    quorum.map_err(|error| Exception::of_call("describeMetadataQuorum", &error).in_a_future())
+}
+
+async fn print_status(admin: &Admin) -> Result<(), Exception> {
+    let cluster = admin.describe_cluster().await;
+    let cluster = cluster.map_err(|error| Exception::of_call("listNodes", &error).in_a_future())?;
+    let quorum = describe_quorum(admin).await?;
+    let leader = quorum.voters.iter().find(|voter| Some(voter.id) == quorum.leader);
+    let end = |replica: &QuorumReplica| replica.log_end_offset.unwrap_or(-1);
+    let last = quorum.voters.iter().min_by_key(|voter| end(voter));
+    let (lag, lag_time) = match (leader, last) {
+        (Some(leader), Some(last)) if leader.id != last.id => {
+            let behind = |leader: i64, last: i64| leader - last;
+            (
+                end(leader) - end(last),
+                leader.last_caught_up.zip(last.last_caught_up).map(|(l, f)| behind(l, f)),
+            )
+        }
+        _ => (0, Some(0)),
+    };
+    let voters: Vec<String> = quorum.voters.iter().map(|voter| member(voter, Some(&quorum))).collect();
+    let observers: Vec<String> = quorum.observers.iter().map(|observer| member(observer, None)).collect();
+    for (name, value) in [
+        ("ClusterId:", cluster.cluster_id.unwrap_or_default()),
+        ("LeaderId:", quorum.leader.map_or(-1, |id| id.0).to_string()),
+        ("LeaderEpoch:", quorum.leader_epoch.to_string()),
+        ("HighWatermark:", quorum.high_watermark.to_string()),
+        ("MaxFollowerLag:", lag.to_string()),
+        ("MaxFollowerLagTimeMs:", lag_time.unwrap_or(-1).to_string()),
+        ("CurrentVoters:", format!("[{}]", voters.join(", "))),
+        ("CurrentObservers:", format!("[{}]", observers.join(", "))),
+    ] {
+        out(format_args!("{name:<23} {value}"));
+    }
+    Ok(())
+}
+
+fn member(replica: &QuorumReplica, quorum: Option<&QuorumDescription>) -> String {
+    let mut text = format!("{{\"id\": {}", replica.id);
+    if let Some(directory) = replica.directory {
+        text.push_str(&format!(", \"directoryId\": \"{directory}\""));
+    }
+    let endpoints = quorum.map(|quorum| quorum.endpoints.as_slice()).unwrap_or_default();
+    let endpoints: Vec<String> = endpoints
+        .iter()
+        .filter(|endpoint| endpoint.id == replica.id)
+        .map(|endpoint| format!("\"{}://{}:{}\"", endpoint.listener, endpoint.host, endpoint.port))
+        .collect();
+    if !endpoints.is_empty() {
+        text.push_str(&format!(", \"endpoints\": [{}]", endpoints.join(", ")));
+    }
+    text + "}"
+}
+
+async fn print_replication(admin: &Admin, ages: bool) -> Result<(), Exception> {
+    let quorum = describe_quorum(admin).await?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+    let time = |time: Option<i64>| match time {
+        Some(time) if ages => format!("{} ms ago", (now - time).max(0)),
+        Some(time) => time.to_string(),
+        None => "-1".to_owned(),
+    };
+    let (leaders, followers): (Vec<_>, Vec<_>) =
+        quorum.voters.iter().partition(|voter| Some(voter.id) == quorum.leader);
+    let leader_end = leaders.first().and_then(|leader| leader.log_end_offset).unwrap_or(-1);
+    let headings = [
+        "NodeId",
+        "DirectoryId",
+        "LogEndOffset",
+        "Lag",
+        "LastFetchTimestamp",
+        "LastCaughtUpTimestamp",
+        "Status",
+    ];
+    let mut rows: Vec<[String; 7]> = vec![headings.map(str::to_owned)];
+    let kinds =
+        [("Leader", leaders), ("Follower", followers), ("Observer", quorum.observers.iter().collect())];
+    for (status, members) in kinds {
+        rows.extend(members.into_iter().map(|replica| {
+            let end = replica.log_end_offset.unwrap_or(-1);
+            [
+                replica.id.to_string(),
+                replica.directory.unwrap_or(Uuid::ZERO).to_string(),
+                end.to_string(),
+                (leader_end - end).to_string(),
+                time(replica.last_fetch),
+                time(replica.last_caught_up),
+                status.to_owned(),
+            ]
+        }));
+    }
+    let widths: Vec<usize> =
+        (0..7).map(|column| rows.iter().map(|row| row[column].len()).max().unwrap_or(0)).collect();
+    for row in &rows {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}\t"));
+        out(cells.collect::<String>());
+    }
+    Ok(())
+}

@@ -1,0 +1,318 @@
+//! A parser that behaves like argparse4j, which Kafka's tools with subcommands use.
+//!
+//! Unique prefixes of options are accepted. Options before the subcommand belong to the tool.
+
+/// An option: its names, and the name of its value if it takes one.
+#[derive(Debug)]
+pub(crate) struct Arg {
+    pub(crate) names: &'static [&'static str],
+    pub(crate) value: Option<&'static str>,
+    pub(crate) required: bool,
+    pub(crate) help: &'static str,
+}
+
+#[derive(Debug)]
+pub(crate) struct Subcommand {
+    pub(crate) name: &'static str,
+    pub(crate) options: &'static [Arg],
+    pub(crate) help: &'static str,
+}
+
+/// The command-line syntax of a tool.
+#[derive(Debug)]
+pub(crate) struct Parser {
+    pub(crate) program: &'static str,
+    pub(crate) about: &'static str,
+    pub(crate) subcommands: &'static [Subcommand],
+}
+
+/// An option without a value.
+pub(crate) const fn switch(names: &'static [&'static str], help: &'static str) -> Arg {
+    Arg { names, value: None, required: false, help }
+}
+
+/// An option with a value.
+pub(crate) const fn option(names: &'static [&'static str], value: &'static str, help: &'static str) -> Arg {
+    Arg { names, value: Some(value), required: false, help }
+}
+
+/// Options before the subcommand, the same in all these tools.
+const COMMON: &[Arg] = &[
+    option(&["--bootstrap-server"], "BOOTSTRAP_SERVER", "Brokers to connect to."),
+    option(&["--bootstrap-controller"], "BOOTSTRAP_CONTROLLER", "Not supported; use --bootstrap-server."),
+    option(&["--command-config"], "COMMAND_CONFIG", "Client configuration file."),
+];
+
+/// A parsed command line.
+#[derive(Debug)]
+pub(crate) struct Parsed {
+    pub(crate) subcommand: &'static str,
+    found: Vec<(&'static str, String)>,
+}
+
+/// Why parsing stopped.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ParseError {
+    /// Help was requested.
+    Help,
+    /// The arguments are invalid. Contains argparse4j's message.
+    Invalid(String),
+}
+
+impl Parsed {
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.found.iter().any(|(found, _)| *found == name)
+    }
+
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+        self.values(name).pop()
+    }
+
+    pub(crate) fn values(&self, name: &str) -> Vec<&str> {
+        self.found.iter().filter(|(found, _)| *found == name).map(|(_, value)| value.as_str()).collect()
+    }
+
+    /// The value as a number.
+    pub(crate) fn number(&self, names: &[&str]) -> Result<Option<i32>, ParseError> {
+        let parse = |text: &str| {
+            text.parse().map_err(|_| {
+                let text = format!(
+                    "argument {}: could not convert '{text}' to Integer (For input string: \"{text}\")",
+                    names.join("/")
+                );
+                ParseError::Invalid(text)
+            })
+        };
+        self.value(names[0]).map(parse).transpose()
+    }
+}
+
+fn wrong<T>(text: impl Into<String>) -> Result<T, ParseError> {
+    Err(ParseError::Invalid(text.into()))
+}
+
+/// Finds an option by its name or a unique prefix.
+fn find<'a>(options: &'a [Arg], word: &str) -> Option<&'a Arg> {
+    let exact = options.iter().find(|option| option.names.contains(&word));
+    let short: Vec<&Arg> =
+        options.iter().filter(|option| option.names.iter().any(|name| name.starts_with(word))).collect();
+    exact.or(match short[..] {
+        [only] if word.len() > 2 => Some(only),
+        _ => None,
+    })
+}
+
+impl Parser {
+    /// Reads a command line.
+    pub(crate) fn read(&self, words: &[String]) -> Result<Parsed, ParseError> {
+        let mut subcommand: Option<&'static Subcommand> = None;
+        let mut found: Vec<(&'static str, String)> = Vec::new();
+        let mut words = words.iter();
+        while let Some(word) = words.next() {
+            if word == "-h" || word == "--help" {
+                return Err(ParseError::Help);
+            }
+            if !word.starts_with('-') {
+                if subcommand.is_some() {
+                    return wrong(format!("unrecognized arguments: '{word}'"));
+                }
+                subcommand = Some(self.subcommand(word)?);
+                continue;
+            }
+            let (name, inline) =
+                word.split_once('=').map_or((word.as_str(), None), |(name, value)| (name, Some(value)));
+            let options = subcommand.map_or(COMMON, |subcommand| subcommand.options);
+            let Some(option) = find(options, name) else {
+                return wrong(format!("unrecognized arguments: '{word}'"));
+            };
+            let value = match (option.value, inline) {
+                (None, _) => String::new(),
+                (Some(_), Some(value)) => value.to_owned(),
+                (Some(_), None) => match words.next() {
+                    Some(value) => value.clone(),
+                    None => {
+                        return wrong(format!("argument {}: expected one argument", option.names.join("/")));
+                    }
+                },
+            };
+            let other = match option.names[0] {
+                "--bootstrap-server" => "--bootstrap-controller",
+                "--bootstrap-controller" => "--bootstrap-server",
+                _ => "",
+            };
+            if found.iter().any(|(name, _)| *name == other) {
+                return wrong(format!("argument {}: not allowed with argument {other}", option.names[0]));
+            }
+            found.push((option.names[0], value));
+        }
+        let Some(subcommand) = subcommand else { return wrong("too few arguments") };
+        let args = |option: &&Arg| found.iter().any(|(name, _)| *name == option.names[0]);
+        match subcommand.options.iter().rev().find(|option| option.required && !args(option)) {
+            Some(missing) => wrong(format!("argument {} is required", missing.names.join("/"))),
+            None => Ok(Parsed { subcommand: subcommand.name, found }),
+        }
+    }
+
+    fn subcommand(&self, word: &str) -> Result<&'static Subcommand, ParseError> {
+        // A unique prefix is accepted.
+        let mut matching = self.subcommands.iter().filter(|it| !word.is_empty() && it.name.starts_with(word));
+        let only = matching.next().filter(|_| matching.next().is_none());
+        match self.subcommands.iter().find(|subcommand| subcommand.name == word).or(only) {
+            Some(subcommand) => Ok(subcommand),
+            None => {
+                let names: Vec<String> =
+                    self.subcommands.iter().map(|subcommand| format!("'{}'", subcommand.name)).collect();
+                wrong(format!("invalid choice: '{word}' (choose from {})", names.join(", ")))
+            }
+        }
+    }
+
+    /// The first line of every help text.
+    pub(crate) fn usage(&self) -> String {
+        let names: Vec<&str> = self.subcommands.iter().map(|subcommand| subcommand.name).collect();
+        format!(
+            "usage: {} [-h] [--command-config COMMAND_CONFIG] --bootstrap-server BOOTSTRAP_SERVER {{{}}} ...",
+            self.program,
+            names.join(",")
+        )
+    }
+
+    /// Returns the full help text.
+    pub(crate) fn help(&self) -> String {
+        let option = |option: &Arg| {
+            let value = option.value.map(|value| format!(" {value}")).unwrap_or_default();
+            format!("    {}{value}: {}", option.names.join(", "), option.help)
+        };
+        let mut lines = vec![self.usage(), String::new(), self.about.to_owned(), String::new()];
+        lines.extend(COMMON.iter().map(option));
+        for subcommand in self.subcommands {
+            lines.push(format!("\n  {}: {}", subcommand.name, subcommand.help));
+            lines.extend(subcommand.options.iter().map(option));
+        }
+        lines.join("\n")
+    }
+}
+
+/// The line width of error messages.
+const WIDTH: usize = 75;
+
+/// Wraps and justifies text as argparse4j does, widening the gaps from the middle of each line.
+pub(crate) fn justified(text: &str) -> String {
+    let mut lines: Vec<String> = vec![String::new()];
+    for piece in pieces(text) {
+        let line = lines.last_mut().expect("there is always one");
+        if line.len() + piece.trim_end().len() <= WIDTH {
+            line.push_str(piece);
+        } else {
+            *line = widened(line.trim_end());
+            lines.push(piece.to_owned());
+        }
+    }
+    lines.join("\n")
+}
+
+/// Splits at possible line breaks: after a space, or after a dash within a word.
+fn pieces(text: &str) -> Vec<&str> {
+    let bytes = text.as_bytes();
+    let mut pieces = Vec::new();
+    let mut begin = 0;
+    for at in 1..bytes.len() {
+        let after_dash = bytes[at - 1] == b'-' && bytes[at].is_ascii_alphabetic();
+        if (bytes[at - 1] == b' ' && bytes[at] != b' ') || after_dash {
+            pieces.push(&text[begin..at]);
+            begin = at;
+        }
+    }
+    pieces.push(&text[begin..]);
+    pieces
+}
+
+fn widened(line: &str) -> String {
+    let words: Vec<&str> = line.split(' ').collect();
+    let gaps = words.len() - 1;
+    let missing = WIDTH.saturating_sub(line.len());
+    if gaps == 0 {
+        return line.to_owned();
+    }
+    let (each, rest) = (missing / gaps, missing % gaps);
+    let first = (gaps - rest).div_ceil(2);
+    let mut wide = String::from(words[0]);
+    for (gap, word) in words[1..].iter().enumerate() {
+        let more = usize::from((first..first + rest).contains(&gap));
+        wide.push_str(&" ".repeat(1 + each + more));
+        wide.push_str(word);
+    }
+    wide
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PARSER: Parser = Parser {
+        program: "kafka-x",
+        about: "A tool.",
+        subcommands: &[
+            Subcommand { name: "describe", options: &[switch(&["--status"], "Short.")], help: "Tells." },
+            Subcommand {
+                name: "remove",
+                options: &[Arg { names: &["--id", "-i"], value: Some("ID"), required: true, help: "Which." }],
+                help: "Removes.",
+            },
+        ],
+    };
+
+    fn read(line: &str) -> Result<Parsed, ParseError> {
+        PARSER.read(&line.split_whitespace().map(str::to_owned).collect::<Vec<String>>())
+    }
+
+    #[test]
+    fn options_are_scoped_to_their_subcommand() {
+        let parsed = read("--bootstrap-s=a describe --stat").expect("good");
+        assert_eq!(
+            (parsed.subcommand, parsed.value("--bootstrap-server"), parsed.has("--status")),
+            ("describe", Some("a"), true)
+        );
+        for (line, words) in [
+            ("", "too few arguments"),
+            ("--status describe", "unrecognized arguments: '--status'"),
+            ("explain", "invalid choice: 'explain' (choose from 'describe', 'remove')"),
+            ("--command-config", "argument --command-config: expected one argument"),
+            ("remove", "argument --id/-i is required"),
+            (
+                "--bootstrap-server a --bootstrap-controller b",
+                "argument --bootstrap-controller: not allowed with argument --bootstrap-server",
+            ),
+        ] {
+            assert_eq!(read(line).expect_err(line), ParseError::Invalid(words.to_owned()));
+        }
+    }
+
+    /// The expected text is that of cases 357, 360 and 361 in `tests/oracle/cli`.
+    #[test]
+    fn lines_are_justified_as_kafkas() {
+        let lines = [
+            (
+                "kafka-metadata-quorum: error: invalid choice: 'explain' (choose from 'describe', \
+                 'add-controller', 'remove-controller')",
+                "kafka-metadata-quorum:  error:  invalid  choice:   'explain'  (choose  from\n'describe', \
+                 'add-controller', 'remove-controller')",
+            ),
+            (
+                "kafka-metadata-quorum: error: one of the arguments --bootstrap-server \
+                 --bootstrap-controller is required",
+                "kafka-metadata-quorum: error: one  of  the  arguments --bootstrap-server --\n\
+                 bootstrap-controller is required",
+            ),
+            (
+                "kafka-metadata-quorum: error: argument --bootstrap-controller: not allowed with argument \
+                 --bootstrap-server",
+                "kafka-metadata-quorum: error: argument  --bootstrap-controller: not allowed\nwith \
+                 argument --bootstrap-server",
+            ),
+        ];
+        for (text, expected) in lines {
+            assert_eq!(justified(text), expected);
+        }
+    }
+}

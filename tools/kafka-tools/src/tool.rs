@@ -1,0 +1,116 @@
+//! The parts that every tool needs: output, argument checks, error reports and exit codes.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+
+use crate::java::Exception;
+use crate::options::{Opt, ParsedOptions};
+
+/// The Kafka version whose tools are imitated, as printed by `--version`.
+const VERSION: &str = "4.4.0";
+
+/// Why a tool exits early.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    /// Exit with this code and no further output.
+    Exit(u8),
+    /// Invalid arguments: print the reason and the option table.
+    Usage(String),
+    /// One line on standard error.
+    Terse(String),
+    /// An exception.
+    Thrown(Exception),
+    /// An exception and its cause.
+    Caused(Exception, Exception),
+}
+
+impl From<Exception> for Stop {
+    fn from(exception: Exception) -> Stop {
+        Stop::Thrown(exception)
+    }
+}
+
+/// Prints a line to standard output, ignoring write errors.
+pub(crate) fn out(line: impl Display) {
+    let _ = writeln!(io::stdout().lock(), "{line}");
+}
+
+/// Prints a line to standard error, ignoring write errors.
+pub(crate) fn err(line: impl Display) {
+    let _ = writeln!(io::stderr().lock(), "{line}");
+}
+
+/// Parses the arguments, runs `body` and reports errors in the format that most tools use.
+pub(crate) fn run_tool(
+    table: &'static [Opt],
+    about: &str,
+    arguments: &[String],
+    body: impl FnOnce(&ParsedOptions) -> Result<(), Stop>,
+) -> u8 {
+    let args = match ParsedOptions::read(table, arguments) {
+        Ok(args) => args,
+        Err(exception) => {
+            print_exception(&exception, None);
+            return 1;
+        }
+    };
+    finish(&args, help_or_version(&args, about).and_then(|()| body(&args)))
+}
+
+/// Handles `--help`, `--version` and an empty command line.
+pub(crate) fn help_or_version(args: &ParsedOptions, about: &str) -> Result<(), Stop> {
+    if args.is_empty || args.has("help") {
+        return Err(Stop::Usage(about.to_owned()));
+    }
+    if args.has("version") {
+        out(VERSION);
+        return Err(Stop::Exit(0));
+    }
+    Ok(())
+}
+
+pub(crate) fn finish(args: &ParsedOptions, result: Result<(), Stop>) -> u8 {
+    match result {
+        Ok(()) => return 0,
+        Err(Stop::Exit(code)) => return code,
+        Err(Stop::Usage(reason)) => {
+            err(reason);
+            let _ = io::stderr().write_all(args.table().as_bytes());
+        }
+        Err(Stop::Terse(line)) => err(line),
+        Err(Stop::Thrown(exception)) => print_exception(&exception, None),
+        Err(Stop::Caused(exception, cause)) => print_exception(&exception, Some(&cause)),
+    }
+    1
+}
+
+/// Fails if `option` is combined with any of `others`.
+pub(crate) fn check_conflicts(args: &ParsedOptions, option: &str, others: &[&str]) -> Result<(), Stop> {
+    if !args.has(option) {
+        return Ok(());
+    }
+    match others.iter().find(|other| args.has(other)) {
+        Some(other) => {
+            Err(Stop::Usage(format!("Option \"[{option}]\" can't be used with option \"[{other}]\"")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Fails if any of the options is missing.
+pub(crate) fn require(args: &ParsedOptions, options: &[&str]) -> Result<(), Stop> {
+    match options.iter().find(|option| !args.has(option)) {
+        Some(missing) => Err(Stop::Usage(format!("Missing required argument \"[{missing}]\""))),
+        None => Ok(()),
+    }
+}
+
+/// Prints an unexpected exception: its message, the exception and its cause.
+pub(crate) fn print_exception(exception: &Exception, cause: Option<&Exception>) {
+    err(exception.message());
+    err(exception);
+    if let Some(cause) = cause {
+        err(format_args!("Caused by: {cause}"));
+    }
+    err("");
+}

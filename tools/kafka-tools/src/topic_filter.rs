@@ -1,0 +1,60 @@
+//! Selects topics with a regular expression that must match the entire name.
+
+use minikafka_client::{Admin, TopicView};
+use regex::Regex;
+
+use crate::java::Exception;
+use crate::options::ParsedOptions;
+
+/// A topic filter. As in Kafka, commas separate alternatives, and spaces and outer quotes are ignored.
+#[derive(Debug)]
+pub(crate) struct TopicFilter(Regex);
+
+impl TopicFilter {
+    pub(crate) fn new(text: &str) -> Result<TopicFilter, Exception> {
+        let plain = text.trim().replace(',', "|").replace(' ', "");
+        let plain = plain.trim_matches(['"', '\'']);
+        let wrong = || Exception::new("java.lang.RuntimeException", format!("{plain} is an invalid regex."));
+        Regex::new(&format!("^(?:{plain})$")).map(TopicFilter).map_err(|_| wrong())
+    }
+
+    pub(crate) fn takes(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+}
+
+/// Lists the matching topics, or all topics if there is no filter, sorted by name.
+pub(crate) async fn find(
+    admin: &Admin,
+    filter: Option<&str>,
+    internal: bool,
+) -> Result<Vec<TopicView>, Exception> {
+    let found =
+        admin.describe_all_topics().await.map_err(|error| Exception::of_call("listTopics", &error))?;
+    let filter = filter.map(TopicFilter::new).transpose()?;
+    let topics = found.topics.into_values().filter(|topic| internal || !topic.is_internal);
+    Ok(topics.filter(|topic| filter.as_ref().is_none_or(|filter| filter.takes(&topic.name))).collect())
+}
+
+/// Fails if `--topic` matched nothing, unless `--if-exists` is given.
+pub(crate) fn must_exist(args: &ParsedOptions, nothing_found: bool) -> Result<(), Exception> {
+    match args.value("topic")? {
+        Some(name) if nothing_found && !name.is_empty() && !args.has("if-exists") => {
+            Err(Exception::illegal_argument(format!("Topic '{name}' does not exist as expected")))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_whole_name_must_match() {
+        let filter = TopicFilter::new("'so.*, orders'").expect("good");
+        assert!(filter.takes("solo") && filter.takes("orders"));
+        assert!(!filter.takes("my-solo") && !filter.takes("orders2"));
+        assert!(TopicFilter::new("(").is_err());
+    }
+}
