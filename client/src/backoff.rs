@@ -22,7 +22,7 @@ impl Backoff {
     /// The pause after `failures` earlier failures (0 for the first).
     pub(crate) fn pause(self, failures: u32) -> Duration {
         let nominal = self.first.saturating_mul(1 << failures.min(MOST_DOUBLINGS)).min(self.most);
-        let stray = 1.0 + JITTER * (2.0 * rand::random::<f64>() - 1.0);
+        let stray = 1.0 + JITTER * (2.0 * fastrand::f64() - 1.0);
         nominal.mul_f64(stray)
     }
 }

@@ -2,18 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-
-use minikafka_model::{BrokerId, PartitionIndex};
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admin::Admin;
 use crate::config::{ClientConfig, ConfigError, Settings};
-use crate::connection::{Connection, Lane, Pool};
 use crate::consumer::ConsumerBuilder;
-use crate::error::{BrokerError, Error};
-use crate::metadata::{Broker, ClusterView, Interest, Keeper, PartitionView};
+use crate::error::Error;
+use crate::metadata::ClusterView;
 use crate::producer::Producer;
+use crate::shared::Shared;
 
 /// A client of one cluster. Clones share connections and metadata; the last one closes them.
 ///
@@ -32,14 +28,6 @@ use crate::producer::Producer;
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
-}
-
-/// What every part of a client holds.
-pub(crate) struct Shared {
-    pub(crate) config: Arc<ClientConfig>,
-    pub(crate) pool: Arc<Pool>,
-    pub(crate) keeper: Arc<Keeper>,
-    _stop_on_drop: DropGuard,
 }
 
 /// Collects settings by typed methods or by Kafka's names.
@@ -84,8 +72,10 @@ impl ClientBuilder {
     /// # Errors
     /// As [`ClientBuilder::set`], naming the variable.
     pub fn from_env(mut self, prefix: &str) -> Result<ClientBuilder, ConfigError> {
-        for (name, value) in std::env::vars() {
+        for (name, value) in std::env::vars_os() {
+            let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
             if let Some(rest) = name.strip_prefix(prefix)
+                && !rest.is_empty()
                 && !value.is_empty()
             {
                 let key = rest.to_ascii_lowercase().replace('_', ".");
@@ -106,12 +96,7 @@ impl ClientBuilder {
             return Err(problem);
         }
         let config = Arc::new(self.settings.finish()?);
-        let pool = Arc::new(Pool::new(config.clone()));
-        let keeper = Keeper::new(config.clone(), pool.clone());
-        let stop = CancellationToken::new();
-        tokio::spawn(keeper.clone().keep(stop.clone()));
-        let guard = stop.drop_guard();
-        Ok(Client { shared: Arc::new(Shared { config, pool, keeper, _stop_on_drop: guard }) })
+        Ok(Client { shared: Arc::new(Shared::start(config)) })
     }
 
     fn keep(mut self, key: &str, value: &str) -> ClientBuilder {
@@ -172,76 +157,5 @@ impl std::fmt::Debug for Client {
         f.debug_struct("Client")
             .field("config", &self.shared.config.diff_from_default())
             .finish_non_exhaustive()
-    }
-}
-
-impl Shared {
-    /// Connects to a broker by id, as the picture of the cluster has it.
-    pub(crate) async fn broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
-        let view = self.keeper.view();
-        let broker = view.brokers.get(&id).ok_or_else(|| gone(id))?;
-        self.pool.broker(id, &broker.address, lane).await
-    }
-
-    /// Connects to a broker by id, looking for it in fresh pictures of the cluster if it is not known. Callers that are patient try
-    /// again.
-    pub(crate) async fn find_broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
-        let broker = self
-            .keeper
-            .find(
-                || format!("finding broker {id}"),
-                LOOK,
-                |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(gone(id))),
-            )
-            .await?;
-        self.pool.broker(id, &broker.address, lane).await
-    }
-
-    /// Waits for the leader of a partition.
-    pub(crate) async fn leader(
-        &self,
-        topic: &str,
-        partition: PartitionIndex,
-        within: Duration,
-    ) -> Result<(Broker, PartitionView), Error> {
-        self.keeper.want(topic, Interest::Look);
-        let what = || format!("finding the leader of {topic}-{partition}");
-        self.keeper
-            .find(what, within, |view| {
-                known_topic(view, topic)?;
-                let found = view.partition(topic, partition).ok_or_else(|| {
-                    let error = BrokerError::from_wire(3, None);
-                    error.map(|error| Error::broker(format!("partition {topic}-{partition}"), error))
-                })?;
-                let broker = view.leader(topic, partition).ok_or_else(|| {
-                    let error = BrokerError::from_wire(5, None);
-                    error.map(|error| Error::broker(format!("partition {topic}-{partition}"), error))
-                })?;
-                Ok((broker.clone(), found.clone()))
-            })
-            .await
-    }
-}
-
-/// How long a broker is looked for at a time.
-const LOOK: Duration = Duration::from_secs(1);
-
-fn gone(id: BrokerId) -> Error {
-    let message = Some(format!("broker {id} is not in the metadata"));
-    let error = BrokerError::from_wire(minikafka_model::ErrorCode::BrokerNotAvailable.code(), message);
-    Error::broker("connecting", error.expect("not zero"))
-}
-
-/// The topic, or why there is none (`None`: it was not asked for yet).
-pub(crate) fn known_topic<'a>(
-    view: &'a ClusterView,
-    topic: &str,
-) -> Result<&'a crate::metadata::TopicView, Option<Error>> {
-    let found = view.topics.get(topic).ok_or(None)?;
-    match found.error {
-        None if !found.partitions.is_empty() => Ok(found),
-        None => Err(None),
-        Some(code) => Err(BrokerError::from_wire(code.code(), None)
-            .map(|error| Error::broker(format!("topic {topic}"), error))),
     }
 }

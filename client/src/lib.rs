@@ -32,6 +32,7 @@ mod consumer;
 mod error;
 mod metadata;
 mod producer;
+mod shared;
 
 #[cfg(test)]
 mod scripted;

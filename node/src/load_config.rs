@@ -5,8 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use minikafka_model::config::{Given, Note, Problem, Resolved, Source, resolve};
-
-use crate::properties;
+use minikafka_model::properties;
 
 /// A configuration that can be used.
 #[derive(Debug, Clone)]
@@ -57,7 +56,8 @@ pub fn load_config(
     command_line: &[(String, String)],
 ) -> Result<LoadedConfig, ConfigProblems> {
     let Some(file) = file else { return load_config_text("", "", environment, command_line) };
-    let text = std::fs::read_to_string(file)
+    let text = std::fs::File::open(file)
+        .and_then(properties::read_text)
         .map_err(|error| ConfigProblems(vec![format!("{} cannot be read: {error}", file.display())]))?;
     load_config_text(&file.display().to_string(), &text, environment, command_line)
 }

@@ -46,23 +46,7 @@ where
 
 /// A moment as log lines have it.
 pub fn log_time(at: SystemTime) -> String {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    civil(since.as_secs(), since.subsec_millis())
-}
-
-/// UTC date and time of a Unix time, with Kafka's comma before the milliseconds (Howard Hinnant's calendar algorithm).
-fn civil(seconds: u64, millis: u32) -> String {
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
-    let z = days + 719_468;
-    let (era, day_of_era) = (z / 146_097, z % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    let (hour, minute, second) = (rest / 3600, rest % 3600 / 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{millis:03}")
+    jiff::Timestamp::try_from(at).unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
 }
 
 /// The way to the filter of the running log. There is one log for the process, whatever runs in it.
@@ -93,9 +77,10 @@ pub fn set_log_level(level: LevelFilter) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_calendar_is_right() {
-        assert_eq!(super::civil(0, 7), "1970-01-01 00:00:00,007");
-        assert_eq!(super::civil(951_782_400, 0), "2000-02-29 00:00:00,000");
-        assert_eq!(super::civil(1_793_612_345, 123), "2026-11-02 09:39:05,123");
+    fn log_times_have_kafkas_format() {
+        let at = |millis| super::log_time(std::time::UNIX_EPOCH + std::time::Duration::from_millis(millis));
+        assert_eq!(at(7), "1970-01-01 00:00:00,007");
+        assert_eq!(at(951_782_400_000), "2000-02-29 00:00:00,000");
+        assert_eq!(at(1_793_612_345_123), "2026-11-02 09:39:05,123");
     }
 }

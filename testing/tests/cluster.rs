@@ -135,3 +135,34 @@ async fn a_node_restarts_with_its_records_after_an_expected_panic() {
     cluster.restart(1).await.expect("it starts");
     assert_eq!(send(&producer, "after").await.expect("stored"), 1);
 }
+
+#[tokio::test]
+async fn records_round_trip_at_the_limits_of_the_java_clients_ranges() {
+    use futures::StreamExt;
+
+    let cluster = TestCluster::start(1).await.expect("it starts");
+    let mut builder = cluster.client();
+    for (keys, value) in [
+        (["batch.size", "fetch.max.bytes", "max.partition.fetch.bytes"], 0),
+        (["buffer.memory", "max.block.ms", "metadata.max.age.ms"], i64::MAX),
+    ] {
+        for key in keys {
+            builder = builder.set(key, value.to_string()).expect(key);
+        }
+    }
+    let client = builder.build().expect("a client");
+    let producer = client.producer();
+    for value in ["a", "b"] {
+        producer
+            .send(Record::to("t").partition(0).value(value))
+            .await
+            .expect("queued")
+            .await
+            .expect("stored");
+    }
+    let mut consumer = client.consumer().assign("t", 0, minikafka_client::Start::Earliest).start();
+    for value in ["a", "b"] {
+        let next = tokio::time::timeout(PATIENCE, consumer.next()).await.expect("in time");
+        assert_eq!(next.expect("open").expect("a record").value, Some(value.into()));
+    }
+}

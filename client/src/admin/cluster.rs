@@ -7,7 +7,7 @@ use minikafka_wire::ApiKey;
 use minikafka_wire::describe_cluster::DescribeClusterRequest;
 use minikafka_wire::unregister_broker::UnregisterBrokerRequest;
 
-use super::{Admin, Repeat};
+use super::handle::{Admin, Repeat};
 use crate::connection::{Lane, OfferedVersions};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{Broker, ClusterView, broker_from_wire, node};

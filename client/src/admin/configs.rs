@@ -7,10 +7,10 @@ use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::describe_configs::{self, DescribeConfigsRequest};
 use minikafka_wire::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
 
-use super::{Admin, Repeat};
-use crate::client::Shared;
+use super::handle::{Admin, Repeat};
 use crate::connection::{Connection, Lane};
 use crate::error::{BrokerError, Error};
+use crate::shared::Shared;
 
 /// Whose configs are asked for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

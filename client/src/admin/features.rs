@@ -2,7 +2,7 @@
 
 use minikafka_wire::update_features::{self, UpdateFeaturesRequest};
 
-use super::{Admin, Repeat, millis};
+use super::handle::{Admin, Repeat, millis};
 use crate::error::{BrokerError, Error};
 
 /// Which changes of a level are allowed.

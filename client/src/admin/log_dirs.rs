@@ -3,7 +3,7 @@
 use minikafka_model::{BrokerId, PartitionIndex};
 use minikafka_wire::describe_log_dirs::{DescribeLogDirsRequest, LogDirResult};
 
-use super::{Admin, Repeat};
+use super::handle::{Admin, Repeat};
 use crate::connection::Lane;
 use crate::error::{BrokerError, Error};
 

@@ -8,12 +8,12 @@ use minikafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, Lis
 use minikafka_wire::offset_for_leader_epoch::{EpochPartition, EpochTopic, OffsetForLeaderEpochRequest};
 use tokio::time::Instant;
 
-use super::Admin;
+use super::handle::Admin;
 use crate::backoff::Backoff;
-use crate::client::Shared;
 use crate::config::IsolationLevel;
 use crate::connection::{Connection, Lane};
 use crate::error::{BrokerError, Error};
+use crate::shared::Shared;
 
 /// Which offset is looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

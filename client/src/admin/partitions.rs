@@ -10,8 +10,8 @@ use minikafka_wire::describe_topic_partitions::{
 };
 use minikafka_wire::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 
+use super::handle::{Admin, Repeat, millis};
 use super::topics::not_controller;
-use super::{Admin, Repeat, millis};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{PartitionView, TopicView, node, node_ids};
 

@@ -5,7 +5,7 @@ use minikafka_wire::describe_quorum::{
     DescribeQuorumRequest, QuorumNode, QuorumPartition, QuorumTopic, ReplicaState,
 };
 
-use super::{Admin, Repeat};
+use super::handle::{Admin, Repeat};
 use crate::connection::Connection;
 use crate::error::{BrokerError, Error};
 use crate::metadata::node;

@@ -8,7 +8,7 @@ use minikafka_wire::alter_partition_reassignments::{
 };
 use minikafka_wire::list_partition_reassignments::{ListPartitionReassignmentsRequest, ReassignmentsTopic};
 
-use super::{Admin, Repeat, millis};
+use super::handle::{Admin, Repeat, millis};
 use crate::error::{BrokerError, Error};
 use crate::metadata::node_ids;
 

@@ -8,7 +8,7 @@ use minikafka_wire::create_topics::{
 };
 use minikafka_wire::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
-use super::{Admin, Repeat, millis};
+use super::handle::{Admin, Repeat, millis};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, TopicView};
 

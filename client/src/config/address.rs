@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use minikafka_model::config::split_address;
+
 /// A host (name or IP address) and a port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
@@ -25,21 +27,17 @@ impl fmt::Display for Address {
 impl FromStr for Address {
     type Err = String;
 
-    /// Reads `host:port` or `[IPv6]:port`.
+    /// Parses `host:port` or `[IPv6]:port`. A scheme such as `PLAINTEXT://` and a trailing slash are ignored,
+    /// but a scheme that requests encryption or authentication is an error.
     fn from_str(text: &str) -> Result<Address, String> {
-        let wrong = || format!("'{text}' is not host:port");
-        let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
-        let host = match host.strip_prefix('[') {
-            Some(rest) => rest.strip_suffix(']').ok_or_else(wrong)?,
-            None if host.contains(':') => {
-                return Err(format!(
-                    "'{text}' is not host:port; an IPv6 address needs brackets: [{host}]:{port}"
-                ));
-            }
-            None => host,
-        };
-        let port = port.parse().map_err(|_| wrong())?;
-        if host.is_empty() || port == 0 { Err(wrong()) } else { Ok(Address { host: host.to_owned(), port }) }
+        let scheme = text.split_once("://").map(|(scheme, _)| scheme.trim().to_ascii_uppercase());
+        if let Some(scheme @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")) = scheme.as_deref() {
+            return Err(format!("'{text}' uses {scheme}; only PLAINTEXT is supported"));
+        }
+        match split_address(text) {
+            Some((host, port @ 1..)) if !host.is_empty() => Ok(Address { host: host.to_owned(), port }),
+            _ => Err(format!("'{text}' is not host:port")),
+        }
     }
 }
 
@@ -52,8 +50,28 @@ mod tests {
         for text in ["kafka1:9092", "127.0.0.1:1", "[::1]:9092"] {
             assert_eq!(text.parse::<Address>().map(|a| a.to_string()), Ok(text.to_owned()));
         }
-        for text in ["", "host", ":9092", "host:", "host:0", "host:99999", "::1:9092", "[::1:9092"] {
+        for text in [
+            "",
+            "host",
+            ":9092",
+            "host:",
+            "host:0",
+            "host:99999",
+            "::1",
+            "ssl://h:1",
+            "a://h:1/path",
+            "[::1:9092",
+        ] {
             assert!(text.parse::<Address>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn schemes_slashes_and_bare_ipv6_are_accepted() {
+        for (text, expected) in
+            [("PLAINTEXT://h:1", "h:1"), (" my_listener://[::1]:1/ ", "[::1]:1"), ("::1:9092", "[::1]:9092")]
+        {
+            assert_eq!(text.parse::<Address>().expect(text).to_string(), expected);
         }
     }
 }

@@ -28,7 +28,7 @@ macro_rules! keys {
 
         impl Default for ClientConfig {
             fn default() -> ClientConfig {
-                ClientConfig { $($field: <$kind>::parse($default).expect("the table's own defaults are right"),)* }
+                ClientConfig { $($field: <$kind>::parse($default).expect("valid default"),)* }
             }
         }
 
@@ -129,28 +129,25 @@ pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("enable.auto.commit", "there are no consumer groups yet"),
     ("enable.metrics.push", "there is no telemetry API"),
     ("exclude.internal.topics", "there are no topic patterns yet"),
-    ("group.id", "there are no consumer groups yet: partitions are assigned by hand"),
+    ("group.id", "there are no consumer groups yet: partitions are assigned manually"),
     ("heartbeat.interval.ms", "there are no consumer groups yet"),
     ("interceptor.classes", "there are no Java classes"),
     ("key.deserializer", "keys and values are bytes"),
     ("key.serializer", "keys and values are bytes"),
     ("max.poll.interval.ms", "there are no consumer groups yet"),
-    ("max.poll.records", "records come one by one"),
-    ("metadata.max.idle.ms", "topics once asked for stay known"),
+    ("max.poll.records", "records are returned one at a time"),
+    ("metadata.max.idle.ms", "topic metadata is not evicted"),
     (
         "metadata.recovery.rebootstrap.trigger.ms",
-        "the bootstrap servers are asked whenever no known broker answers",
+        "the bootstrap servers are used whenever no known broker responds",
     ),
-    ("metadata.recovery.strategy", "the bootstrap servers are asked whenever no known broker answers"),
+    ("metadata.recovery.strategy", "the bootstrap servers are used whenever no known broker responds"),
     ("metric.reporters", "there are no Java classes"),
     ("metrics.num.samples", "there are no metrics yet"),
     ("metrics.recording.level", "there are no metrics yet"),
     ("metrics.sample.window.ms", "there are no metrics yet"),
-    (
-        "partitioner.adaptive.partitioning.enable",
-        "partitions without a leader are left out, others share alike",
-    ),
-    ("partitioner.availability.timeout.ms", "partitions without a leader are left out, others share alike"),
+    ("partitioner.adaptive.partitioning.enable", "all partitions that have a leader are used equally"),
+    ("partitioner.availability.timeout.ms", "all partitions that have a leader are used equally"),
     ("receive.buffer.bytes", "the kernel sizes its buffers"),
     ("send.buffer.bytes", "the kernel sizes its buffers"),
     ("session.timeout.ms", "there are no consumer groups yet"),

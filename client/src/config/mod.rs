@@ -2,10 +2,12 @@
 
 mod address;
 mod keys;
-mod properties;
 mod value;
 
 use std::collections::BTreeSet;
+
+use minikafka_model::config::{is_key_like, misspelled_key};
+use minikafka_model::properties;
 
 pub use address::Address;
 pub use keys::{ClientConfig, ConfigKey, KEYS};
@@ -55,13 +57,21 @@ pub(crate) struct Settings {
     given: BTreeSet<String>,
 }
 
-/// What whole families of keys are about that cannot be ignored.
-const NOT_THERE: [(&str, &str); 3] =
-    [("sasl.", "authentication"), ("ssl.", "encryption"), ("transaction", "transactions")];
+/// Key prefixes that request an unsupported feature which would be unsafe to ignore.
+const UNSUPPORTED: [(&str, &str); 7] = [
+    ("sasl.jaas.", "authentication"),
+    ("sasl.mechanism", "authentication"),
+    ("sasl.username", "authentication"),
+    ("ssl.ca.", "encryption"),
+    ("ssl.keystore.location", "encryption"),
+    ("ssl.truststore.location", "encryption"),
+    ("transactional.id", "transactions"),
+];
 
 impl Settings {
     /// Sets one key by its Kafka name.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
+        let key = key.trim();
         match self.config.set_known(key, value.trim()) {
             Some(Ok(())) => {
                 self.given.insert(key.to_owned());
@@ -76,10 +86,10 @@ impl Settings {
 
     fn set_other(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         if key == "security.protocol" {
-            return if value == "PLAINTEXT" {
+            return if value.eq_ignore_ascii_case("PLAINTEXT") {
                 Ok(())
             } else {
-                let problem = "only PLAINTEXT is there so far".to_owned();
+                let problem = "only PLAINTEXT is supported".to_owned();
                 Err(ConfigError::BadValue { key: key.to_owned(), value: value.to_owned(), problem })
             };
         }
@@ -87,15 +97,29 @@ impl Settings {
             tracing::warn!("{key} has no effect here: {reason}");
             return Ok(());
         }
-        if let Some((_, what)) = NOT_THERE.iter().find(|(prefix, _)| key.starts_with(prefix)) {
+        if let Some((_, what)) = UNSUPPORTED.iter().find(|(prefix, _)| key.starts_with(prefix)) {
+            // Java's default values do not request the feature.
+            if matches!(value, "" | "GSSAPI") {
+                return Ok(());
+            }
             return Err(ConfigError::Conflict(format!("{key}: this client has no {what} yet")));
         }
-        Err(ConfigError::UnknownKey { key: key.to_owned(), nearest: nearest(key) })
+        let known = KEYS.iter().map(|key| key.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
+        let nearest = misspelled_key(key, known.chain(["security.protocol", "transactional.id"]));
+        if nearest.is_some() || !is_key_like(key) {
+            return Err(ConfigError::UnknownKey { key: key.to_owned(), nearest: nearest.map(str::to_owned) });
+        }
+        // It may belong to a serializer, a vendor or another Kafka version.
+        tracing::warn!("unknown key {key} (ignored)");
+        Ok(())
     }
 
     /// Takes every `key=value` of a `.properties` file.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<(), ConfigError> {
-        for (line, key, value) in properties::read(path)? {
+        let text = std::fs::File::open(path)
+            .and_then(properties::read_text)
+            .map_err(|error| ConfigError::File(format!("{} cannot be read: {error}", path.display())))?;
+        for (line, key, value) in properties::parse(&text) {
             let named = |error: ConfigError| ConfigError::File(format!("{}:{line}: {error}", path.display()));
             self.set(&key, &value).map_err(named)?;
         }
@@ -109,16 +133,15 @@ impl Settings {
         if config.bootstrap_servers.is_empty() {
             return conflict("bootstrap.servers is missing: at least one host:port is needed".to_owned());
         }
-        for (key, value) in [
-            ("max.in.flight.requests.per.connection", config.max_in_flight),
-            ("batch.size", config.batch_size),
-            ("buffer.memory", config.buffer_memory),
-            ("max.request.size", config.max_request_size),
-            ("fetch.max.bytes", config.fetch_max_bytes),
-            ("max.partition.fetch.bytes", config.max_partition_fetch_bytes),
+        for (key, value, min) in [
+            ("max.in.flight.requests.per.connection", config.max_in_flight, 1),
+            ("batch.size", config.batch_size, 0),
+            ("max.request.size", config.max_request_size, 0),
+            ("fetch.max.bytes", config.fetch_max_bytes, 0),
+            ("max.partition.fetch.bytes", config.max_partition_fetch_bytes, 0),
         ] {
-            if value == 0 || i32::try_from(value).is_err() {
-                let problem = format!("a number from 1 to {} is wanted", i32::MAX);
+            if value < min || i32::try_from(value).is_err() {
+                let problem = format!("expected an integer from {min} to {}", i32::MAX);
                 return Err(ConfigError::BadValue { key: key.to_owned(), value: value.to_string(), problem });
             }
         }
@@ -168,37 +191,11 @@ impl Settings {
             return Ok(());
         };
         if self.given.contains("enable.idempotence") {
-            return Err(ConfigError::Conflict(format!("enable.idempotence=true does not go with {against}")));
+            return Err(ConfigError::Conflict(format!("enable.idempotence=true conflicts with {against}")));
         }
         self.config.enable_idempotence = false;
         Ok(())
     }
-}
-
-/// The known key most like `key`, if it is like it at all.
-fn nearest(key: &str) -> Option<String> {
-    let known = KEYS.iter().map(|key| key.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
-    known
-        .map(|name| (distance(key, name), name))
-        .min()
-        .filter(|(distance, name)| *distance <= 2 + name.len() / 6)
-        .map(|(_, name)| name.to_owned())
-}
-
-/// How many letters must be added, removed or exchanged (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = i;
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(row[j + 1] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
@@ -233,16 +230,16 @@ mod tests {
         assert_eq!(error.to_string(), "unknown key linger.msec; did you mean linger.ms?");
         let error = settings(&[("sasl.mechanism", "PLAIN")]).expect_err("not there");
         assert_eq!(error.to_string(), "sasl.mechanism: this client has no authentication yet");
-        let error = settings(&[("colour", "red")]).expect_err("unknown");
-        assert_eq!(error.to_string(), "unknown key colour");
+        let error = settings(&[("{", "")]).expect_err("unknown");
+        assert_eq!(error.to_string(), "unknown key {");
     }
 
     #[test]
     fn a_bad_value_names_key_value_and_what_is_right() {
         let error = settings(&[("acks", "2")]).expect_err("no such acks");
-        assert_eq!(error.to_string(), "acks=2: one of all, 1, 0 is wanted");
+        assert_eq!(error.to_string(), "acks=2: expected one of all, 1, 0");
         settings(&[("security.protocol", "SSL")]).expect_err("not there");
-        settings(&[("batch.size", "0")]).expect_err("nothing fits");
+        settings(&[("batch.size", "2147483648")]).expect_err("out of range");
     }
 
     #[test]
@@ -287,5 +284,29 @@ mod tests {
             differs,
             [("bootstrap.servers", "localhost:9092".to_owned()), ("linger.ms", "0".to_owned())]
         );
+    }
+
+    #[test]
+    fn foreign_keys_are_ignored_and_misspelled_keys_fail() {
+        for key in ["schema.registry.url", "message.timeout.ms", "ssl.protocol", "port.9092.tcp.addr", "opts"]
+        {
+            assert_eq!(settings(&[(key, "1")]), settings(&[]), "{key}");
+        }
+        for key in ["ack", "akcs", "LINGER_MS", "linger", "security.protocl"] {
+            assert!(
+                matches!(settings(&[(key, "1")]), Err(ConfigError::UnknownKey { nearest: Some(_), .. })),
+                "{key}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_file_may_use_java_syntax_and_a_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().expect("temporary file");
+        let bytes = b"\xef\xbb\xbfacks 1\r\n# caf\xe9\r\nbootstrap.servers=PLAINTEXT\\://localhost\\:9092/";
+        std::fs::write(file.path(), bytes).expect("written");
+        let mut read = Settings::default();
+        read.read(file.path()).expect("valid");
+        assert_eq!(read.finish(), settings(&[("acks", "1")]));
     }
 }

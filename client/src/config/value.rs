@@ -30,7 +30,7 @@ impl Value for bool {
         match text.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ => Err("true or false is wanted".to_owned()),
+            _ => Err("expected true or false".to_owned()),
         }
     }
 
@@ -42,7 +42,7 @@ impl Value for bool {
 macro_rules! whole_number {
     ($($kind:ty),*) => { $(impl Value for $kind {
         fn parse(text: &str) -> Result<$kind, String> {
-            text.parse().map_err(|_| format!("a whole number from 0 to {} is wanted", <$kind>::MAX))
+            text.parse().map_err(|_| format!("expected an integer from 0 to {}", <$kind>::MAX))
         }
 
         fn show(&self) -> String {
@@ -63,9 +63,10 @@ impl Value for Duration {
             "h" => 3_600_000,
             other => return Err(format!("the unit {other} is not one of ms, s, m, h")),
         };
-        let number: u64 = digits.trim().parse().map_err(|_| {
-            "milliseconds, or a number with one of the units ms, s, m, h, are wanted".to_owned()
-        })?;
+        let number: u64 = digits
+            .trim()
+            .parse()
+            .map_err(|_| "expected milliseconds, or a number with the unit ms, s, m or h".to_owned())?;
         number.checked_mul(millis_per_unit).map(Duration::from_millis).ok_or_else(|| "too long".to_owned())
     }
 
@@ -105,7 +106,7 @@ macro_rules! choice {
             fn parse(text: &str) -> Result<$name, String> {
                 match text.to_ascii_lowercase().as_str() {
                     $($first $(| $other)* => Ok($name::$variant),)*
-                    _ => Err(format!("one of {} is wanted", [$($first),*].join(", "))),
+                    _ => Err(format!("expected one of {}", [$($first),*].join(", "))),
                 }
             }
 

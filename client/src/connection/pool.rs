@@ -8,7 +8,7 @@ use std::time::Duration;
 use minikafka_model::BrokerId;
 use tokio::time::Instant;
 
-use super::Connection;
+use super::actor::Connection;
 use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
 use crate::error::Error;

@@ -8,12 +8,24 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, 
 use minikafka_wire::fetch::{FetchResponse, PartitionResponse};
 use tokio::time::Instant;
 
-use super::Handed;
-use super::fetcher::{Fetcher, Wanted};
+use super::handler::{Handed, ResponseHandler};
 use super::positions::{Place, Position};
 use super::walk::{Aborted, Fetched};
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
 use crate::metadata::{LeaderHint, broker_from_wire, node};
+
+/// One partition in a request, as it was when it was asked for.
+#[derive(Debug, Clone)]
+pub(super) struct Wanted {
+    pub(super) place: Place,
+    pub(super) generation: u64,
+    pub(super) request: u64,
+    pub(super) at: Offset,
+    pub(super) leader_epoch: Option<LeaderEpoch>,
+    pub(super) topic_id: Option<TopicId>,
+    /// A replica that is not the leader was asked.
+    pub(super) near: bool,
+}
 
 /// One partition of an answer.
 #[derive(Debug)]
@@ -91,7 +103,7 @@ impl Answered {
     }
 }
 
-impl Fetcher {
+impl ResponseHandler {
     /// Takes the end of a fetch; what the application is handed.
     pub(super) fn fetched(
         &mut self,

@@ -5,22 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, Uuid};
+use minikafka_model::{BrokerId, Uuid};
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::Handed;
-use super::answer::Answered;
-use super::positions::{MAX_BUFFERED, Place, Position, Positions, Start};
+use super::answer::{Answered, Wanted};
+use super::handler::{Handed, ResponseHandler};
+use super::positions::{MAX_BUFFERED, Place, Position, Positions};
 use super::validate::{self, Checked};
 use crate::backoff::Backoff;
-use crate::client::{Shared, known_topic};
-use crate::config::OffsetReset;
 use crate::connection::OwnLane;
 use crate::error::Error;
 use crate::metadata::{ClusterView, Interest};
+use crate::shared::{Shared, known_topic};
 
 /// First version of Fetch that names topics by id.
 const FIRST_WITH_IDS: i16 = 13;
@@ -29,19 +28,6 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// Ended requests that wait to be looked at.
 const MAX_ENDED: usize = 256;
 
-/// One partition in a request, as it was when it was asked for.
-#[derive(Debug, Clone)]
-pub(super) struct Wanted {
-    pub(super) place: Place,
-    pub(super) generation: u64,
-    pub(super) request: u64,
-    pub(super) at: Offset,
-    pub(super) leader_epoch: Option<LeaderEpoch>,
-    pub(super) topic_id: Option<TopicId>,
-    /// A replica that is not the leader was asked.
-    pub(super) near: bool,
-}
-
 /// A request of this task that has ended.
 pub(super) enum Ended {
     Fetch(BrokerId, Vec<Wanted>, Result<Answered, Error>),
@@ -49,15 +35,14 @@ pub(super) enum Ended {
 }
 
 pub(super) struct Fetcher {
-    pub(super) shared: Arc<Shared>,
-    pub(super) positions: Positions,
-    pub(super) out: mpsc::Sender<Handed>,
+    shared: Arc<Shared>,
+    out: mpsc::Sender<Handed>,
     ended: mpsc::Receiver<Ended>,
     ended_to: mpsc::Sender<Ended>,
     /// Brokers at which a fetch is under way.
     asked: BTreeSet<BrokerId>,
     lane: Arc<OwnLane>,
-    pub(super) backoff: Backoff,
+    handler: ResponseHandler,
 }
 
 impl Fetcher {
@@ -65,12 +50,13 @@ impl Fetcher {
         let (ended_to, ended) = mpsc::channel(MAX_ENDED);
         let backoff = Backoff::new(shared.config.retry_backoff, shared.config.retry_backoff_max);
         let lane = shared.pool.own_lane();
-        Fetcher { shared, positions, out, ended, ended_to, asked: BTreeSet::new(), lane, backoff }
+        let handler = ResponseHandler { shared: shared.clone(), positions, backoff };
+        Fetcher { shared, out, ended, ended_to, asked: BTreeSet::new(), lane, handler }
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut known = self.shared.keeper.subscribe();
-        let positions = self.positions.clone();
+        let positions = self.handler.positions.clone();
         loop {
             let wake_at = self.ask();
             let timer = async {
@@ -103,7 +89,7 @@ impl Fetcher {
         let now = Instant::now();
         let mut wake_at: Option<Instant> = None;
         let mut fetches: BTreeMap<BrokerId, Vec<Wanted>> = BTreeMap::new();
-        let positions = self.positions.clone();
+        let positions = self.handler.positions.clone();
         let mut table = positions.table();
         let mut refresh = false;
         for (place, position) in &mut table.partitions {
@@ -172,7 +158,7 @@ impl Fetcher {
 
     /// A topic that certainly does not exist is told; a missing leader is waited for.
     fn without_leader(&self, place: &Place, position: &mut Position, view: &ClusterView, now: Instant) {
-        position.not_before = Some(now + self.backoff.pause(0));
+        position.not_before = Some(now + self.handler.backoff.pause(0));
         let missing = match known_topic(view, &place.0) {
             Ok(topic) if topic.partitions.contains_key(&place.1) => None,
             Ok(_) => crate::error::BrokerError::from_wire(
@@ -183,7 +169,7 @@ impl Fetcher {
             Err(why) => why,
         };
         if let Some(error) = missing {
-            position.not_before = Some(now + self.backoff.pause(u32::MAX));
+            position.not_before = Some(now + self.handler.backoff.pause(u32::MAX));
             // Where the application does not read, it need not hear it twice.
             let _ = self.out.try_send(Handed::Trouble(error));
         }
@@ -193,18 +179,9 @@ impl Fetcher {
         match ended {
             Ended::Fetch(broker, wanted, answer) => {
                 self.asked.remove(&broker);
-                self.fetched(broker, wanted, answer)
+                self.handler.fetched(broker, wanted, answer)
             }
-            Ended::Check(checked) => self.checked(checked),
-        }
-    }
-
-    /// Where to go when the position does not exist; `None` leaves that to the application.
-    pub(super) fn reset(&self) -> Option<Start> {
-        match self.shared.config.auto_offset_reset {
-            OffsetReset::Earliest => Some(Start::Earliest),
-            OffsetReset::Latest => Some(Start::Latest),
-            OffsetReset::None => None,
+            Ended::Check(checked) => self.handler.checked(checked),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod answer;
 mod fetcher;
+mod handler;
 mod positions;
 mod validate;
 mod walk;
@@ -20,9 +21,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub use positions::{Positions, Start};
 pub use walk::ConsumerRecord;
 
-use crate::client::Shared;
 use crate::error::Error;
+use crate::shared::Shared;
 use fetcher::Fetcher;
+use handler::Handed;
 use walk::{Fetched, Step};
 
 /// Answers that wait to be read, over all partitions (each of which has a bound of its own).
@@ -68,13 +70,6 @@ impl ConsumerBuilder {
         tokio::spawn(fetcher.run(stop.clone()));
         Consumer { positions: self.positions, waiting: receiver, current: None, _stop: stop.drop_guard() }
     }
-}
-
-/// What the fetching task hands over.
-#[derive(Debug)]
-enum Handed {
-    Records(Box<Fetched>),
-    Trouble(Error),
 }
 
 /// A stream of records. Records of one partition come in the order of their offsets; partitions take turns, answer by answer.

@@ -3,13 +3,12 @@
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-use super::Handed;
-use super::fetcher::Fetcher;
+use super::handler::{Handed, ResponseHandler};
 use super::positions::{Place, Position, Start};
 use crate::admin::{EpochEnd, FoundOffset, OffsetSpec, ask_epoch_ends, ask_offsets};
-use crate::client::Shared;
 use crate::connection::Lane;
 use crate::error::Error;
+use crate::shared::Shared;
 
 /// Whether a position was not yet checked against this leader epoch. Nothing is to check before a record was read, or where the broker
 /// tells no epochs.
@@ -101,7 +100,7 @@ impl Job {
     }
 }
 
-impl Fetcher {
+impl ResponseHandler {
     /// Takes the end of a lookup or a check; what the application is handed.
     pub(super) fn checked(&mut self, checked: Checked) -> Vec<Handed> {
         let Checked { place, generation, request, leader_epoch, found } = checked;

@@ -284,9 +284,6 @@ async fn patiently(
 }
 
 fn shuffled<T>(mut list: Vec<T>) -> Vec<T> {
-    for i in (1..list.len()).rev() {
-        let j = rand::random_range(0..=i);
-        list.swap(i, j);
-    }
+    fastrand::shuffle(&mut list);
     list
 }

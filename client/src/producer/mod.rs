@@ -10,12 +10,13 @@ mod record;
 mod rules;
 mod sender;
 mod settle;
+mod state;
 mod worker;
 
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{PartitionIndex, WallMs};
@@ -29,15 +30,16 @@ pub use ledger::CloseReport;
 pub use partitioner::{murmur2, partition_of_key};
 pub use record::Record;
 
-use crate::client::{Shared, known_topic};
 use crate::config::Acks;
 use crate::error::Error;
 use crate::metadata::{ClusterView, Interest, TopicView};
+use crate::shared::{Shared, known_topic};
 use ledger::Ledger;
 use partitioner::Sticky;
 use promise::{Promise, Promises};
 use rules::Rules;
 use sender::Sender;
+use state::Core;
 
 /// Why a record was not taken. Nothing was sent.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -129,39 +131,6 @@ impl EnqueueError {
     }
 }
 
-/// What the handles and the sender share.
-pub(crate) struct Core {
-    shared: Arc<Shared>,
-    rules: Rules,
-    ledger: Mutex<Ledger>,
-    /// One permit for each free byte of `buffer.memory`.
-    memory: Semaphore,
-    /// Something new for the sender.
-    wake: Notify,
-    /// A batch has its verdict.
-    resolved: Notify,
-    /// Callers that wait for memory.
-    short: std::sync::atomic::AtomicUsize,
-    promises: Promises,
-    closing: CancellationToken,
-}
-
-impl Core {
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn release(&self, bytes: usize) {
-        if bytes > 0 {
-            self.memory.add_permits(bytes);
-        }
-    }
-
-    fn is_short_of_memory(&self) -> bool {
-        self.short.load(std::sync::atomic::Ordering::Relaxed) > 0
-    }
-}
-
 /// Writes records. Clones share everything.
 ///
 /// When the last one is dropped, what was taken is still sent at once and has its verdict, as long as the runtime runs;
@@ -180,7 +149,7 @@ impl Producer {
     pub(crate) fn start(shared: Arc<Shared>) -> Producer {
         let rules = Rules::of(&shared.config);
         let core = Arc::new(Core {
-            memory: Semaphore::new(shared.config.buffer_memory),
+            memory: Semaphore::new(shared.config.buffer_memory.min(Semaphore::MAX_PERMITS)),
             ledger: Mutex::new(Ledger::new(rules)),
             rules,
             wake: Notify::new(),
@@ -424,7 +393,7 @@ impl Producer {
             return Ok(partition_of_key(key, i32::try_from(count).unwrap_or(i32::MAX)));
         }
         let mut sticky = self.sticky.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(sticky.choose(topic, size, config.batch_size, |below| rand::random_range(0..below)))
+        Ok(sticky.choose(topic, size, config.batch_size, |below| fastrand::usize(0..below)))
     }
 }
 

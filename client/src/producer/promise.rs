@@ -7,8 +7,8 @@ use std::time::Duration;
 use minikafka_model::PartitionIndex;
 use tokio::time::Instant;
 
-use crate::client::Shared;
 use crate::error::Error;
+use crate::shared::Shared;
 
 /// The promise of one topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::Core;
 use super::ledger::{Identity, Job, Plan};
+use super::state::Core;
 use super::worker::{self, Report};
 use crate::connection::OwnLane;
 use crate::error::{BrokerError, Error};

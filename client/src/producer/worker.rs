@@ -13,11 +13,11 @@ use super::batch::Batch;
 use super::ledger::Job;
 use super::rules::Rules;
 use super::settle::{Done, Told};
-use crate::client::Shared;
 use crate::config::Acks;
 use crate::connection::{Connection, OwnLane};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{LeaderHint, broker_from_wire, node};
+use crate::shared::Shared;
 
 /// First version of Produce that names topics by id.
 const FIRST_WITH_IDS: i16 = 13;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::effect::{Scope, setting_warning};
 use super::key::BadValue;
 use super::resolved::{Resolved, Value};
+use super::syntax::{is_key_like, misspelled_key};
 use super::topic_keys::SYNONYMS;
 use super::{broker_key, broker_keys, topic_key, topic_keys};
 
@@ -151,7 +152,7 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
             *known = Value::given(value.trim().to_owned(), source);
         }
     }
-    let resolved = Resolved::new(values);
+    let mut resolved = Resolved::new(values);
     for (key, value) in resolved.entries().filter(|(key, _)| resolved.is_given(key.name)) {
         notes.extend(warning(key.name, value.text().unwrap_or_default(), value.source()));
     }
@@ -163,6 +164,10 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
         )));
     }
     if problems.is_empty() {
+        if let Some(voter) = resolved.implied_sole_voter() {
+            let source = resolved.source("controller.quorum.bootstrap.servers").clone();
+            resolved.set("controller.quorum.voters", Value::given(voter.to_string(), source));
+        }
         problems.extend(resolved.conflicts().into_iter().map(Problem::Conflict));
     }
     Resolution { resolved, problems, notes }
@@ -182,8 +187,8 @@ fn takes_precedence(source: &Source, than: &Source) -> bool {
     rank(source) >= rank(than)
 }
 
-/// Reports an unknown key. In the environment it is only a warning, because the variable may be meant for
-/// another program.
+/// Reports an unknown key. A likely mistake is an error. Any other key may belong to a vendor or an older
+/// Kafka, and an environment variable to another program, so these only cause a warning.
 fn unknown(key: String, source: Source, problems: &mut Vec<Problem>, notes: &mut Vec<Note>) {
     let hint = match topic_key(&key) {
         Some(_) => {
@@ -194,39 +199,19 @@ fn unknown(key: String, source: Source, problems: &mut Vec<Problem>, notes: &mut
         }
         None => nearest_key(&key).map(|nearest| format!("did you mean {nearest}?")),
     };
+    let is_mistake = hint.is_some() || key.starts_with("minikafka.") || !is_key_like(&key);
+    let is_error = is_mistake && !matches!(source, Source::Environment { .. });
     let problem = Problem::UnknownKey { key, source, hint };
-    match &problem {
-        Problem::UnknownKey { source: Source::Environment { .. }, .. } => {
-            notes.push(Note(format!("{problem} (ignored)")));
-        }
-        _ => problems.push(problem),
+    if is_error {
+        problems.push(problem);
+    } else {
+        notes.push(Note(format!("{problem} (ignored)")));
     }
 }
 
 /// Returns the broker or topic key with the most similar name, if any is close.
 pub fn nearest_key(name: &str) -> Option<&'static str> {
-    broker_keys()
-        .chain(topic_keys())
-        .map(|key| (distance(name, key.name), key.name))
-        .min()
-        .filter(|(distance, known)| *distance <= 2 + known.len() / 8)
-        .map(|(_, known)| known)
-}
-
-/// The Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = i;
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(row[j + 1] + 1);
-        }
-    }
-    row[b.len()]
+    misspelled_key(name, broker_keys().chain(topic_keys()).map(|key| key.name))
 }
 
 #[cfg(test)]
@@ -310,5 +295,17 @@ mod tests {
             "{:?}",
             found.problems
         );
+    }
+
+    #[test]
+    fn foreign_keys_warn_and_misspelled_keys_fail() {
+        for key in ["inter.broker.protocol.version", "zookeeper.connect", "confluent.license", "port"] {
+            let found = given(&[(key, "1", file(2))]);
+            assert_eq!(found.problems, []);
+            assert_eq!(found.notes, [Note(format!("b.properties:2: unknown key {key} (ignored)"))]);
+        }
+        for key in ["log.dris", "NUM_PARTITIONS", "replica.lag.time.max", "minikafka.other", "{", ""] {
+            assert_eq!(given(&[(key, "1", file(2))]).problems.len(), 1, "{key}");
+        }
     }
 }

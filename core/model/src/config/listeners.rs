@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::resolved::Resolved;
+use super::syntax::split_address;
 use crate::ControllerId;
 
 /// The roles of a process (`process.roles`).
@@ -69,14 +70,8 @@ fn same_address(listeners: &[Listener]) -> Option<String> {
 }
 
 fn address(text: &str) -> Result<(String, u16), String> {
-    let wrong = || format!("{text} is not host:port");
-    let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
-    let host = match host.strip_prefix('[') {
-        Some(rest) => rest.strip_suffix(']').ok_or_else(wrong)?,
-        None if host.contains(':') => return Err(format!("{text}: an IPv6 address needs brackets")),
-        None => host,
-    };
-    Ok((host.to_owned(), port.parse().map_err(|_| wrong())?))
+    let (host, port) = split_address(text).ok_or_else(|| format!("{text} is not host:port"))?;
+    Ok((host.to_owned(), port))
 }
 
 fn listener(text: &str) -> Result<Listener, String> {
@@ -144,6 +139,28 @@ impl Resolved {
         let named = |text: String| format!("controller.quorum.bootstrap.servers: {text}");
         let servers = self.list("controller.quorum.bootstrap.servers");
         servers.into_iter().map(address).collect::<Result<_, _>>().map_err(named)
+    }
+
+    /// Returns this controller as the sole voter if no voters are set and the only bootstrap server is its own
+    /// listener, as in Kafka 4's sample configuration. A controller that points at another node must not form
+    /// a quorum of its own.
+    pub(super) fn implied_sole_voter(&self) -> Option<Voter> {
+        if !self.roles().controller || !self.voters().ok()?.is_empty() {
+            return None;
+        }
+        let [(host, port)] = <[_; 1]>::try_from(self.bootstrap_controllers().ok()?).ok()?;
+        let names = self.controller_listeners();
+        let advertised = self.advertised_listeners().ok()?;
+        let is_loopback = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
+        let is_host = |own: &str| own.eq_ignore_ascii_case(&host) || (is_loopback(own) && is_loopback(&host));
+        let is_this_machine = is_loopback(&host) || advertised.iter().any(|own| is_host(&own.host));
+        let is_own = self.listeners().ok()?.iter().chain(&advertised).any(|own| {
+            let is_wildcard = matches!(own.host.as_str(), "" | "0.0.0.0" | "::");
+            names.contains(&own.name)
+                && own.port == port
+                && (is_host(&own.host) || (is_wildcard && is_this_machine))
+        });
+        is_own.then_some(Voter { id: ControllerId(self.node_id()?), host, port })
     }
 
     /// The name of the listener that brokers use among themselves: `inter.broker.listener.name`, else
@@ -334,7 +351,10 @@ impl Resolved {
         let is_voter = own.is_some_and(|own| ids.contains(&own));
         let shown = own.map_or_else(String::new, |own| own.to_string());
         if roles.controller && !is_voter {
-            found.push(format!("controller.quorum.voters does not name this controller, node.id {shown}"));
+            found.push(format!(
+                "controller.quorum.voters does not name this controller, node.id {shown}; list every \
+                 controller there as id@host:port"
+            ));
         }
         if roles.broker && !roles.controller && is_voter {
             found.push(format!(
@@ -463,5 +483,28 @@ mod tests {
         let (_, problems) = resolved(&[]);
         let text = problems.join("; ");
         assert!(text.contains("process.roles") && text.contains("node.id"), "{text}");
+    }
+
+    #[test]
+    fn a_controller_that_bootstraps_from_itself_is_the_sole_voter() {
+        for (servers, expected) in [
+            ("localhost:9093", Some("1@localhost:9093")),
+            ("CONTROLLER://127.0.0.1:9093/", Some("1@127.0.0.1:9093")),
+            ("one:9093", Some("1@one:9093")),
+            ("two:9093", None),
+            ("localhost:9094", None),
+            ("one:9093,two:9093", None),
+        ] {
+            let (resolved, problems) = resolved(&[
+                ("process.roles", "broker,controller"),
+                ("node.id", "1"),
+                ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+                ("advertised.listeners", "PLAINTEXT://one:9092/"),
+                ("controller.listener.names", "CONTROLLER"),
+                ("controller.quorum.bootstrap.servers", servers),
+            ]);
+            assert_eq!(resolved.text("controller.quorum.voters"), expected);
+            assert_eq!(problems.is_empty(), expected.is_some(), "{servers}: {problems:?}");
+        }
     }
 }

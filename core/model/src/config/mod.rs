@@ -11,6 +11,7 @@ mod key;
 mod layers;
 mod listeners;
 mod resolved;
+mod syntax;
 mod topic;
 mod topic_keys;
 
@@ -21,6 +22,7 @@ pub use key::{BadValue, Check, KeyDef, Kind, Update};
 pub use layers::{Given, Note, Problem, Resolution, Source, nearest_key, resolve};
 pub use listeners::{Listener, Roles, Voter};
 pub use resolved::{Resolved, Value};
+pub use syntax::{is_key_like, misspelled_key, split_address};
 pub use topic::{ConfigSource, Dynamic, Synonym, TopicRefusal, TopicValue, check_topic};
 
 /// Returns the broker and controller keys: Kafka's, then minikafka's, each sorted by name.

@@ -48,6 +48,10 @@ impl Resolved {
         Resolved { values }
     }
 
+    pub(super) fn set(&mut self, key: &'static str, value: Value) {
+        self.values.insert(key, value);
+    }
+
     fn value(&self, key: &str) -> &Value {
         self.values.get(key).unwrap_or_else(|| panic!("{key} is not in the table of keys"))
     }

@@ -1,0 +1,101 @@
+//! The configuration, connections and metadata that the producer, consumer and admin client share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_model::{BrokerId, PartitionIndex};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::config::ClientConfig;
+use crate::connection::{Connection, Lane, Pool};
+use crate::error::{BrokerError, Error};
+use crate::metadata::{Broker, ClusterView, Interest, Keeper, PartitionView};
+
+/// What every part of a client holds.
+pub(crate) struct Shared {
+    pub(crate) config: Arc<ClientConfig>,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) keeper: Arc<Keeper>,
+    _stop_on_drop: DropGuard,
+}
+
+impl Shared {
+    /// Spawns the metadata task, which stops when the returned value is dropped.
+    pub(crate) fn start(config: Arc<ClientConfig>) -> Shared {
+        let pool = Arc::new(Pool::new(config.clone()));
+        let keeper = Keeper::new(config.clone(), pool.clone());
+        let stop = CancellationToken::new();
+        tokio::spawn(keeper.clone().keep(stop.clone()));
+        let guard = stop.drop_guard();
+        Shared { config, pool, keeper, _stop_on_drop: guard }
+    }
+
+    /// Connects to a broker by id, as the picture of the cluster has it.
+    pub(crate) async fn broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
+        let view = self.keeper.view();
+        let broker = view.brokers.get(&id).ok_or_else(|| gone(id))?;
+        self.pool.broker(id, &broker.address, lane).await
+    }
+
+    /// Connects to a broker by id, looking for it in fresh pictures of the cluster if it is not known. Callers that are patient try
+    /// again.
+    pub(crate) async fn find_broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
+        let broker = self
+            .keeper
+            .find(
+                || format!("finding broker {id}"),
+                LOOK,
+                |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(gone(id))),
+            )
+            .await?;
+        self.pool.broker(id, &broker.address, lane).await
+    }
+
+    /// Waits for the leader of a partition.
+    pub(crate) async fn leader(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        within: Duration,
+    ) -> Result<(Broker, PartitionView), Error> {
+        self.keeper.want(topic, Interest::Look);
+        let what = || format!("finding the leader of {topic}-{partition}");
+        self.keeper
+            .find(what, within, |view| {
+                known_topic(view, topic)?;
+                let found = view.partition(topic, partition).ok_or_else(|| {
+                    let error = BrokerError::from_wire(3, None);
+                    error.map(|error| Error::broker(format!("partition {topic}-{partition}"), error))
+                })?;
+                let broker = view.leader(topic, partition).ok_or_else(|| {
+                    let error = BrokerError::from_wire(5, None);
+                    error.map(|error| Error::broker(format!("partition {topic}-{partition}"), error))
+                })?;
+                Ok((broker.clone(), found.clone()))
+            })
+            .await
+    }
+}
+
+/// How long a broker is looked for at a time.
+const LOOK: Duration = Duration::from_secs(1);
+
+fn gone(id: BrokerId) -> Error {
+    let message = Some(format!("broker {id} is not in the metadata"));
+    let error = BrokerError::from_wire(minikafka_model::ErrorCode::BrokerNotAvailable.code(), message);
+    Error::broker("connecting", error.expect("not zero"))
+}
+
+/// The topic, or why there is none (`None`: it was not asked for yet).
+pub(crate) fn known_topic<'a>(
+    view: &'a ClusterView,
+    topic: &str,
+) -> Result<&'a crate::metadata::TopicView, Option<Error>> {
+    let found = view.topics.get(topic).ok_or(None)?;
+    match found.error {
+        None if !found.partitions.is_empty() => Ok(found),
+        None => Err(None),
+        Some(code) => Err(BrokerError::from_wire(code.code(), None)
+            .map(|error| Error::broker(format!("topic {topic}"), error))),
+    }
+}

@@ -1,0 +1,45 @@
+//! Rules for key names and addresses that client and server configuration share.
+
+use core::net::Ipv6Addr;
+
+/// Whether `name` could be a key of some program, as opposed to a line of JSON, XML or other text.
+pub fn is_key_like(name: &str) -> bool {
+    name.starts_with(char::is_alphanumeric) && name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c))
+}
+
+/// Returns the known key that `name` most likely misspells.
+///
+/// Case, the choice of separator and a missing `.ms` are ignored. Only a few edits are allowed, because keys
+/// of vendors and of older Kafka versions resemble current ones.
+pub fn misspelled_key<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let name = name.to_lowercase().replace(['_', '-'], ".");
+    let candidates = known.into_iter().filter_map(|key| {
+        if key.strip_suffix(".ms") == Some(&name) {
+            return Some((1, key));
+        }
+        let allowed = match key.len() {
+            ..6 => 1,
+            6..24 => 2,
+            _ => 3,
+        };
+        let distance = (name.len() <= 2 * key.len()).then(|| strsim::osa_distance(&name, key))?;
+        (distance <= allowed).then_some((distance, key))
+    });
+    candidates.min().map(|(_, key)| key)
+}
+
+/// Splits `[scheme://]host:port[/]` into host and port. The host may be empty.
+///
+/// As in Kafka, the scheme is ignored and the brackets around an IPv6 address are optional.
+pub fn split_address(text: &str) -> Option<(&str, u16)> {
+    let text = text
+        .split_once("://")
+        .map_or(text, |(scheme, rest)| if is_key_like(scheme.trim()) { rest } else { text });
+    let (host, port) = text.trim().trim_end_matches('/').rsplit_once(':')?;
+    let host = match host.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']')?,
+        None if host.contains(':') && host.parse::<Ipv6Addr>().is_err() => return None,
+        None => host,
+    };
+    Some((host, port.parse().ok()?))
+}
