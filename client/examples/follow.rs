@@ -1,9 +1,9 @@
-//! Reads a topic's first partition from its beginning and goes on, saying how far behind it is and which replica it reads from:
+//! Follows partition 0 of a topic from the beginning and prints the lag and the replica being read:
 //!
 //!     cargo run -p minikafka-client --example follow -- orders 127.0.0.1:9092 rack-b
 //!
-//! With a rack it reads from a replica there, if the cluster names one (Apache Kafka does with `replica.selector.class`). After an
-//! unclean election it says which records it has read that are no more.
+//! With a rack, it reads from a replica in that rack if the leader selects one (in Apache Kafka, with
+//! `replica.selector.class`). After an unclean election it reports the truncation.
 
 use futures::StreamExt;
 use minikafka_client::{Client, Error, Start};
@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 let behind = positions.lag(&topic, 0).unwrap_or(0);
                 println!("{}: {value} (from {from}, {behind} more)", record.offset);
             }
-            // It goes on at the point of truncation.
+            // The consumer resumes at the truncation point.
             Err(lost @ Error::LogTruncation { .. }) => println!("{lost}"),
             Err(error) => return Err(error.into()),
         }

@@ -18,8 +18,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 }
             }
         }
-        // Many clusters make a topic when it is first written to.
-        Err(error) => println!("no topic was made: {error}"),
+        // Many clusters create a topic on the first write.
+        Err(error) => println!("cannot create the topic: {error}"),
     }
 
     let producer = client.producer();

@@ -1,4 +1,4 @@
-//! Writes one record to a topic, waits five seconds at most, and says what became of it, attempt by attempt:
+//! Writes one record with a timeout of five seconds and prints the outcome of each attempt:
 //!
 //!     cargo run -p minikafka-client --example why -- orders 127.0.0.1:9092
 //!
@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .set("require.min.insync.replicas", "2")?
         .build()?;
 
-    // Refused before anything is sent: the topic is not there, or promises less than two copies.
+    // Fails before sending if the topic is missing or guarantees fewer than two copies.
     let delivery = client.producer().send(Record::to(topic).key("why").value("?")).await?;
     let error = match delivery.await {
         Ok(stored) => {
@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let outcome = match &attempt.outcome {
             AttemptOutcome::Refused { error, .. } => format!("refused: {error}"),
             AttemptOutcome::NoAnswer(error) => format!("did not answer: {error}"),
-            AttemptOutcome::NotSent(error) => format!("could not be asked: {error}"),
+            AttemptOutcome::NotSent(error) => format!("was not reached: {error}"),
             AttemptOutcome::NoLeader => "the partition had no leader".to_owned(),
         };
         println!("  {broker}: {outcome}");
@@ -42,7 +42,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "the record {}",
         match error.persisted() {
             Persisted::No => "was certainly not stored",
-            Persisted::Maybe => "may have been stored all the same",
+            Persisted::Maybe => "may have been stored",
         }
     );
     Ok(())

@@ -1,13 +1,13 @@
-//! Pauses that double from try to try, with a fifth of chance in them, so that clients do not come back in step.
+//! Exponential backoff, with jitter so that clients do not retry at the same time.
 
 use std::time::Duration;
 
-/// How far a pause strays from its nominal length, as in the Java client.
+/// The relative jitter, as in the Java client.
 const JITTER: f64 = 0.2;
-/// Doublings after which every limit is reached.
-const MOST_DOUBLINGS: u32 = 20;
+/// Caps the exponent to avoid overflow.
+const MAX_DOUBLINGS: u32 = 20;
 
-/// A first pause and a longest one.
+/// An initial and a maximum delay.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Backoff {
     first: Duration,
@@ -19,9 +19,9 @@ impl Backoff {
         Backoff { first, most: most.max(first) }
     }
 
-    /// The pause after `failures` earlier failures (0 for the first).
+    /// Returns the delay after `failures` earlier failures (0 for the first).
     pub(crate) fn pause(self, failures: u32) -> Duration {
-        let nominal = self.first.saturating_mul(1 << failures.min(MOST_DOUBLINGS)).min(self.most);
+        let nominal = self.first.saturating_mul(1 << failures.min(MAX_DOUBLINGS)).min(self.most);
         let stray = 1.0 + JITTER * (2.0 * fastrand::f64() - 1.0);
         nominal.mul_f64(stray)
     }

@@ -1,4 +1,4 @@
-//! The client: configuration, connections and metadata that producer, consumer and admin share.
+//! The client and its builder.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::metadata::ClusterView;
 use crate::producer::Producer;
 use crate::shared::Shared;
 
-/// A client of one cluster. Clones share connections and metadata; the last one closes them.
+/// A client of one cluster. Clones share connections and metadata; dropping the last closes them.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -30,7 +30,7 @@ pub struct Client {
     shared: Arc<Shared>,
 }
 
-/// Collects settings by typed methods or by Kafka's names.
+/// Configures a [`Client`].
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct ClientBuilder {
@@ -39,35 +39,37 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// `bootstrap.servers`: `host:port`, with commas between. A wrong address is told by [`ClientBuilder::build`].
+    /// Sets `bootstrap.servers`, a comma-separated list of `host:port`. An invalid address is reported by
+    /// [`ClientBuilder::build`].
     pub fn bootstrap(self, servers: impl AsRef<str>) -> ClientBuilder {
-        self.keep("bootstrap.servers", servers.as_ref())
+        self.set_deferred("bootstrap.servers", servers.as_ref())
     }
 
-    /// `client.id`: how this client names itself to brokers.
+    /// Sets `client.id`, which identifies this client to brokers.
     pub fn client_id(self, id: impl AsRef<str>) -> ClientBuilder {
-        self.keep("client.id", id.as_ref())
+        self.set_deferred("client.id", id.as_ref())
     }
 
-    /// Any key by Kafka's name.
+    /// Sets a key by its Kafka name. A key that resembles no known key is ignored with a warning.
     ///
     /// # Errors
-    /// A key that is not known (with the nearest one that is), a value that it does not take.
+    /// The key is misspelled or requests an unsupported feature, or the value is invalid.
     pub fn set(mut self, key: &str, value: impl AsRef<str>) -> Result<ClientBuilder, ConfigError> {
         self.settings.set(key, value.as_ref())?;
         Ok(self)
     }
 
-    /// Every key of a `.properties` file.
+    /// Loads settings from a Java `.properties` file in UTF-8, UTF-16 or Latin-1.
     ///
     /// # Errors
-    /// A file that cannot be read; a line that is wrong, with its number.
+    /// The file cannot be read, or a setting is invalid. The error includes the line number.
     pub fn from_properties(mut self, path: impl AsRef<Path>) -> Result<ClientBuilder, ConfigError> {
         self.settings.read(path.as_ref())?;
         Ok(self)
     }
 
-    /// Keys of the environment: with the prefix `KAFKA_`, `KAFKA_LINGER_MS=2` is `linger.ms=2`. Empty variables are left out.
+    /// Loads settings from the environment. With the prefix `KAFKA_`, `KAFKA_LINGER_MS=2` sets `linger.ms=2`.
+    /// Empty variables are skipped.
     ///
     /// # Errors
     /// As [`ClientBuilder::set`], naming the variable.
@@ -86,11 +88,11 @@ impl ClientBuilder {
         Ok(self)
     }
 
-    /// The client. Nothing is connected yet: the first call connects. Must be called inside a tokio runtime, which then runs the
-    /// client's tasks.
+    /// Builds the client, which connects on first use. Must be called inside the tokio runtime that will run
+    /// its background tasks.
     ///
     /// # Errors
-    /// Settings that are missing or do not go together.
+    /// Settings are missing, invalid or in conflict.
     pub fn build(self) -> Result<Client, ConfigError> {
         if let Some(problem) = self.problem {
             return Err(problem);
@@ -99,7 +101,7 @@ impl ClientBuilder {
         Ok(Client { shared: Arc::new(Shared::start(config)) })
     }
 
-    fn keep(mut self, key: &str, value: &str) -> ClientBuilder {
+    fn set_deferred(mut self, key: &str, value: &str) -> ClientBuilder {
         if let Err(problem) = self.settings.set(key, value) {
             self.problem.get_or_insert(problem);
         }
@@ -108,47 +110,47 @@ impl ClientBuilder {
 }
 
 impl Client {
-    /// Begins to configure a client.
+    /// Returns a builder with the default settings.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// The configuration in force.
+    /// Returns the effective configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.shared.config
     }
 
-    /// Tries every bootstrap server once, so that a cluster that is not there is told at once.
+    /// Connects now, trying each bootstrap server once, to detect an unreachable cluster early.
     ///
     /// # Errors
     /// [`Error::Unreachable`] with the reason for every address.
     pub async fn connect(&self) -> Result<(), Error> {
-        self.shared.keeper.any().await.map(|_| ())
+        self.shared.metadata_cache.any().await.map(|_| ())
     }
 
-    /// Topics, configs and nodes of the cluster.
+    /// Returns an admin client.
     pub fn admin(&self) -> Admin {
         Admin::new(self.shared.clone())
     }
 
-    /// A producer with the configuration of this client.
+    /// Creates a producer with this client's configuration.
     pub fn producer(&self) -> Producer {
         Producer::start(self.shared.clone())
     }
 
-    /// Begins to configure a consumer of assigned partitions.
+    /// Returns a builder for a consumer with manually assigned partitions.
     pub fn consumer(&self) -> ConsumerBuilder {
         ConsumerBuilder::new(self.shared.clone())
     }
 
     #[cfg(test)]
     pub(crate) fn refresh(&self) {
-        self.shared.keeper.refresh();
+        self.shared.metadata_cache.refresh();
     }
 
-    /// What this client believes about the cluster now; empty before the first call.
+    /// Returns the cached cluster metadata, which is empty before the first request.
     pub fn view(&self) -> Arc<ClusterView> {
-        self.shared.keeper.view()
+        self.shared.metadata_cache.view()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What can go wrong in a call, with the questions an application asks about it: try again? give up for good? which code?
+//! Client errors and their classification as retriable or fatal.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use minikafka_wire::{ApiKey, Versions};
 
 use crate::config::{Address, ConfigError};
 
-/// An error code from a broker, with the broker's own words if it had any.
+/// An error code returned by a broker, with its optional message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerError {
     /// The code; a number that Kafka 4.4 does not know is `UnknownServerError`.
     pub code: ErrorCode,
     /// The number on the wire.
     pub number: i16,
-    /// What the broker said about it.
+    /// The broker's error message.
     pub message: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl fmt::Display for BrokerError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration cannot work.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// No broker could be reached.
@@ -58,79 +58,80 @@ pub enum Error {
         /// Each address that was tried, with the reason.
         attempts: Vec<(Address, String)>,
     },
-    /// The connection was lost, so that the outcome of what was under way is unknown.
+    /// The connection was lost. The outcome of in-flight requests is unknown.
     #[error("connection to {address} lost: {reason}")]
     Disconnected {
         /// The broker's address.
         address: Address,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// A broker answered what cannot be understood.
-    #[error("{address} answered what cannot be understood: {reason}")]
+    /// A broker sent a malformed response.
+    #[error("{address} sent a malformed response: {reason}")]
     Protocol {
         /// The broker's address.
         address: Address,
-        /// What was wrong.
+        /// What is wrong with the response.
         reason: String,
     },
-    /// The broker does not offer the API in a version that this client speaks.
+    /// The broker and the client have no version of the API in common.
     #[error("{address} does not offer {api} {}", offered(*theirs, *ours))]
     Unsupported {
         /// The broker's address.
         address: Address,
-        /// What was wanted.
+        /// The requested API.
         api: ApiKey,
-        /// The versions this client speaks.
+        /// The versions that this client supports.
         ours: Versions,
-        /// The versions the broker offers, if it knows the API at all.
+        /// The versions that the broker supports, if any.
         theirs: Option<Versions>,
     },
-    /// A broker refused.
+    /// A broker rejected the request.
     #[error("{subject}: {error}")]
     Broker {
-        /// What it was about, for example `topic orders`.
+        /// The subject of the request, for example `topic orders`.
         subject: String,
-        /// What the broker said.
+        /// The broker's error.
         error: BrokerError,
     },
-    /// Time ran out. Whether a command was carried out is unknown, unless the last error says otherwise.
+    /// The call timed out. It may have taken effect, unless the last error rules that out.
     #[error("{what} took longer than {} ms{}", after.as_millis(), because(last.as_deref()))]
     TimedOut {
-        /// What was awaited.
+        /// The operation that timed out.
         what: String,
-        /// How long it was awaited.
+        /// How long the call waited.
         after: Duration,
-        /// The last thing that went wrong before.
+        /// The last error before the timeout.
         last: Option<Box<Error>>,
     },
-    /// The consumer's position does not exist (any more) and `auto.offset.reset` is `none`.
-    #[error("{topic}-{partition}: offset {offset} is out of range{}", begins(*log_start))]
+    /// The consumer's position is out of range and `auto.offset.reset` is `none`.
+    #[error("{topic}-{partition}: offset {offset} is out of range{}", begin_attempt(*log_start))]
     OffsetOutOfRange {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// Where the consumer stood.
+        /// The consumer's position.
         offset: i64,
-        /// The log start offset, if the broker told it.
+        /// The log start offset, if reported.
         log_start: Option<i64>,
     },
-    /// Records that the consumer has read are gone: an unclean election put another leader's log in their place. The consumer goes on
-    /// at `end_offset`.
+    /// Records that were already consumed have been truncated by an unclean election. The consumer resumes at
+    /// `end_offset`.
     #[error(
-        "{topic}-{partition}: the log was truncated: read up to offset {offset}, but epoch {epoch} ends at {end_offset}"
+        "{topic}-{partition}: the log was truncated: read up to offset {offset}, but epoch {epoch} ends at \
+         {end_offset}"
     )]
     LogTruncation {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// Where the consumer stood.
+        /// The consumer's position.
         offset: i64,
         /// The newest leader epoch that consumer and leader have in common.
         epoch: i32,
-        /// The end of that epoch: what lies behind it was read, but is not there any more.
+        /// The end offset of that epoch. Records consumed from this offset on no longer exist.
         end_offset: i64,
     },
     /// A batch that is damaged or cannot be read.
@@ -140,7 +141,7 @@ pub enum Error {
         topic: String,
         /// The partition.
         partition: i32,
-        /// Where the batch begins.
+        /// The base offset of the batch.
         offset: i64,
         /// What is wrong with it.
         reason: String,
@@ -165,7 +166,7 @@ fn offered(theirs: Option<Versions>, ours: Versions) -> String {
     }
 }
 
-fn begins(log_start: Option<i64>) -> String {
+fn begin_attempt(log_start: Option<i64>) -> String {
     log_start.map_or_else(String::new, |offset| format!(" (the log begins at {offset})"))
 }
 
@@ -178,7 +179,7 @@ impl Error {
         Error::Broker { subject: subject.to_string(), error }
     }
 
-    /// Kafka's code, where a broker gave one (also one that a time-out would have hidden).
+    /// Returns the broker's error code, if any. For a timeout, this is the code of the last error.
     pub fn kafka_code(&self) -> Option<ErrorCode> {
         match self {
             Error::Broker { error, .. } => Some(error.code),
@@ -188,7 +189,7 @@ impl Error {
         }
     }
 
-    /// Whether the same call may well succeed later.
+    /// Whether a retry may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Disconnected { .. } | Error::TimedOut { .. } => true,
@@ -197,12 +198,12 @@ impl Error {
         }
     }
 
-    /// Whether this client cannot go on at all.
+    /// Whether the client is unusable after this error.
     pub fn is_fatal(&self) -> bool {
         matches!(self, Error::Closed | Error::Config(_))
     }
 
-    /// Whether what this client believes about leaders may be old.
+    /// Whether the error suggests that the cached metadata is stale.
     pub fn refreshes_metadata(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Disconnected { .. } => true,
@@ -212,7 +213,7 @@ impl Error {
     }
 }
 
-/// Whether a request that heard this code may be sent again (Kafka semantics 1.7, and the coordinator and throttling codes).
+/// Whether a request that failed with this code may be retried.
 pub(crate) fn is_retriable(code: ErrorCode) -> bool {
     refreshes_metadata(code)
         || matches!(
@@ -237,7 +238,7 @@ pub(crate) fn is_retriable(code: ErrorCode) -> bool {
         )
 }
 
-/// Whether this code says that somebody else leads, or that the topic is not what it was.
+/// Whether this code indicates that the leader or the topic has changed.
 pub(crate) fn refreshes_metadata(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -277,7 +278,8 @@ mod tests {
         let text = error.to_string();
         assert_eq!(
             text,
-            "creating a topic took longer than 2000 ms; the last error was: topic orders: NOT_ENOUGH_REPLICAS (19): 2 of 3"
+            "creating a topic took longer than 2000 ms; the last error was: topic orders: \
+             NOT_ENOUGH_REPLICAS (19): 2 of 3"
         );
     }
 

@@ -1,17 +1,18 @@
-//! A Kafka client: producer, consumer of assigned partitions, and admin calls, over the Kafka wire protocol. It works against minikafka
-//! and against Apache Kafka.
+//! An asynchronous client for minikafka and Apache Kafka, with a producer, a consumer of assigned partitions
+//! and an admin client.
 //!
-//! [`Client`] holds configuration, connections and metadata; [`Producer`], [`Consumer`] and [`Admin`] are made from it. Configuration
-//! keys are Kafka's, with the Java client's defaults ([`KEYS`] lists them). A producer tells the truth about each record: a
-//! [`ProduceError`] carries every attempt, the last thing a broker said (also where a deadline came after it), and whether the record may
-//! have been stored all the same.
+//! A [`Client`] holds the configuration, connections and metadata, and creates each [`Producer`],
+//! [`Consumer`] and [`Admin`]. Configuration uses the keys and defaults of the Java client; see [`KEYS`].
+//! When a write fails, its [`ProduceError`] reports the attempts, the last broker error (even after a
+//! timeout) and whether the record may have been stored.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use minikafka_client::{Client, NewTopic, Record};
 //!
 //! let client = Client::builder().bootstrap("127.0.0.1:9092").build()?;
-//! let topic = NewTopic::new("orders").partitions(3).replication_factor(3).config("min.insync.replicas", "2");
+//! let topic =
+//!     NewTopic::new("orders").partitions(3).replication_factor(3).config("min.insync.replicas", "2");
 //! client.admin().create_topics(&[topic], false).await?;
 //!
 //! let producer = client.producer();

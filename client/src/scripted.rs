@@ -1,5 +1,4 @@
-//! A broker for tests: in this process, on a real socket, with a small honest log per partition, and a script that makes the n-th call
-//! of an API go wrong.
+//! An in-process test broker with a real socket, in-memory logs and scripted failures.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,26 +29,26 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// What happens to one call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// As an honest broker would.
+    /// Handles the request normally.
     Serve,
-    /// This error code for every partition, and nothing is done.
+    /// Returns this error code for every partition without handling the request.
     Refuse(i16),
-    /// As an honest broker would, after so many milliseconds.
+    /// Handles the request after this many milliseconds.
     ServeLate(u64),
-    /// Done, but the answer never comes.
-    ServeInSilence,
-    /// Done, but the connection is closed before the answer.
+    /// Handles the request but never responds.
+    ServeWithoutResponse,
+    /// Handles the request and closes the connection without responding.
     ServeAndClose,
-    /// Not done, and the connection is closed.
+    /// Closes the connection without handling the request.
     Close,
 }
 
-/// The topic that is always there.
+/// The topic that always exists.
 pub(crate) const TOPIC: &str = "t";
 pub(crate) const TOPIC_ID: TopicId = TopicId(Uuid(77));
 const PRODUCER_ID: i64 = 4000;
 
-/// One partition.
+/// The log of a partition.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     pub(crate) batches: Vec<Bytes>,
@@ -60,7 +59,7 @@ pub(crate) struct Log {
 /// Epoch of a producer, and (first sequence, last sequence, base offset) of its last five batches.
 type Producing = (i16, Vec<(i32, i32, i64)>);
 
-/// Everything a test can look at and change.
+/// The broker state that tests inspect and modify.
 #[derive(Debug)]
 pub(crate) struct Model {
     pub(crate) logs: Vec<Log>,
@@ -72,18 +71,18 @@ pub(crate) struct Model {
     pub(crate) brokers: Option<(u16, u16)>,
     pub(crate) min_insync_replicas: i32,
     pub(crate) max_message_bytes: usize,
-    /// What OffsetForLeaderEpoch answers: epoch and end.
+    /// The epoch and end offset that OffsetForLeaderEpoch returns.
     pub(crate) epoch_end: Option<(i32, i64)>,
-    /// Readers that name a rack are sent to the broker at this port, which has the id 2 then.
+    /// The port of broker 2, the preferred read replica for consumers with a rack.
     pub(crate) near: Option<u16>,
-    /// Kept free of versions above this one, per API.
+    /// The maximum version of each API.
     pub(crate) newest: BTreeMap<i16, i16>,
     pub(crate) calls: BTreeMap<i16, usize>,
     pub(crate) script: BTreeMap<(i16, usize), Action>,
     port: u16,
 }
 
-/// A running broker; it ends with the handle.
+/// A running broker, which stops when dropped.
 pub(crate) struct Scripted {
     model: Arc<Mutex<Model>>,
     pub(crate) port: u16,
@@ -130,7 +129,7 @@ impl Scripted {
         self.model.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the n-th call of an API (counted from 1) go this way.
+    /// Sets the action for the n-th request of an API, counted from 1.
     pub(crate) fn script(&self, api: ApiKey, calls: impl IntoIterator<Item = usize>, action: Action) {
         let mut model = self.model();
         calls.into_iter().for_each(|n| {
@@ -171,7 +170,7 @@ impl Scripted {
 }
 
 impl Log {
-    /// Kafka's check of sequences (Kafka semantics 9.3), then the append; the base offset or an error code.
+    /// Checks the sequence as Kafka does and appends. Returns the base offset or an error code.
     fn append(&mut self, batch: &Bytes, leader_epoch: i32) -> Result<i64, i16> {
         let header = BatchHeader::parse(batch).expect("a batch");
         header.verify(batch).expect("a good checksum");
@@ -210,7 +209,7 @@ impl Log {
         Ok(base)
     }
 
-    /// Forgets a producer's state beyond what stands in the log before `end`, and the log behind it.
+    /// Truncates the log and the producer state to `end`.
     pub(crate) fn truncate(&mut self, end: i64) {
         self.batches.retain(|batch| BatchHeader::parse(batch).expect("a batch").base_offset.0 < end);
         self.end = end;
@@ -225,23 +224,23 @@ async fn serve(socket: TcpStream, model: Arc<Mutex<Model>>) {
     let mut framed = Framed::new(socket, codec);
     while let Some(Ok(frame)) = framed.next().await {
         let request = RequestFrame::parse(frame.freeze()).expect("a request that is served");
-        let (answer, action) = {
+        let (response, action) = {
             let mut model = model.lock().unwrap_or_else(PoisonError::into_inner);
             let n = model.calls.entry(request.key.code()).or_default();
             *n += 1;
             let n = *n;
             let action = model.script.get(&(request.key.code(), n)).copied().unwrap_or(Action::Serve);
-            (if action == Action::Close { None } else { model.answer(&request, action) }, action)
+            (if action == Action::Close { None } else { model.response(&request, action) }, action)
         };
-        match (action, answer) {
+        match (action, response) {
             (Action::Close | Action::ServeAndClose, _) => return,
-            (Action::ServeInSilence, _) | (_, None) => {}
-            (action, Some(answer)) => {
+            (Action::ServeWithoutResponse, _) | (_, None) => {}
+            (action, Some(response)) => {
                 if let Action::ServeLate(millis) = action {
                     tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
                 }
                 // The codec writes the four length bytes itself.
-                let bytes = answer.to_bytes().slice(4..);
+                let bytes = response.to_bytes().slice(4..);
                 if framed.send(bytes).await.is_err() {
                     return;
                 }
@@ -251,7 +250,7 @@ async fn serve(socket: TcpStream, model: Arc<Mutex<Model>>) {
 }
 
 impl Model {
-    fn answer(&mut self, request: &RequestFrame, action: Action) -> Option<Frame> {
+    fn response(&mut self, request: &RequestFrame, action: Action) -> Option<Frame> {
         let code = if let Action::Refuse(code) = action { Some(code) } else { None };
         let (id, version) = (request.correlation_id, request.version);
         let frame = match request.key {
@@ -270,7 +269,7 @@ impl Model {
                 encode_response(id, version, &self.metadata(&request))
             }
             ApiKey::InitProducerId => {
-                let answer = InitProducerIdResponse {
+                let response = InitProducerIdResponse {
                     error_code: code.unwrap_or(0),
                     // Each producer has an id of its own.
                     producer_id: PRODUCER_ID
@@ -278,15 +277,15 @@ impl Model {
                     producer_epoch: 0,
                     ..Default::default()
                 };
-                encode_response(id, version, &answer)
+                encode_response(id, version, &response)
             }
             ApiKey::Produce => {
                 let request: ProduceRequest = request.decode().expect("a request");
-                let answer = self.produce(&request, code);
+                let response = self.produce(&request, code);
                 if request.acks == 0 {
                     return None;
                 }
-                encode_response(id, version, &answer)
+                encode_response(id, version, &response)
             }
             ApiKey::Fetch => {
                 let request: FetchRequest = request.decode().expect("a request");
@@ -463,7 +462,7 @@ impl Model {
     }
 }
 
-/// Waits until `condition` holds, looking again whenever other tasks ran; fails after five seconds.
+/// Polls `condition` until it holds. Panics after five seconds.
 pub(crate) async fn eventually(what: &str, condition: impl Fn() -> bool) {
     let begun = std::time::Instant::now();
     while !condition() {
@@ -472,7 +471,7 @@ pub(crate) async fn eventually(what: &str, condition: impl Fn() -> bool) {
     }
 }
 
-/// Keeps the text of every warning of this crate, on the thread where it is the subscriber.
+/// A subscriber that collects this crate's warnings.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Warnings(Arc<Mutex<Vec<String>>>);
 

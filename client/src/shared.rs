@@ -9,13 +9,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::config::ClientConfig;
 use crate::connection::{Connection, Lane, Pool};
 use crate::error::{BrokerError, Error};
-use crate::metadata::{Broker, ClusterView, Interest, Keeper, PartitionView};
+use crate::metadata::{Broker, ClusterView, Interest, MetadataCache, PartitionView};
 
-/// What every part of a client holds.
+/// The state shared by all handles of a client.
 pub(crate) struct Shared {
     pub(crate) config: Arc<ClientConfig>,
     pub(crate) pool: Arc<Pool>,
-    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) metadata_cache: Arc<MetadataCache>,
     _stop_on_drop: DropGuard,
 }
 
@@ -23,28 +23,27 @@ impl Shared {
     /// Spawns the metadata task, which stops when the returned value is dropped.
     pub(crate) fn start(config: Arc<ClientConfig>) -> Shared {
         let pool = Arc::new(Pool::new(config.clone()));
-        let keeper = Keeper::new(config.clone(), pool.clone());
+        let metadata_cache = MetadataCache::new(config.clone(), pool.clone());
         let stop = CancellationToken::new();
-        tokio::spawn(keeper.clone().keep(stop.clone()));
+        tokio::spawn(metadata_cache.clone().run(stop.clone()));
         let guard = stop.drop_guard();
-        Shared { config, pool, keeper, _stop_on_drop: guard }
+        Shared { config, pool, metadata_cache, _stop_on_drop: guard }
     }
 
-    /// Connects to a broker by id, as the picture of the cluster has it.
+    /// Connects to a broker at its cached address.
     pub(crate) async fn broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
-        let view = self.keeper.view();
+        let view = self.metadata_cache.view();
         let broker = view.brokers.get(&id).ok_or_else(|| gone(id))?;
         self.pool.broker(id, &broker.address, lane).await
     }
 
-    /// Connects to a broker by id, looking for it in fresh pictures of the cluster if it is not known. Callers that are patient try
-    /// again.
+    /// Connects to a broker, refreshing the metadata briefly if it is unknown. Callers may retry.
     pub(crate) async fn find_broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
         let broker = self
-            .keeper
+            .metadata_cache
             .find(
                 || format!("finding broker {id}"),
-                LOOK,
+                BROKER_LOOKUP_TIMEOUT,
                 |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(gone(id))),
             )
             .await?;
@@ -58,9 +57,9 @@ impl Shared {
         partition: PartitionIndex,
         within: Duration,
     ) -> Result<(Broker, PartitionView), Error> {
-        self.keeper.want(topic, Interest::Look);
+        self.metadata_cache.track(topic, Interest::Lookup);
         let what = || format!("finding the leader of {topic}-{partition}");
-        self.keeper
+        self.metadata_cache
             .find(what, within, |view| {
                 known_topic(view, topic)?;
                 let found = view.partition(topic, partition).ok_or_else(|| {
@@ -77,8 +76,8 @@ impl Shared {
     }
 }
 
-/// How long a broker is looked for at a time.
-const LOOK: Duration = Duration::from_secs(1);
+/// How long one lookup waits for a broker to appear in the metadata.
+const BROKER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn gone(id: BrokerId) -> Error {
     let message = Some(format!("broker {id} is not in the metadata"));
@@ -86,7 +85,7 @@ fn gone(id: BrokerId) -> Error {
     Error::broker("connecting", error.expect("not zero"))
 }
 
-/// The topic, or why there is none (`None`: it was not asked for yet).
+/// Returns the topic's metadata or its error. `Err(None)` means that it has not been fetched yet.
 pub(crate) fn known_topic<'a>(
     view: &'a ClusterView,
     topic: &str,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 #[test]
-fn every_key_stands_in_the_docs_with_its_default() {
+fn every_key_is_documented_with_its_default() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/client.md");
     let page = std::fs::read_to_string(page).expect("docs/client.md");
     for key in minikafka_client::KEYS {

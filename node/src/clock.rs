@@ -1,10 +1,11 @@
-//! The process's clocks, read at the rim and handed inwards as values.
+//! Reads the system clocks, so that the sans-io crates can take time as an argument.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{Mono, Now, WallMs};
 
-/// Reads both clocks. The origin of the monotonic one is the moment the clock was made, plus one hour, so that "an hour ago" can be said.
+/// The monotonic and wall clocks. The monotonic clock starts at one hour, so that earlier times can be
+/// represented.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     origin: Instant,
@@ -28,19 +29,19 @@ impl Clock {
         Mono(HEAD_START_US + u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX / 2))
     }
 
-    /// The wall clock. A machine whose clock stands before 1970 is told as 1970.
+    /// The wall clock. Times before 1970 are clamped.
     pub fn wall(&self) -> WallMs {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// The wall clock in microseconds since 1970, to put in order what several processes of one machine saw.
+    /// The wall clock in microseconds since 1970, for ordering events across local processes.
     pub fn wall_us(&self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
     }
 
-    /// The tokio instant at which the monotonic clock shows `moment`, for timers of the shell.
+    /// Converts a monotonic time to a tokio instant for timers.
     pub fn instant(&self, moment: Mono) -> tokio::time::Instant {
         let since_origin = std::time::Duration::from_micros(moment.0.saturating_sub(HEAD_START_US));
         tokio::time::Instant::from_std(self.origin + since_origin)

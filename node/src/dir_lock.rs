@@ -1,4 +1,4 @@
-//! The lock file of a directory (`.lock`, as in Kafka): one process at a time.
+//! Locks a directory for one process with a `.lock` file, as Kafka does.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -12,25 +12,26 @@ pub const LOCK_FILE: &str = ".lock";
 /// A directory cannot be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum DirLockError {
-    /// Another process has it.
-    #[error("{} is in use by another process{}", dir.display(), holder.map_or_else(String::new, |pid| format!(" (pid {pid})")))]
+    /// Another process holds the lock.
+    #[error("{} is in use by another process{}", dir.display(),
+        holder.map_or_else(String::new, |pid| format!(" (pid {pid})")))]
     Held {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is, if that process wrote it down.
+        /// The holder's process id, if it was recorded.
         holder: Option<u32>,
     },
-    /// The operating system refuses.
+    /// An I/O operation failed.
     #[error("{} cannot be locked: {source}", dir.display())]
     Failed {
         /// The directory.
         dir: PathBuf,
-        /// Why.
+        /// The cause of the failure.
         source: io::Error,
     },
 }
 
-/// A locked directory; the lock ends with this value, and with the process whatever ends that.
+/// A directory lock, released on drop or process exit.
 #[derive(Debug)]
 pub struct DirLock {
     file: File,
@@ -44,10 +45,10 @@ impl Drop for DirLock {
 }
 
 impl DirLock {
-    /// Takes the lock of a directory that exists.
+    /// Locks an existing directory.
     ///
     /// # Errors
-    /// Another process has it, or the operating system refuses.
+    /// Another process holds the lock, or an I/O operation fails.
     pub fn take(dir: &Path) -> Result<DirLock, DirLockError> {
         let failed = |source| DirLockError::Failed { dir: dir.to_owned(), source };
         let mut options = OpenOptions::new();
@@ -70,13 +71,13 @@ mod tests {
 
     #[test]
     fn one_at_a_time() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let first = DirLock::take(folder.path()).expect("free");
-        let refusal = DirLock::take(folder.path()).expect_err("held").to_string();
+        let temp = tempfile::tempdir().expect("a directory");
+        let first = DirLock::take(temp.path()).expect("free");
+        let refusal = DirLock::take(temp.path()).expect_err("held").to_string();
         assert!(refusal.contains(&format!("pid {}", std::process::id())), "{refusal}");
         drop(first);
-        DirLock::take(folder.path()).expect("free again");
-        let missing = folder.path().join("missing");
+        DirLock::take(temp.path()).expect("free again");
+        let missing = temp.path().join("missing");
         assert!(matches!(DirLock::take(&missing), Err(DirLockError::Failed { .. })));
     }
 }

@@ -1,4 +1,4 @@
-//! The bounded ring of a node's typed events: what `/v1/events` shows and the log prints.
+//! A ring buffer of a node's events, which are logged and served at `/v1/events`.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -8,36 +8,36 @@ use minikafka_model::WallMs;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-/// One event as it is kept: when, in which order, and what.
+/// An event with its sequence number and time.
 #[derive(Debug, Clone, Serialize)]
-pub struct Told<E> {
-    /// Rises by one with each event of this process.
+pub struct RecordedEvent<E> {
+    /// The sequence number within this process.
     pub seq: u64,
     /// Wall-clock time in milliseconds.
     pub time_ms: i64,
-    /// One sentence with the numbers behind it.
+    /// The human-readable description.
     pub text: String,
     /// The event's own fields, `kind` among them.
     #[serde(flatten)]
     pub event: E,
 }
 
-/// Numbers events. Rings of one process that share it can be read as one list.
+/// Assigns sequence numbers. Rings that share it can be merged in order.
 #[derive(Debug, Clone, Default)]
 pub struct EventOrder(Arc<Mutex<u64>>);
 
 impl EventOrder {
-    /// Runs `read` while no event is told, so that what several rings give is one whole.
+    /// Runs `read` while recording is blocked, for a consistent snapshot of several rings.
     pub fn while_still<T>(&self, read: impl FnOnce() -> T) -> T {
         let _still = self.0.lock();
         read()
     }
 }
 
-/// The newest events of a node. The oldest ones fall out; `seq` shows the gap.
+/// A node's latest events. Evicted events show as a gap in `seq`.
 #[derive(Debug)]
 pub struct EventRing<E> {
-    kept: Mutex<VecDeque<Told<E>>>,
+    kept: Mutex<VecDeque<RecordedEvent<E>>>,
     capacity: usize,
     order: EventOrder,
 }
@@ -51,7 +51,7 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
         EventRing { kept: Mutex::default(), capacity: capacity.max(1), order }
     }
 
-    /// Keeps the event and writes its sentence to the log.
+    /// Records and logs an event.
     pub fn tell(&self, time: WallMs, event: E) {
         let text = event.to_string();
         tracing::info!("{text}");
@@ -61,21 +61,21 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
         if kept.len() == self.capacity {
             kept.pop_front();
         }
-        kept.push_back(Told { seq: *last, time_ms: time.0, text, event });
+        kept.push_back(RecordedEvent { seq: *last, time_ms: time.0, text, event });
     }
 
-    /// The newest events of which `wanted` is true, oldest first, at most `most`.
-    pub fn newest(&self, most: usize, wanted: impl Fn(&E) -> bool) -> Vec<Told<E>> {
+    /// Returns up to `most` of the latest events that match `wanted`, oldest first.
+    pub fn newest(&self, most: usize, wanted: impl Fn(&E) -> bool) -> Vec<RecordedEvent<E>> {
         let kept = self.kept.lock();
-        let mut found: Vec<Told<E>> =
-            kept.iter().rev().filter(|told| wanted(&told.event)).take(most).cloned().collect();
+        let mut found: Vec<RecordedEvent<E>> =
+            kept.iter().rev().filter(|entry| wanted(&entry.event)).take(most).cloned().collect();
         found.reverse();
         found
     }
 
-    /// Events after `seq` (0 for all that are kept), oldest first, at most `most`.
-    pub fn after(&self, seq: u64, most: usize) -> Vec<Told<E>> {
-        self.kept.lock().iter().filter(|told| told.seq > seq).take(most).cloned().collect()
+    /// Returns up to `most` events after `seq` (0 for all), oldest first.
+    pub fn after(&self, seq: u64, most: usize) -> Vec<RecordedEvent<E>> {
+        self.kept.lock().iter().filter(|entry| entry.seq > seq).take(most).cloned().collect()
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_fall_out_and_the_sequence_shows_it() {
+    fn eviction_leaves_a_sequence_gap() {
         let ring = EventRing::new(2, EventOrder::default());
         for kind in ["first", "second", "third"] {
             ring.tell(WallMs(5), Note { kind });
@@ -107,7 +107,7 @@ mod tests {
         );
         assert_eq!(ring.after(2, 10).len(), 1);
         let not_third = ring.newest(1, |event| event.kind != "third");
-        assert_eq!(not_third.iter().map(|told| told.seq).collect::<Vec<_>>(), [2]);
+        assert_eq!(not_third.iter().map(|entry| entry.seq).collect::<Vec<_>>(), [2]);
         let json = serde_json::to_value(&all[0]).expect("an event is JSON");
         assert_eq!(json, serde_json::json!({"seq": 2, "time_ms": 5, "text": "a second", "kind": "second"}));
     }
@@ -119,7 +119,8 @@ mod tests {
         for (ring, kind) in [(&one, "first"), (&other, "second"), (&one, "third")] {
             ring.tell(WallMs(5), Note { kind });
         }
-        let seqs = |ring: &EventRing<Note>| ring.after(0, 10).iter().map(|told| told.seq).collect::<Vec<_>>();
+        let seqs =
+            |ring: &EventRing<Note>| ring.after(0, 10).iter().map(|entry| entry.seq).collect::<Vec<_>>();
         assert_eq!(order.while_still(|| (seqs(&one), seqs(&other))), (vec![1, 3], vec![2]));
     }
 }

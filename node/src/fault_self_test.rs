@@ -1,4 +1,4 @@
-//! The fault hook proves that it bites before a lesson relies on it.
+//! A start-up check that fault injection works.
 
 use std::future::Future;
 use std::pin::pin;
@@ -13,34 +13,35 @@ const DELAY: Duration = Duration::from_millis(2);
 const NETWORK: [FaultKind; 4] =
     [FaultKind::Replication, FaultKind::Heartbeats, FaultKind::Isr, FaultKind::Metadata];
 
-/// Tries every kind of fault on a table of its own: each must bite what it is aimed at, leave alone what it is not, and end. Run it
-/// at the start of a node whose faults are enabled (about 20 ms); whether a fault in force has bitten real traffic is what
-/// [`ListedFault::bitten`](crate::ListedFault::bitten) says.
+/// Checks on a private table that each kind of fault affects its target, affects nothing else and can end. It
+/// takes about 20 ms. For hits on real traffic, see [`ListedFault::bitten`](crate::ListedFault::bitten).
 ///
 /// # Errors
-/// A sentence that names the fault that does not do what it says.
+/// Describes the fault that failed the check.
 pub async fn fault_self_test() -> Result<(), String> {
     let faults = Faults::new();
     for kind in NETWORK {
         for action in [Action::Drop, Action::Delay, Action::Hold] {
             let fails = |what: &str| format!("the fault {kind:?} {action:?} {what}");
             expect(faults.pass(kind, PEER, Direction::Out).await.is_ok(), || {
-                fails("bites before it is set")
+                fails("applies before it is set")
             })?;
             let id = faults.set(spec(kind, action))?;
             let missed = faults.pass(kind, OTHER, Direction::Out).await.is_ok()
                 && faults.pass(kind, PEER, Direction::In).await.is_ok();
-            expect(missed, || fails("bites another peer or the other direction"))?;
+            expect(missed, || fails("affects another peer or the other direction"))?;
             if action == Action::Hold {
                 let mut passing = pin!(faults.pass(kind, PEER, Direction::Out));
                 let held = poll_once(passing.as_mut()).is_pending();
-                end(&faults, id, || fails("counts no bite"))?;
+                end(&faults, id, || fails("records no hit"))?;
                 expect(held && passing.await.is_ok(), || fails("does not hold, or holds beyond its end"))?;
             } else {
-                expect(bites(&faults, kind, action).await, || fails("does not bite"))?;
-                end(&faults, id, || fails("counts no bite"))?;
+                expect(check_fault(&faults, kind, action).await, || fails("has no effect"))?;
+                end(&faults, id, || fails("records no hit"))?;
             }
-            expect(faults.pass(kind, PEER, Direction::Out).await.is_ok(), || fails("outlives its end"))?;
+            expect(faults.pass(kind, PEER, Direction::Out).await.is_ok(), || {
+                fails("applies after it was cleared")
+            })?;
         }
     }
     faults.set(spec(FaultKind::Fetching, Action::Stop))?;
@@ -65,14 +66,14 @@ fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String>
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
-/// Ends a fault, which must have bitten once.
+/// Clears a fault, which must have been hit once.
 fn end(faults: &Faults, id: u64, otherwise: impl FnOnce() -> String) -> Result<(), String> {
     let bitten = faults.list().iter().any(|fault| fault.id == id && fault.bitten == 1);
     faults.clear(Some(id));
     expect(bitten, otherwise)
 }
 
-async fn bites(faults: &Faults, kind: FaultKind, action: Action) -> bool {
+async fn check_fault(faults: &Faults, kind: FaultKind, action: Action) -> bool {
     let begun = Instant::now();
     let passed = faults.pass(kind, PEER, Direction::Out).await;
     match action {
@@ -99,7 +100,7 @@ fn spec(kind: FaultKind, action: Action) -> FaultSpec {
 #[cfg(test)]
 mod tests {
     #[tokio::test]
-    async fn the_hook_bites() {
+    async fn the_self_test_passes() {
         assert_eq!(super::fault_self_test().await, Ok(()));
     }
 }

@@ -1,5 +1,5 @@
-//! The fault hook of the lab: delay, drop or hold traffic per peer and direction, stop fetching, slow the disk. Every fault expires, is
-//! listed, and costs one atomic load where none is set.
+//! Fault injection: delays, drops or holds traffic by peer and direction, stops fetching or slows the disk.
+//! Every fault expires. With no faults set, a check costs one atomic load.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-/// What a fault disturbs.
+/// The activity that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultKind {
@@ -27,7 +27,7 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// Its word, as in a request.
+    /// The name used in HTTP requests.
     pub const fn word(self) -> &'static str {
         match self {
             FaultKind::Replication => "replication",
@@ -40,50 +40,50 @@ impl FaultKind {
     }
 }
 
-/// Which way, seen from this node.
+/// The direction of traffic, relative to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// What arrives here.
+    /// Incoming traffic.
     In,
-    /// What leaves here.
+    /// Outgoing traffic.
     Out,
-    /// Both ways.
+    /// Both directions.
     #[default]
     Both,
 }
 
-/// What happens to what is disturbed.
+/// The effect of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Lost: the sender hears of it as of a broken connection or by its own time-out.
+    /// Drops messages. The sender sees a broken connection or a timeout.
     Drop,
-    /// Kept back until the fault ends.
+    /// Holds messages until the fault ends.
     Hold,
-    /// Late by `delay_ms`.
+    /// Delays messages by `delay_ms`.
     Delay,
-    /// Fetcher threads ask for nothing.
+    /// Stops the fetcher threads from sending requests.
     Stop,
     /// Each append takes `delay_ms` longer.
     Slow,
 }
 
-/// A fault as it is asked for (`POST /v1/faults`).
+/// The definition of a fault, and the body of `POST /v1/faults`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultSpec {
-    /// What it disturbs.
+    /// The affected activity.
     pub kind: FaultKind,
     /// Node id of the other side, or `*`.
     #[serde(default = "any_peer")]
     pub peer: String,
-    /// Which way.
+    /// The affected direction.
     #[serde(default)]
     pub direction: Direction,
-    /// What happens.
+    /// The effect of a fault.
     pub action: Action,
-    /// For `delay` and `slow`: how much, in milliseconds.
+    /// The delay in milliseconds, for `delay` and `slow`.
     #[serde(default)]
     pub delay_ms: u64,
     /// How long the fault lasts, in milliseconds; at most an hour.
@@ -95,16 +95,16 @@ fn any_peer() -> String {
 }
 
 /// The longest a fault may last.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_DURATION: Duration = Duration::from_secs(3600);
 /// How many faults may be set at a time.
-const MOST: usize = 64;
+const MAX_FAULTS: usize = 64;
 
-/// A fault in force.
+/// An active fault.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    /// Names it for `DELETE /v1/faults?id=`.
+    /// The id for `DELETE /v1/faults?id=`.
     pub id: u64,
-    /// As asked for.
+    /// The fault's definition.
     pub spec: FaultSpec,
     until: Instant,
     bitten: u64,
@@ -113,20 +113,20 @@ pub struct Fault {
 /// A fault as `GET /v1/faults` lists it.
 #[derive(Debug, Clone, Serialize)]
 pub struct ListedFault {
-    /// Its number.
+    /// The id for `DELETE /v1/faults?id=`.
     pub id: u64,
-    /// As asked for.
+    /// The fault's definition.
     #[serde(flatten)]
     pub spec: FaultSpec,
-    /// Milliseconds until it ends by itself.
+    /// Milliseconds until the fault expires.
     pub expires_in_ms: u64,
-    /// What it has disturbed so far: messages, appends, rounds of a fetcher. Zero where it is aimed at nothing that moves.
+    /// The number of messages, appends or fetch rounds affected so far.
     pub bitten: u64,
 }
 
-/// What was to pass was dropped by a fault.
+/// A message was dropped by a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("dropped by a fault of the lab")]
+#[error("dropped by an injected fault")]
 pub struct Blocked;
 
 /// The table of faults of one node.
@@ -151,15 +151,15 @@ impl Table {
 }
 
 impl Faults {
-    /// No faults.
+    /// Creates an empty table.
     pub fn new() -> Faults {
         Faults::default()
     }
 
-    /// Sets a fault; returns its number.
+    /// Activates a fault and returns its id.
     ///
     /// # Errors
-    /// A sentence that names what does not fit.
+    /// The definition is invalid, or too many faults are active.
     pub fn set(&self, spec: FaultSpec) -> Result<u64, String> {
         let fits = match spec.kind {
             FaultKind::Fetching => spec.action == Action::Stop,
@@ -168,17 +168,18 @@ impl Faults {
         };
         if !fits {
             return Err(format!(
-                "{:?} does not take the action {:?}: fetching takes stop, disk takes slow, the others drop, hold or delay",
+                "{:?} does not take the action {:?}: fetching takes stop, disk takes slow, the others drop, \
+                 hold or delay",
                 spec.kind, spec.action
             ));
         }
         if spec.peer != "*" && spec.peer.parse::<i32>().is_err() {
             return Err(format!("peer '{}' is neither a node id nor *", spec.peer));
         }
-        if spec.for_ms == 0 || Duration::from_millis(spec.for_ms) > LONGEST {
+        if spec.for_ms == 0 || Duration::from_millis(spec.for_ms) > MAX_DURATION {
             return Err(format!(
                 "for_ms must lie between 1 and {}: every fault expires",
-                LONGEST.as_millis()
+                MAX_DURATION.as_millis()
             ));
         }
         if matches!(spec.action, Action::Delay | Action::Slow) && spec.delay_ms == 0 {
@@ -186,8 +187,8 @@ impl Faults {
         }
         let mut table = self.table.lock();
         expire(&mut table);
-        if table.faults.len() == MOST {
-            return Err(format!("{MOST} faults are set already; clear some first"));
+        if table.faults.len() == MAX_FAULTS {
+            return Err(format!("{MAX_FAULTS} faults are set already; clear some first"));
         }
         table.next_id += 1;
         let id = table.next_id;
@@ -211,7 +212,7 @@ impl Faults {
         self.any.store(true, Ordering::Release);
     }
 
-    /// Ends one fault, or all of them; returns how many.
+    /// Clears one fault, or all if `id` is `None`. Returns the number cleared.
     pub fn clear(&self, id: Option<u64>) -> usize {
         let mut table = self.table.lock();
         table.panic_in.take_if(|_| id.is_none());
@@ -224,7 +225,7 @@ impl Faults {
         ended
     }
 
-    /// The faults in force.
+    /// Lists the active faults.
     pub fn list(&self) -> Vec<ListedFault> {
         let mut table = self.table.lock();
         expire(&mut table);
@@ -237,10 +238,10 @@ impl Faults {
             .collect()
     }
 
-    /// Lets one message of `kind` between this node and `peer` pass, late or not at all.
+    /// Applies the active faults to one message exchanged with `peer`, waiting if it is delayed or held.
     ///
     /// # Errors
-    /// [`Blocked`] where a fault drops it.
+    /// [`Blocked`] if the message is dropped.
     pub async fn pass(&self, kind: FaultKind, peer: i32, direction: Direction) -> Result<(), Blocked> {
         if !self.any.load(Ordering::Acquire) {
             return Ok(());
@@ -262,7 +263,7 @@ impl Faults {
         }
     }
 
-    /// Is fetching stopped by a fault? Then also when that ends by itself.
+    /// If a fault has stopped fetching, returns when it expires.
     pub fn fetching_stopped(&self) -> Option<Instant> {
         if !self.any.load(Ordering::Acquire) {
             return None;
@@ -283,7 +284,7 @@ impl Faults {
         self.strongest(FaultKind::Disk, None, Direction::Both, true).map(|(_, delay, _)| delay)
     }
 
-    /// Drop before hold before the longest delay. It counts as a bite unless the same message was counted before.
+    /// Selects the fault to apply: drop, then hold, then the longest delay. Each message counts as one hit.
     fn strongest(
         &self,
         kind: FaultKind,
@@ -340,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_fault_bites_where_it_is_aimed_and_nowhere_else() {
+    async fn each_fault_affects_only_its_target() {
         let faults = Faults::new();
         assert_eq!(faults.pass(FaultKind::Replication, 2, Direction::Out).await, Ok(()));
         faults.set(spec(FaultKind::Replication, Action::Drop)).expect("fits");
@@ -392,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn invalid_faults_are_rejected() {
         let faults = Faults::new();
         assert!(faults.set(spec(FaultKind::Fetching, Action::Drop)).unwrap_err().contains("stop"));
         assert!(

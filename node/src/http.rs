@@ -1,4 +1,5 @@
-//! HTTP of a node: `/health/live`, `/health/ready`, `/metrics`, `/v1/state`, `/v1/events`, `/v1/config`, `/v1/explain`, `/v1/trace`, and `/v1/faults` where it was asked for.
+//! A node's HTTP server: `/health/live`, `/health/ready`, `/metrics`, `/v1/state`, `/v1/events`,
+//! `/v1/config`, `/v1/explain`, `/v1/trace` and, if enabled, `/v1/faults`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,31 +20,32 @@ use crate::metrics::METRICS_TEXT;
 use crate::net::{self, BoundSocket, Listener};
 use crate::{FaultKind, FaultSpec, Faults, Scrape, Shutdown};
 
-/// A question that other nodes have to be asked for.
+/// A diagnostic query that needs data from other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Inquiry {
+pub enum DiagnosticQuery {
     /// `/v1/explain`: what would happen to a write now, and why.
     Explain,
-    /// `/v1/trace`: what became of one write, step by step.
+    /// `/v1/trace`: the steps of one write.
     Trace,
 }
 
-/// The answer to an [`Inquiry`], once the others have answered; an error says what is wrong with the question.
-pub type Inquired = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
+/// The future result of an [`DiagnosticQuery`]. An error describes an invalid query.
+pub type DiagnosticFuture = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 
-/// What a process shows over HTTP. Called on the HTTP thread; but for [`Surface::ask`] it must not wait for the network.
-pub trait Surface: Send + Sync + 'static {
-    /// Nothing, or why the node is not ready, a sentence each.
+/// Supplies a node's HTTP responses. It runs on the HTTP thread, and only [`HttpHandler::ask`] may wait for
+/// the network.
+pub trait HttpHandler: Send + Sync + 'static {
+    /// The reasons why the node is not ready. Empty if it is ready.
     fn not_ready_because(&self) -> Vec<String>;
     /// The body of `/v1/state`.
     fn state(&self) -> Value;
-    /// The events after `seq`, at most `most`.
+    /// Returns up to `most` events with a sequence number above `after`.
     fn events(&self, after: u64, most: usize) -> Vec<Value>;
     /// The effective configuration, each value with its source.
     fn config(&self) -> Value;
-    /// Asks other nodes, by the words of the query.
-    fn ask(&self, inquiry: Inquiry, words: BTreeMap<String, String>) -> Inquired;
-    /// The numbers of `/metrics`.
+    /// Runs a query across nodes with the given URL parameters.
+    fn ask(&self, inquiry: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture;
+    /// Adds this node's metrics to a scrape.
     fn metrics(&self, scrape: &mut Scrape);
 }
 
@@ -53,13 +55,13 @@ pub struct HttpServer {
     listener: Listener,
 }
 
-const MOST_EVENTS: usize = 1000;
-/// How long a request that is under way may hold up the end of the process.
+const MAX_EVENTS: usize = 1000;
+/// How long shutdown waits for requests in progress.
 const GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 struct Shared {
-    surface: Arc<dyn Surface>,
+    handler: Arc<dyn HttpHandler>,
     faults: Option<Arc<Faults>>,
     begun: Instant,
 }
@@ -86,7 +88,7 @@ impl HttpServer {
     /// Listens on `address`, in any form that [`net::bind`] takes.
     ///
     /// # Errors
-    /// The operating system's, with the address.
+    /// The address cannot be bound.
     pub async fn bind(address: &str) -> std::io::Result<HttpServer> {
         let named = |e: std::io::Error| {
             std::io::Error::new(
@@ -97,18 +99,19 @@ impl HttpServer {
         Ok(HttpServer { listener: net::bind(address).and_then(BoundSocket::listen).map_err(named)? })
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.listener.address()
     }
 
-    /// Serves until the shutdown is asked for, and a second more for what is under way then. `faults` is there only where the lab's fault hook is enabled.
+    /// Serves until shutdown, then allows one second for open requests. Pass `faults` to enable fault
+    /// injection.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O operation fails.
     pub async fn serve(
         self,
-        surface: Arc<dyn Surface>,
+        handler: Arc<dyn HttpHandler>,
         faults: Option<Arc<Faults>>,
         shutdown: Shutdown,
     ) -> std::io::Result<()> {
@@ -116,17 +119,23 @@ impl HttpServer {
             .route("/health/live", get(async || "ok\n"))
             .route("/health/ready", get(ready))
             .route("/metrics", get(metrics))
-            .route("/v1/state", get(async |State(s): State<Shared>| Json(s.surface.state())))
-            .route("/v1/config", get(async |State(s): State<Shared>| Json(s.surface.config())))
+            .route("/v1/state", get(async |State(s): State<Shared>| Json(s.handler.state())))
+            .route("/v1/config", get(async |State(s): State<Shared>| Json(s.handler.config())))
             .route("/v1/events", get(events))
-            .route("/v1/explain", get(async |state, words| inquire(Inquiry::Explain, state, words).await))
-            .route("/v1/trace", get(async |state, words| inquire(Inquiry::Trace, state, words).await));
+            .route(
+                "/v1/explain",
+                get(async |state, params| inquire(DiagnosticQuery::Explain, state, params).await),
+            )
+            .route(
+                "/v1/trace",
+                get(async |state, params| inquire(DiagnosticQuery::Trace, state, params).await),
+            );
         if faults.is_some() {
             routes = routes
                 .route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults))
                 .route("/v1/faults/panic", post(inject_panic));
         }
-        let app = routes.with_state(Shared { surface, faults, begun: Instant::now() });
+        let app = routes.with_state(Shared { handler, faults, begun: Instant::now() });
         let asked = shutdown.clone();
         let serving =
             axum::serve(self.listener, app).with_graceful_shutdown(async move { asked.wait().await });
@@ -139,7 +148,7 @@ impl HttpServer {
 }
 
 async fn ready(State(shared): State<Shared>) -> (StatusCode, Json<Value>) {
-    let reasons = shared.surface.not_ready_because();
+    let reasons = shared.handler.not_ready_because();
     let status = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(json!({"ready": reasons.is_empty(), "because": reasons})))
 }
@@ -153,24 +162,24 @@ async fn metrics(State(shared): State<Shared>) -> ([(HeaderName, &'static str); 
         *active.entry(fault.spec.kind.word()).or_default() += 1;
     }
     active.into_iter().for_each(|(kind, count)| scrape.put(&node::FAULTS, &[&kind], count));
-    shared.surface.metrics(&mut scrape);
+    shared.handler.metrics(&mut scrape);
     ([(header::CONTENT_TYPE, METRICS_TEXT)], scrape.text())
 }
 
 async fn inquire(
-    inquiry: Inquiry,
+    inquiry: DiagnosticQuery,
     State(shared): State<Shared>,
-    Query(words): Query<BTreeMap<String, String>>,
+    Query(params): Query<BTreeMap<String, String>>,
 ) -> (StatusCode, Json<Value>) {
-    match shared.surface.ask(inquiry, words).await {
+    match shared.handler.ask(inquiry, params).await {
         Ok(answer) => (StatusCode::OK, Json(answer)),
         Err(wrong) => (StatusCode::BAD_REQUEST, Json(json!({"error": wrong}))),
     }
 }
 
 async fn events(State(shared): State<Shared>, Query(query): Query<After>) -> Json<Value> {
-    let most = query.limit.unwrap_or(MOST_EVENTS).min(MOST_EVENTS);
-    Json(json!({"events": shared.surface.events(query.after, most)}))
+    let most = query.limit.unwrap_or(MAX_EVENTS).min(MAX_EVENTS);
+    Json(json!({"events": shared.handler.events(query.after, most)}))
 }
 
 async fn list_faults(State(shared): State<Shared>) -> Json<Value> {
@@ -210,9 +219,9 @@ mod tests {
 
     use super::*;
 
-    struct Shown;
+    struct TestHandler;
 
-    impl Surface for Shown {
+    impl HttpHandler for TestHandler {
         fn not_ready_because(&self) -> Vec<String> {
             vec!["the broker is fenced".to_owned()]
         }
@@ -229,9 +238,9 @@ mod tests {
             json!({"node.id": {"value": "1", "source": "default"}})
         }
 
-        fn ask(&self, _: Inquiry, words: BTreeMap<String, String>) -> Inquired {
+        fn ask(&self, _: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
             Box::pin(async move {
-                words
+                params
                     .get("topic")
                     .map(|topic| json!({"text": topic}))
                     .ok_or_else(|| "topic is missing".to_owned())
@@ -262,12 +271,12 @@ mod tests {
     ) -> (SocketAddr, Shutdown, tokio::task::JoinHandle<std::io::Result<()>>) {
         let server = HttpServer::bind("127.0.0.1:0").await.expect("bound");
         let (address, shutdown) = (server.address(), Shutdown::new());
-        let task = tokio::spawn(server.serve(Arc::new(Shown), faults, shutdown.clone()));
+        let task = tokio::spawn(server.serve(Arc::new(TestHandler), faults, shutdown.clone()));
         (address, shutdown, task)
     }
 
     #[tokio::test]
-    async fn what_a_node_shows() {
+    async fn routes_serve_the_handlers_data() {
         let (address, shutdown, task) = served(None).await;
         assert_eq!(ask(address, "GET /health/live", "").await.0, 200);
         let (status, body) = ask(address, "GET /health/ready", "").await;
@@ -311,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_never_finishes_does_not_hold_up_the_end() {
+    async fn a_stalled_client_does_not_block_shutdown() {
         let (address, shutdown, task) = served(None).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(b"GET /v1/state HTTP/1.1\r\nhost:").await.expect("sent");

@@ -1,4 +1,4 @@
-//! The HTTP server of a node on a thread of its own, with the lab's fault hook proven first where it is enabled.
+//! Runs the HTTP server on its own thread, after the fault self-test if fault injection is enabled.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,39 +6,39 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
-use crate::{Faults, HttpServer, Shutdown, Surface, block_on_thread, fault_self_test};
+use crate::{Faults, HttpHandler, HttpServer, Shutdown, block_on_thread, fault_self_test};
 
-/// A node does not get its HTTP server.
+/// Why the HTTP server did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpStartError {
-    /// The address, or a thread, is not to be had.
+    /// The address could not be bound or the thread could not be started.
     #[error(transparent)]
     System(#[from] io::Error),
-    /// A fault of the lab does not do what it says.
-    #[error("the self-test of the lab's faults failed: {0}")]
+    /// The fault injection self-test failed.
+    #[error("the fault injection self-test failed: {0}")]
     Faults(String),
 }
 
-/// A served node. Its thread ends a moment after the shutdown it was given.
+/// A running HTTP server. Its thread exits shortly after shutdown is requested.
 #[derive(Debug)]
 pub struct HttpThread {
-    /// Where it listens.
+    /// The bound address.
     pub address: SocketAddr,
     thread: JoinHandle<()>,
 }
 
 impl HttpThread {
-    /// Listens on `address` and serves until `stop`. `faults` only where `minikafka.lab.faults.enable` says so.
+    /// Serves on `address` until `stop`. Pass `faults` only if `minikafka.lab.faults.enable` is set.
     ///
     /// # Errors
-    /// What is not to be had, by name.
+    /// See [`HttpStartError`].
     pub fn start(
         address: &str,
-        surface: Arc<dyn Surface>,
+        handler: Arc<dyn HttpHandler>,
         faults: Option<Arc<Faults>>,
         stop: Shutdown,
     ) -> Result<HttpThread, HttpStartError> {
-        let (bound, told) = sync_channel(1);
+        let (bound, listening) = sync_channel(1);
         let address = address.to_owned();
         let thread = block_on_thread("http", move || async move {
             let server = match open(&address, faults.is_some()).await {
@@ -49,27 +49,25 @@ impl HttpThread {
                 }
             };
             let _waits = bound.send(Ok(server.address()));
-            if let Err(error) = server.serve(surface, faults, stop).await {
-                tracing::error!("HTTP has failed: {error}");
+            if let Err(error) = server.serve(handler, faults, stop).await {
+                tracing::error!("the HTTP server failed: {error}");
             }
         })?;
-        let address = told.recv().map_err(|_| io::Error::other("the HTTP thread has ended"))??;
+        let address = listening.recv().map_err(|_| io::Error::other("the HTTP thread exited"))??;
         Ok(HttpThread { address, thread })
     }
 
-    /// Waits for the end of the thread.
+    /// Waits for the thread to exit.
     pub fn join(self) {
         if self.thread.join().is_err() {
-            tracing::error!("the thread http has panicked");
+            tracing::error!("the HTTP thread panicked");
         }
     }
 }
 
 async fn open(address: &str, with_faults: bool) -> Result<HttpServer, HttpStartError> {
     if with_faults {
-        tracing::warn!(
-            "the faults of the lab are enabled (minikafka.lab.faults.enable): POST /v1/faults disturbs this node"
-        );
+        tracing::warn!("fault injection is enabled at POST /v1/faults (minikafka.lab.faults.enable)");
         fault_self_test().await.map_err(HttpStartError::Faults)?;
     }
     Ok(HttpServer::bind(address).await?)

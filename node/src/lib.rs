@@ -1,6 +1,7 @@
-//! What any process needs: OS disk, clock, configuration, telemetry, HTTP, shutdown, named threads.
+//! The process runtime of brokers and controllers: disk, clock, configuration, telemetry, HTTP, shutdown and
+//! threads.
 //!
-//! Nothing here knows which role it serves. All `unsafe` code of the workspace is in [`platform`].
+//! This crate is independent of the node's role. All `unsafe` code of the workspace is in [`platform`].
 
 mod clock;
 mod dir_lock;
@@ -24,10 +25,10 @@ mod volume;
 
 pub use clock::Clock;
 pub use dir_lock::{DirLock, DirLockError, LOCK_FILE};
-pub use event_ring::{EventOrder, EventRing, Told};
+pub use event_ring::{EventOrder, EventRing, RecordedEvent};
 pub use fault_self_test::fault_self_test;
 pub use faults::{Action, Blocked, Direction, Fault, FaultKind, FaultSpec, Faults, ListedFault};
-pub use http::{HttpServer, Inquired, Inquiry, Surface};
+pub use http::{DiagnosticFuture, DiagnosticQuery, HttpHandler, HttpServer};
 pub use http_thread::{HttpStartError, HttpThread};
 pub use idle_timeout::IdleTimeout;
 pub use load_config::{ConfigProblems, LoadedConfig, key_of_variable, load_config, load_config_text};
@@ -41,3 +42,9 @@ pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use volume::VolumeSpace;
+
+// Names from the first release.
+#[doc(hidden)]
+pub use self::{
+    DiagnosticFuture as Inquired, DiagnosticQuery as Inquiry, HttpHandler as Surface, RecordedEvent as Told,
+};

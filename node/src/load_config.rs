@@ -7,16 +7,16 @@ use std::sync::Arc;
 use minikafka_model::config::{Given, Note, Problem, Resolved, Source, resolve};
 use minikafka_model::properties;
 
-/// A configuration that can be used.
+/// A validated configuration.
 #[derive(Debug, Clone)]
 pub struct LoadedConfig {
     /// One value per key.
     pub resolved: Resolved,
-    /// What whoever gave it should know: keys without effect, unknown variables of the environment.
+    /// Warnings about unknown keys and keys without effect.
     pub notes: Vec<Note>,
 }
 
-/// Why a configuration cannot be used: everything that is wrong with it, not the first thing alone.
+/// All problems found in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigProblems(pub Vec<String>);
 
@@ -28,7 +28,7 @@ impl fmt::Display for ConfigProblems {
 
 impl std::error::Error for ConfigProblems {}
 
-/// Variables that the official image and its scripts know, but that are no configuration keys.
+/// Variables used by the official image and its scripts that are not configuration keys.
 const NOT_KEYS: &[&str] = &[
     "KAFKA_DEBUG",
     "KAFKA_GC_LOG_OPTS",
@@ -45,11 +45,11 @@ const NOT_KEYS: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Reads `file`, takes the variables `KAFKA_*`, `KAFKA_CFG_*` and `CLUSTER_ID` of `environment`, and `-X key=value` of the command
-/// line; the later is the stronger.
+/// Merges `file`, the environment (`KAFKA_*`, `KAFKA_CFG_*`, `CLUSTER_ID`) and `-X key=value` options, in
+/// increasing precedence.
 ///
 /// # Errors
-/// All problems, each with its place (file and line, variable, command line).
+/// All problems, each with its source (file and line, variable or command line).
 pub fn load_config(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -62,10 +62,10 @@ pub fn load_config(
     load_config_text(&file.display().to_string(), &text, environment, command_line)
 }
 
-/// As [`load_config`], with the text of a file that need not exist.
+/// Like [`load_config`], but takes the file's contents.
 ///
 /// # Errors
-/// All problems, each with its place.
+/// All problems, each with its source.
 pub fn load_config_text(
     name: &str,
     text: &str,
@@ -94,7 +94,7 @@ pub fn load_config_text(
     }
 }
 
-/// The key that a variable of the environment sets, if it sets one: `_` is a dot, `__` an underscore, `___` a dash.
+/// Maps an environment variable to its key, if any: `_` is a dot, `__` an underscore and `___` a dash.
 #[must_use]
 pub fn key_of_variable(variable: &str) -> Option<String> {
     if variable == "CLUSTER_ID" {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn all_problems_come_with_their_places() {
+    fn all_problems_name_their_source() {
         let file = file(&format!("{BROKER}\nmin.insync.replica=2\n"));
         let problems =
             load_config(Some(file.path()), [], &[pair("num.partitions", "x")]).expect_err("two problems");

@@ -1,4 +1,4 @@
-//! What `/metrics` says: times and counts that are kept as atomics where things happen, and one scrape that gathers everything.
+//! Atomic counters and histograms, and their encoding for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,25 +11,25 @@ use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-/// The `Content-Type` of what [`Scrape::text`] gives.
+/// The `Content-Type` of [`Scrape::text`].
 pub const METRICS_TEXT: &str = prometheus_text::CONTENT_TYPE;
 
-/// A number that only rises. Adding to it costs one atomic operation.
+/// A counter. An increment costs one atomic operation.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
 impl Count {
-    /// One more.
+    /// Adds one.
     pub fn one(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Adds `more`.
     pub fn add(&self, more: u64) {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    /// As many as there were so far.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -41,7 +41,7 @@ const BOUNDS_US: [u64; 21] = [
     1_000_000, 2_500_000, 5_000_000, 10_000_000, 30_000_000,
 ];
 
-/// How long something took, each time: a histogram of atomics, without a lock.
+/// A lock-free histogram of durations.
 #[derive(Debug, Default)]
 pub struct Times {
     buckets: [Count; BOUNDS_US.len() + 1],
@@ -49,7 +49,7 @@ pub struct Times {
 }
 
 impl Times {
-    /// It took so long once more.
+    /// Records a duration.
     pub fn took(&self, span: Duration) {
         let ns = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_US.partition_point(|bound| *bound * 1000 < ns);
@@ -81,24 +81,24 @@ struct Family {
     samples: Vec<(Vec<(&'static str, String)>, Value)>,
 }
 
-/// The numbers of one moment. Several roles of a process may add to the same one.
+/// A snapshot of metrics. Several roles of a process can add to it.
 #[derive(Debug, Default)]
 pub struct Scrape {
     families: BTreeMap<&'static str, Family>,
 }
 
 impl Scrape {
-    /// A whole number: a gauge, or a counter so far.
+    /// Adds an integer gauge or counter.
     pub fn put(&mut self, metric: &'static Metric, labels: &[&dyn fmt::Display], value: impl TryInto<i64>) {
         self.sample(metric, labels, Value::Whole(value.try_into().unwrap_or(i64::MAX)));
     }
 
-    /// A span in seconds.
+    /// Adds a duration in seconds.
     pub fn seconds(&mut self, metric: &'static Metric, labels: &[&dyn fmt::Display], span: Duration) {
         self.sample(metric, labels, Value::Float(span.as_secs_f64()));
     }
 
-    /// A histogram; left out where nothing was measured yet.
+    /// Adds a histogram, unless it is empty.
     pub fn times(&mut self, metric: &'static Metric, labels: &[&dyn fmt::Display], times: &Times) {
         if let Kind::Times(unit) = metric.kind
             && times.buckets.iter().any(|bucket| bucket.get() > 0)
@@ -115,12 +115,12 @@ impl Scrape {
         family.samples.push((labels, value));
     }
 
-    /// Prometheus' text format.
+    /// Encodes the metrics in the Prometheus text format.
     pub fn text(self) -> String {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(self));
         let mut text = String::new();
-        // Writing to a string does not fail; what does not encode is left out.
+        // Writing to a string cannot fail. Metrics that cannot be encoded are omitted.
         if let Err(error) = prometheus_text::encode(&mut text, &registry) {
             tracing::error!("the metrics cannot be written: {error}");
         }
@@ -190,7 +190,11 @@ mod tests {
         ] {
             assert!(text.lines().any(|it| it == line), "{line} is missing in:\n{text}");
         }
-        assert_eq!(text.matches("# TYPE kafka_log_log_logendoffset ").count(), 1, "a family is told once");
+        assert_eq!(
+            text.matches("# TYPE kafka_log_log_logendoffset ").count(),
+            1,
+            "a family is declared once"
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The machine's disk, as the quiet rooms want it: positional reads and writes, explicit syncs, nothing cached.
+//! The real file system behind the storage traits: positional I/O, explicit syncs and no caching.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
@@ -13,10 +13,10 @@ use minikafka_storage::{DirEntry, Disk, EntryKind, File, OpenMode};
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 
-/// Parts that one call writes (`IOV_MAX` on Linux).
+/// The maximum number of buffers per write (`IOV_MAX` on Linux).
 const MAX_PARTS: usize = 1024;
 
-/// The operating system's file systems. A value of its own, so that tests can put another [`Disk`] in its place.
+/// The [`Disk`] implementation that uses the operating system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OsDisk;
 
@@ -38,7 +38,7 @@ impl Disk for OsDisk {
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
-            // A link counts as what it leads to; one that leads nowhere is a file that cannot be opened.
+            // Follow symbolic links. A dangling link counts as a file that cannot be opened.
             let is_dir = fs::metadata(entry.path()).is_ok_and(|facts| facts.is_dir());
             let kind = if is_dir { EntryKind::Directory } else { EntryKind::File };
             found.push(DirEntry { name, kind });
@@ -92,7 +92,7 @@ impl File for OsFile {
 
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         let mut buffer: Vec<u8> = Vec::with_capacity(len);
-        // The vector may have got more room than it asked for; no more than `len` is wanted.
+        // The capacity may exceed `len`, but only `len` bytes must be returned.
         while buffer.len() < len {
             let from = at + buffer.len() as u64;
             match rustix::io::pread(&self.0, spare_capacity(&mut buffer), from) {
@@ -110,7 +110,7 @@ impl File for OsFile {
     }
 
     fn write_vectored_at(&self, mut parts: &mut [IoSlice<'_>], mut at: u64) -> io::Result<()> {
-        // Parts without bytes at the front would look like a write of nothing.
+        // Skip leading empty buffers, which would look like a zero-length write.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
             let now = parts.len().min(MAX_PARTS);
@@ -146,8 +146,8 @@ mod tests {
 
     #[test]
     fn files_and_names() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (disk, dir) = (OsDisk, folder.path().join("a").join("b"));
+        let temp = tempfile::tempdir().expect("a directory");
+        let (disk, dir) = (OsDisk, temp.path().join("a").join("b"));
         disk.create_dir(&dir).expect("made");
         disk.create_dir(&dir).expect("there already");
         let path = dir.join("file");
@@ -172,14 +172,14 @@ mod tests {
         assert!(disk.modified(&dir.join("other")).expect("known").is_some_and(|at| at.0 > 1_600_000_000_000));
         assert_eq!(disk.open(&path, OpenMode::Read).expect_err("gone").kind(), io::ErrorKind::NotFound);
         disk.remove_file(&dir.join("other")).expect("removed");
-        disk.remove_dir(&folder.path().join("a")).expect("removed");
+        disk.remove_dir(&temp.path().join("a")).expect("removed");
         assert!(!disk.exists(&dir).expect("known"));
     }
 
     #[test]
     fn more_parts_than_one_call_takes() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = OsDisk.open(&folder.path().join("f"), OpenMode::Create).expect("made");
+        let temp = tempfile::tempdir().expect("a directory");
+        let file = OsDisk.open(&temp.path().join("f"), OpenMode::Create).expect("made");
         let bytes: Vec<u8> = (0..3000_u32).map(|n| n as u8).collect();
         let mut parts: Vec<IoSlice<'_>> = bytes.chunks(1).map(IoSlice::new).collect();
         file.write_vectored_at(&mut parts, 7).expect("written");

@@ -1,4 +1,4 @@
-//! A file that tells a script which ports were chosen: written once the process serves, whole or not at all.
+//! A file that reports the bound ports to scripts. It is written atomically once the process is ready.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ pub struct ReadyFileError {
     source: std::io::Error,
 }
 
-/// What a process writes once it serves.
+/// The contents of the ready file.
 #[derive(Debug, Clone, Serialize)]
 pub struct ReadyFile {
     /// `broker`, `controller` or `node`.
@@ -32,7 +32,7 @@ impl ReadyFile {
     /// Writes the file as JSON: temporary file, then rename.
     ///
     /// # Errors
-    /// With the path, where the folder is missing or not writable.
+    /// The directory is missing or not writable.
     pub fn write(&self, path: &Path) -> Result<(), ReadyFileError> {
         let fail = |source| ReadyFileError { path: path.to_owned(), source };
         let temporary = path.with_extension("tmp");

@@ -1,4 +1,4 @@
-//! SIGTERM and SIGINT: the first asks for an orderly stop, the second ends the process at once.
+//! Handles SIGTERM and SIGINT. The first signal starts a graceful shutdown; the second exits immediately.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -10,30 +10,31 @@ pub struct Shutdown {
 }
 
 impl Shutdown {
-    /// Not asked yet.
+    /// Creates a handle with no shutdown requested.
     pub fn new() -> Shutdown {
         Shutdown::default()
     }
 
-    /// Asks for an orderly stop.
+    /// Requests a graceful shutdown.
     pub fn request(&self) {
         self.token.cancel();
     }
 
-    /// Has a stop been asked for?
+    /// Whether shutdown has been requested.
     pub fn requested(&self) -> bool {
         self.token.is_cancelled()
     }
 
-    /// Completes once a stop was asked for.
+    /// Waits until shutdown is requested.
     pub async fn wait(&self) {
         self.token.cancelled().await;
     }
 
-    /// Listens for SIGTERM and SIGINT for ever: the first requests the stop, the second exits with 128 + the signal's number.
+    /// Handles SIGTERM and SIGINT. The first requests shutdown; the second exits with 128 plus the signal
+    /// number.
     ///
     /// # Errors
-    /// The operating system's, where the signals cannot be watched.
+    /// The signal handlers cannot be installed.
     pub async fn watch_signals(self) -> std::io::Result<()> {
         let mut term = signal(SignalKind::terminate())?;
         let mut int = signal(SignalKind::interrupt())?;
@@ -41,10 +42,10 @@ impl Shutdown {
             let (name, code) =
                 tokio::select! { _ = term.recv() => ("SIGTERM", 143), _ = int.recv() => ("SIGINT", 130) };
             if self.requested() {
-                tracing::warn!("second {name}: ending at once");
+                tracing::warn!("second {name}: exiting immediately");
                 std::process::exit(code);
             }
-            tracing::info!("{name}: stopping in order (a second one ends at once)");
+            tracing::info!("{name}: shutting down (send it again to exit immediately)");
             self.request();
         }
     }
@@ -55,7 +56,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_signal_asks_for_an_orderly_stop() {
+    async fn a_signal_requests_shutdown() {
         let shutdown = Shutdown::new();
         let watching = tokio::spawn(shutdown.clone().watch_signals());
         // The handlers are in place once the task has run up to its first wait.

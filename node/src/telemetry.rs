@@ -1,4 +1,4 @@
-//! Log lines in Kafka's shape, so that people find what they grep for: `[2026-11-02 10:00:00,123] INFO text (target)`.
+//! Logging in Kafka's format: `[2026-11-02 10:00:00,123] INFO text (target)`.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -14,13 +14,13 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {
-    /// Kafka's lines.
+    /// Kafka's text format.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -44,16 +44,16 @@ where
     }
 }
 
-/// A moment as log lines have it.
+/// Formats a time in UTC as in log lines.
 pub fn log_time(at: SystemTime) -> String {
     jiff::Timestamp::try_from(at).unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
 }
 
-/// The way to the filter of the running log. There is one log for the process, whatever runs in it.
+/// The reload handle of the process-wide log filter.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
-/// Starts logging to standard output (`default` is the level where `RUST_LOG` says nothing, for example `info`). Later calls in the same
-/// process change nothing, so that several nodes can live in one.
+/// Starts logging to standard output, at level `default` unless `RUST_LOG` is set. Later calls have no
+/// effect, so several nodes can share a process.
 pub fn init_telemetry(default: &str, format: LogFormat) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let (filter, handle) = reload::Layer::new(filter);
@@ -63,13 +63,13 @@ pub fn init_telemetry(default: &str, format: LogFormat) {
         LogFormat::Text => registry.with(lines.event_format(KafkaLines)).try_init(),
         LogFormat::Json => registry.with(lines.json().flatten_event(true)).try_init(),
     };
-    // An error only says that the process has a log already, and then its filter is known too.
+    // An error means that logging was already initialized.
     if started.is_ok() {
         let _first = FILTER.set(handle);
     }
 }
 
-/// Gives the log of this process another level, in place of whatever `RUST_LOG` said. False where the process keeps no log.
+/// Sets the log level, overriding `RUST_LOG`. Returns `false` if logging is not initialized.
 pub fn set_log_level(level: LevelFilter) -> bool {
     FILTER.get().is_some_and(|filter| filter.reload(EnvFilter::new(level.to_string())).is_ok())
 }

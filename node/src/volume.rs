@@ -1,22 +1,22 @@
-//! The volume that a directory lies on.
+//! Queries file system capacity.
 
 use std::io;
 use std::path::Path;
 
-/// Its room in bytes.
+/// The capacity of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VolumeSpace {
-    /// All of it.
+    /// The total size in bytes.
     pub total: u64,
-    /// What an ordinary process may still use.
+    /// The bytes available to an unprivileged process.
     pub usable: u64,
 }
 
 impl VolumeSpace {
-    /// The volume of this directory.
+    /// Returns the capacity of the volume that contains `directory`.
     ///
     /// # Errors
-    /// The operating system's.
+    /// An I/O operation fails.
     pub fn of(directory: &Path) -> io::Result<VolumeSpace> {
         let facts = rustix::fs::statvfs(directory)?;
         let bytes = |blocks: u64| blocks.saturating_mul(facts.f_frsize);
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_has_room_and_a_missing_directory_has_none() {
+    fn capacity_is_reported_for_existing_directories_only() {
         let space = VolumeSpace::of(&std::env::temp_dir()).expect("it exists");
         assert!(space.total > 0 && space.usable <= space.total, "{space:?}");
         assert!(VolumeSpace::of(Path::new("/no/such/directory")).is_err());

@@ -1,4 +1,4 @@
-//! The cluster: combined nodes in this process, each with a directory of its own and a door in front.
+//! The embedded cluster: combined nodes, each with its own directory and a proxy for client traffic.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,34 +15,35 @@ use minikafka_node::{Faults, PanicScope, Shutdown, block_on_thread, load_config_
 use minikafka_wire::ApiKey;
 use tempfile::TempDir;
 
-use crate::door::{Door, Inside};
+use crate::proxy::{Proxy, Upstream};
 use crate::script::{Script, When};
 
-/// Longest wait until every broker serves.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// The first campaign of the first controller begins at once: nobody is there to be disturbed.
-const AT_ONCE: Duration = Duration::from_millis(1);
+/// The timeout for all brokers to become ready.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The first controller starts an election immediately, since there is no leader to disrupt.
+const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(1);
 
-/// Kafka's timers at the pace of a test. Topics may lose a replica of three and go on.
-const PACE: &str = "broker.heartbeat.interval.ms=200\nbroker.session.timeout.ms=1500\nreplica.lag.time.max.ms=2000\n\
+/// Short timers for tests, and topic defaults that tolerate the loss of one node in three.
+const TEST_DEFAULTS: &str = "broker.heartbeat.interval.ms=200\nbroker.session.timeout.ms=1500\n\
+    replica.lag.time.max.ms=2000\n\
                     replica.fetch.backoff.ms=100\nrequest.timeout.ms=5000\n";
 
 /// Why a cluster did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A key or value that the nodes do not take.
+    /// A configuration key or value is invalid.
     #[error("{0}")]
     Config(String),
     /// A node did not start, or did not become ready.
     #[error("node {id}: {reason}")]
     Node {
-        /// Which one.
+        /// The node's id.
         id: i32,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// No port, folder or thread was to be had.
+    /// A port, directory or thread could not be allocated.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -64,7 +65,7 @@ impl From<NodePanic> for StartError {
     }
 }
 
-/// Describes a cluster before it starts.
+/// Configures a [`TestCluster`].
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct ClusterBuilder {
@@ -73,28 +74,29 @@ pub struct ClusterBuilder {
 }
 
 impl ClusterBuilder {
-    /// So many nodes, with ids from 1. A cluster of three survives the loss of one.
+    /// Sets the number of nodes. Ids start at 1. Three nodes tolerate the loss of one.
     pub fn nodes(mut self, count: i32) -> ClusterBuilder {
         self.nodes = count;
         self
     }
 
-    /// A configuration key of all nodes by Kafka's name, for example `min.insync.replicas`.
+    /// Sets a broker config on all nodes, for example `min.insync.replicas`.
     pub fn set(mut self, key: &str, value: impl Into<String>) -> ClusterBuilder {
         self.set.push((key.to_owned(), value.into()));
         self
     }
 
-    /// Starts it, and waits until every broker serves. Must be called inside a tokio runtime; the nodes have threads of their own.
+    /// Starts the cluster and waits until every broker is ready. Must be called inside a tokio runtime. The
+    /// nodes run on their own threads.
     ///
     /// # Errors
-    /// A configuration that does not fit, or a machine that gives no ports, files or threads.
+    /// The configuration is invalid, or ports, files or threads are unavailable.
     pub async fn start(self) -> Result<TestCluster, StartError> {
         TestCluster::build(&self).await
     }
 }
 
-/// One node that runs.
+/// A running node.
 struct Running {
     broker: Broker,
     controller: Controller,
@@ -102,29 +104,29 @@ struct Running {
 
 struct Node {
     config: String,
-    inside: Inside,
+    upstream: Upstream,
     /// Clients connect here.
-    door: String,
+    proxy: String,
     faults: Arc<Faults>,
     running: Option<Running>,
     /// Shared by the broker and the controller, which fail together as in a real process.
     panics: PanicScope,
 }
 
-/// A cluster that lives as long as this value.
+/// An embedded cluster, which stops when dropped.
 pub struct TestCluster {
     nodes: BTreeMap<i32, Node>,
     set: Vec<(String, String)>,
     script: Arc<Script>,
     close_doors: Shutdown,
-    doors: Option<JoinHandle<()>>,
+    proxies: Option<JoinHandle<()>>,
     _controller_ports: Vec<ReservedPort>,
     /// Removed last.
     _directory: TempDir,
 }
 
 impl TestCluster {
-    /// A cluster with the settings of a test: see [`TestCluster::builder`] for others.
+    /// Starts a cluster with the test defaults. Use [`TestCluster::builder`] to change them.
     ///
     /// # Errors
     /// As [`ClusterBuilder::start`].
@@ -132,7 +134,7 @@ impl TestCluster {
         TestCluster::builder().nodes(nodes).start().await
     }
 
-    /// Begins to describe a cluster: one node, if nothing else is said.
+    /// Returns a builder. The default is one node.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder { nodes: 1, set: Vec::new() }
     }
@@ -144,25 +146,25 @@ impl TestCluster {
         let voters: BTreeMap<i32, u16> = (1..).zip(ports.iter().map(ReservedPort::port)).collect();
         let (script, close_doors) = (Arc::new(Script::default()), Shutdown::new());
         let mut nodes = BTreeMap::new();
-        let mut doors = Vec::new();
+        let mut proxies = Vec::new();
         for id in voters.keys().copied() {
-            let door = Door::bind(id)?;
-            let config = properties(id, &voters, &directory, door.address().port());
+            let proxy = Proxy::bind(id)?;
+            let config = properties(id, &voters, &directory, proxy.address().port());
             let node = Node {
                 config,
-                inside: door.inside(),
-                door: door.address().to_string(),
+                upstream: proxy.upstream(),
+                proxy: proxy.address().to_string(),
                 faults: Arc::default(),
                 running: None,
                 panics: PanicScope::current_or_new(),
             };
             nodes.insert(id, node);
-            doors.push(door);
+            proxies.push(proxy);
         }
         let (scripted, closing) = (Arc::clone(&script), close_doors.clone());
-        let doors = block_on_thread("test-doors", move || async move {
-            for door in doors {
-                tokio::spawn(door.open(Arc::clone(&scripted), closing.clone()));
+        let proxies = block_on_thread("test-proxies", move || async move {
+            for proxy in proxies {
+                tokio::spawn(proxy.open(Arc::clone(&scripted), closing.clone()));
             }
             closing.wait().await;
         })?;
@@ -171,7 +173,7 @@ impl TestCluster {
             set: asked.set.clone(),
             script,
             close_doors,
-            doors: Some(doors),
+            proxies: Some(proxies),
             _controller_ports: ports,
             _directory: directory,
         };
@@ -185,7 +187,7 @@ impl TestCluster {
         Ok(cluster)
     }
 
-    /// Starts these nodes side by side and waits until they serve.
+    /// Starts nodes concurrently and waits until they are ready.
     async fn boot(&mut self, ids: &[i32]) -> Result<(), StartError> {
         let mut starting = Vec::new();
         for id in ids {
@@ -198,13 +200,13 @@ impl TestCluster {
             };
             starting.push((id, tokio::task::spawn_blocking(start)));
         }
-        // All are waited for, whatever becomes of one: what has started is stopped with the cluster.
+        // Wait for all nodes even if one fails, so that every started node is stopped with the cluster.
         let mut failed = None;
         for (id, started) in starting {
             match started.await.map_err(|panic| StartError::Node { id, reason: panic.to_string() }) {
                 Ok(Ok(running)) => {
                     let node = self.nodes.get_mut(&id).expect("it was there a moment ago");
-                    *node.inside.lock() = running.broker.addresses().listeners.get("INSIDE").copied();
+                    *node.upstream.lock() = running.broker.addresses().listeners.get("INSIDE").copied();
                     node.running = Some(running);
                 }
                 Ok(Err(error)) | Err(error) => failed = failed.or(Some(error)),
@@ -215,11 +217,11 @@ impl TestCluster {
         }
         for id in ids {
             let Some(running) = &self.node(*id).running else { continue };
-            let ready = tokio::time::timeout(PATIENCE, running.broker.wait_ready()).await;
+            let ready = tokio::time::timeout(TIMEOUT, running.broker.wait_ready()).await;
             let reason = match ready {
                 Ok(Ok(())) => continue,
                 Ok(Err(reason)) => reason,
-                Err(_) => format!("not ready after {} s", PATIENCE.as_secs()),
+                Err(_) => format!("not ready after {} s", TIMEOUT.as_secs()),
             };
             return Err(StartError::Node { id: *id, reason });
         }
@@ -233,26 +235,26 @@ impl TestCluster {
 
     /// `bootstrap.servers` for any Kafka client.
     pub fn bootstrap(&self) -> String {
-        let doors: Vec<&str> = self.nodes.values().map(|node| node.door.as_str()).collect();
-        doors.join(",")
+        let proxies: Vec<&str> = self.nodes.values().map(|node| node.proxy.as_str()).collect();
+        proxies.join(",")
     }
 
-    /// A client of this cluster, to be configured further.
+    /// Returns a client builder with `bootstrap.servers` set.
     pub fn client(&self) -> ClientBuilder {
         Client::builder().bootstrap(self.bootstrap())
     }
 
-    /// Begins to say what happens to calls of clients; see [`Then`](crate::Then).
+    /// Starts a fault rule for client requests to an API; see [`Then`](crate::Then).
     pub fn when(&self, api: ApiKey) -> When<'_> {
         When::new(&self.script, api)
     }
 
-    /// Forgets everything said with [`TestCluster::when`].
+    /// Removes all rules added with [`TestCluster::when`].
     pub fn forget_script(&self) {
         self.script.clear();
     }
 
-    /// The faults of a node: delay, drop or hold what passes between the nodes, slow its disk.
+    /// Returns a node's fault injector, which can delay, drop or hold inter-node traffic and slow the disk.
     ///
     /// # Panics
     /// If there is no such node.
@@ -283,7 +285,7 @@ impl TestCluster {
         NodePanic { id, message }
     }
 
-    /// Stops a node in order: its leaders move first.
+    /// Stops a node with a controlled shutdown, which moves its leaderships first.
     ///
     /// # Panics
     /// If there is no such node.
@@ -291,7 +293,7 @@ impl TestCluster {
         self.end(id, true).await;
     }
 
-    /// Ends a node without a word to the others, as a crash of its process does. What it has written stays.
+    /// Stops a node without notifying the others, like a process crash. Written data is kept.
     ///
     /// # Panics
     /// If there is no such node.
@@ -307,18 +309,18 @@ impl TestCluster {
             running.broker.controlled_shutdown().await;
             running.controller.hand_over().await;
         }
-        *node.inside.lock() = None;
+        *node.upstream.lock() = None;
         let panics = node.panics.clone();
         let stopped = tokio::task::spawn_blocking(move || running.stop(&panics)).await;
         if let Err(panic) = stopped {
-            tracing::error!("node {id} did not stop in order: {panic}");
+            tracing::error!("node {id} did not shut down cleanly: {panic}");
         }
     }
 
-    /// Starts a node again that was stopped or has crashed, on its directory.
+    /// Restarts a stopped or crashed node with its existing data.
     ///
     /// # Errors
-    /// As at the first start, or a node has panicked.
+    /// The node fails to start, or a node has panicked.
     ///
     /// # Panics
     /// If there is no such node.
@@ -332,7 +334,7 @@ impl TestCluster {
 
     fn shut_down(&mut self) {
         self.close_doors.request();
-        // Stopping blocks, which the thread of the test's runtime must not do itself.
+        // Stopping blocks, so it must run outside the test's runtime.
         std::thread::scope(|scope| {
             let running =
                 self.nodes.values_mut().filter_map(|node| Some((node.running.take()?, &node.panics)));
@@ -341,7 +343,7 @@ impl TestCluster {
                 let _recorded_in_its_scope = thread.join();
             }
         });
-        if self.doors.take().is_some_and(|thread| thread.join().is_err()) {
+        if self.proxies.take().is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the proxy thread of the test cluster panicked");
         }
     }
@@ -386,12 +388,12 @@ fn start_node(
     let mut broker = BrokerSettings::from_config(Arc::clone(&config))
         .map_err(|error| StartError::Config(error.to_string()))?;
     let mut controller = ControllerSettings::of(&config).map_err(StartError::Config)?;
-    // The directory is this cluster's own.
+    // The directory is private to this cluster and needs no lock.
     (broker.take_lock, controller.take_lock) = (false, false);
     (broker.fault_table, controller.fault_table) = (Arc::clone(&faults), faults);
     if id == 1 {
-        controller.timers.hurry.min = AT_ONCE;
-        controller.timers.hurry.max = AT_ONCE;
+        controller.timers.hurry.min = FIRST_ELECTION_DELAY;
+        controller.timers.hurry.max = FIRST_ELECTION_DELAY;
     }
     let controller = Controller::start(&controller).map_err(|error| failed(error.to_string()))?;
     match Broker::start(broker) {
@@ -403,10 +405,10 @@ fn start_node(
     }
 }
 
-/// The configuration of one node. Clients are told the address of its door, the other nodes that behind it.
-fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, door: u16) -> String {
+/// Builds a node's configuration. Clients connect through the proxy, and other nodes directly.
+fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, proxy: u16) -> String {
     let quorum: Vec<String> = voters.iter().map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-    let mut text = PACE.to_owned();
+    let mut text = TEST_DEFAULTS.to_owned();
     let replicas = voters.len().min(3);
     for (key, value) in [
         ("process.roles", "broker,controller".to_owned()),
@@ -417,7 +419,7 @@ fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, door: u
             "listeners",
             format!("INSIDE://127.0.0.1:0,BETWEEN://127.0.0.1:0,CONTROLLER://127.0.0.1:{}", voters[&id]),
         ),
-        ("advertised.listeners", format!("INSIDE://127.0.0.1:{door},BETWEEN://127.0.0.1:0")),
+        ("advertised.listeners", format!("INSIDE://127.0.0.1:{proxy},BETWEEN://127.0.0.1:0")),
         (
             "listener.security.protocol.map",
             "INSIDE:PLAINTEXT,BETWEEN:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
@@ -428,7 +430,7 @@ fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, door: u
         ("default.replication.factor", replicas.to_string()),
         ("min.insync.replicas", replicas.div_ceil(2).to_string()),
     ] {
-        writeln!(text, "{key}={value}").expect("a String takes all text");
+        writeln!(text, "{key}={value}").expect("writing to a String cannot fail");
     }
     text
 }

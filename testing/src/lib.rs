@@ -1,5 +1,5 @@
-//! A real cluster inside a test's own process: brokers and controllers with their sockets and files, ready in a fraction of a second, and
-//! gone with the value that holds them. Any Kafka client can talk to it.
+//! Runs a real cluster inside a test process. The brokers and controllers use real sockets and files, start
+//! in a fraction of a second and stop when the cluster is dropped. Any Kafka client can connect.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -7,8 +7,9 @@
 //! use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
 //!
 //! let cluster = TestCluster::start(3).await?;
-//! // The second write that reaches broker 1 is refused; the client has to try again.
-//! let refused = cluster.when(ApiKey::Produce).at(1).call(2).then(Then::Refuse(ErrorCode::NotLeaderOrFollower));
+//! // Reject the second write to broker 1, so that the client must retry.
+//! let fault = Then::Refuse(ErrorCode::NotLeaderOrFollower);
+//! let refused = cluster.when(ApiKey::Produce).at(1).call(2).then(fault);
 //!
 //! let producer = cluster.client().build()?.producer();
 //! producer.send(Record::to("orders").value("hello")).await?.await?;
@@ -17,14 +18,15 @@
 //! # }
 //! ```
 //!
-//! Each node is broker and controller in one. Timers are those of a test: a node that is gone is noticed after 1.5 s, a replica that lags
-//! after 2 s. Faults between the nodes (delayed, held or dropped replication, a slow disk) are those of the lab: [`TestCluster::faults`].
+//! Each node is both broker and controller. Timers are short: a dead node is detected after 1.5 s and a
+//! lagging replica after 2 s. Use [`TestCluster::faults`] to delay, hold or drop replication, or to slow a
+//! disk.
 //!
 //! A node that panics stops serving and leaves the test's process running. [`TestCluster::check`] returns the
 //! panic, and dropping the cluster fails the test with it.
 
 mod cluster;
-mod door;
+mod proxy;
 mod refusal;
 mod script;
 

@@ -1,4 +1,4 @@
-//! Answers that refuse everything a request asked for.
+//! Builds error responses for scripted failures.
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::{
@@ -6,7 +6,7 @@ use minikafka_wire::{
     init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce,
 };
 
-/// Whether [`refuse`] knows the answer of this API.
+/// Whether [`refuse`] supports this API.
 pub(crate) fn can_be_refused(api: ApiKey) -> bool {
     matches!(
         api,
@@ -21,7 +21,7 @@ pub(crate) fn can_be_refused(api: ApiKey) -> bool {
     )
 }
 
-/// The answer with this error for everything that was asked; `None` where [`can_be_refused`] says no.
+/// Builds a response that fails every item of the request. Returns `None` for an unsupported API.
 pub(crate) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Option<Frame>, WireError> {
     let code = error.code();
     let frame = match request.key {
@@ -65,7 +65,7 @@ fn produced(request: &produce::ProduceRequest, code: i16) -> produce::ProduceRes
 }
 
 fn fetched(request: &fetch::FetchRequest, version: i16, code: i16) -> fetch::FetchResponse {
-    // From version 7 on one code speaks for the whole answer, which a session needs: it may name no partitions.
+    // Version 7 adds a top-level error code. It is needed because a session fetch may list no partitions.
     if version >= 7 {
         return fetch::FetchResponse { error_code: code, ..Default::default() };
     }
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_partition_hears_the_error() {
+    fn every_partition_gets_the_error() {
         let partition = |index| produce::PartitionData { index, records: None };
         let topic = produce::TopicData {
             name: "t".to_owned(),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn most_of_what_clients_ask_can_be_refused() {
+    fn most_client_apis_can_be_refused() {
         let known: Vec<ApiKey> = APIS.iter().map(|api| api.key).filter(|key| can_be_refused(*key)).collect();
         assert_eq!(known.len(), 8, "{known:?}");
     }

@@ -1,4 +1,4 @@
-//! What is to happen at which call.
+//! Rules that inject faults into client requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,20 +10,20 @@ use parking_lot::Mutex;
 
 use crate::refusal;
 
-/// What happens to a call.
+/// The fault to apply to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Then {
-    /// The broker never hears of it, and the client gets this error for everything it asked.
+    /// Returns this error for every item of the request, without forwarding it to the broker.
     Refuse(ErrorCode),
-    /// The connection is closed before the broker hears of it.
+    /// Closes the connection before the broker receives the request.
     LoseRequest,
-    /// The broker does it, but the connection is closed before the client hears of it.
+    /// Lets the broker handle the request, then closes the connection without a response.
     LoseAnswer,
-    /// The broker does it, and the answer (with those behind it) comes this much later.
+    /// Delays the response, and therefore later responses on the same connection.
     AnswerLate(Duration),
 }
 
-/// Which calls of a rule are meant.
+/// Which matching requests a rule applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Calls {
     Every,
@@ -37,19 +37,19 @@ struct Rule {
     broker: Option<i32>,
     calls: Calls,
     then: Then,
-    /// Calls that fitted since the rule was made.
+    /// The number of matching requests since the rule was added.
     seen: u64,
     happened: Arc<AtomicU64>,
 }
 
-/// The rules of one cluster, in the order of their making: the first that fits a call decides.
+/// The rules of a cluster in creation order. The first match applies.
 #[derive(Debug, Default)]
 pub(crate) struct Script {
     rules: Mutex<Vec<Rule>>,
 }
 
 impl Script {
-    /// What happens to this call; `None`: what always does.
+    /// Returns the fault for a request, if any.
     pub(crate) fn decide(&self, api: ApiKey, broker: i32) -> Option<Then> {
         let mut decided = None;
         for rule in self.rules.lock().iter_mut() {
@@ -74,9 +74,9 @@ impl Script {
     }
 }
 
-/// Begins a rule: which calls are meant.
+/// Selects the requests that a rule applies to.
 #[derive(Debug)]
-#[must_use = "a rule is made by `then`"]
+#[must_use = "call `then` to add the rule"]
 pub struct When<'a> {
     script: &'a Script,
     api: ApiKey,
@@ -89,22 +89,22 @@ impl<'a> When<'a> {
         When { script, api, broker: None, calls: Calls::Every }
     }
 
-    /// Only calls that reach this broker.
+    /// Matches only requests to this broker.
     pub fn at(mut self, broker: i32) -> When<'a> {
         self.broker = Some(broker);
         self
     }
 
-    /// Only the n-th call that fits, counted from 1 and from now on.
+    /// Applies only to the n-th matching request from now on, counted from 1.
     pub fn call(mut self, number: u64) -> When<'a> {
         self.calls = Calls::Only(number);
         self
     }
 
-    /// What happens then.
+    /// Adds the rule with the given fault.
     ///
     /// # Panics
-    /// [`Then::Refuse`] for an API whose answer has no place for the error: a mistake of the test.
+    /// If [`Then::Refuse`] is used with an API for which no error response can be built.
     pub fn then(self, then: Then) -> Planned {
         let When { script, api, broker, calls } = self;
         assert!(
@@ -118,14 +118,14 @@ impl<'a> When<'a> {
     }
 }
 
-/// A rule that was made: tells how often it has decided.
+/// A handle to an installed rule.
 #[derive(Debug, Clone)]
 pub struct Planned {
     happened: Arc<AtomicU64>,
 }
 
 impl Planned {
-    /// Calls to which it has happened so far.
+    /// Returns how many requests the rule has been applied to.
     pub fn happened(&self) -> u64 {
         self.happened.load(Ordering::SeqCst)
     }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_counts_the_calls_that_fit_it() {
+    fn a_rule_counts_matching_requests() {
         let script = Script::default();
         let second = When::new(&script, ApiKey::Produce).at(2).call(2).then(Then::LoseRequest);
         let all = When::new(&script, ApiKey::Produce).then(Then::LoseAnswer);

@@ -1,4 +1,4 @@
-//! Four reasons why a write with acks=all is not acknowledged, each told apart by the client's error.
+//! Checks that the client's error distinguishes four causes of a failed acks=all write.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use minikafka_client::{Client, NewTopic, Persisted, ProduceError, Producer, Reco
 use minikafka_model::Offset;
 use minikafka_testing::{Action, Direction, ErrorCode, FaultKind, FaultSpec, TestCluster};
 
-/// Longer than any time-out that is configured here.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Longer than any timeout configured here.
+const TIMEOUT: Duration = Duration::from_secs(30);
 const TOPIC: &str = "orders";
 
-struct Scene {
+struct Fixture {
     cluster: TestCluster,
     client: Client,
     producer: Producer,
 }
 
-/// Three nodes and a topic with these replicas that wants two copies. Two records are stored, so that everything is known to the client.
-async fn scene(replicas: &[i32], delivery_timeout_ms: &str) -> Scene {
+/// Starts three nodes and a topic with a min ISR of 2. Writes two records to fill the client's caches.
+async fn fixture(replicas: &[i32], delivery_timeout_ms: &str) -> Fixture {
     let cluster = TestCluster::start(3).await.expect("it starts");
     let builder = cluster.client().set("delivery.timeout.ms", delivery_timeout_ms);
     let builder = builder.and_then(|builder| builder.set("linger.ms", "0")).expect("known keys");
@@ -30,17 +30,17 @@ async fn scene(replicas: &[i32], delivery_timeout_ms: &str) -> Scene {
     write(&cluster.client().build().expect("a client").producer()).await.expect("all is well");
     let producer = client.producer();
     write(&producer).await.expect("all is well");
-    Scene { cluster, client, producer }
+    Fixture { cluster, client, producer }
 }
 
 async fn write(producer: &Producer) -> Result<(), ProduceError> {
-    let delivery = producer.send(Record::to(TOPIC).value("v")).await.expect("taken");
-    tokio::time::timeout(PATIENCE, delivery).await.expect("a verdict in time").map(|_| ())
+    let delivery = producer.send(Record::to(TOPIC).value("v")).await.expect("queued");
+    tokio::time::timeout(TIMEOUT, delivery).await.expect("a result in time").map(|_| ())
 }
 
-/// A fault in what leaves this node.
+/// Builds a fault on outgoing traffic.
 fn fault(kind: FaultKind, peer: &str, action: Action, delay_ms: u64) -> FaultSpec {
-    let for_ms = 2 * PATIENCE.as_millis() as u64;
+    let for_ms = 2 * TIMEOUT.as_millis() as u64;
     FaultSpec { kind, peer: peer.to_owned(), direction: Direction::Out, action, delay_ms, for_ms }
 }
 
@@ -59,17 +59,17 @@ async fn until_isr_is(client: &Client, wanted: &[i32]) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.expect("the ISR changes in time");
+    tokio::time::timeout(TIMEOUT, waiting).await.expect("the ISR changes in time");
 }
 
 #[tokio::test]
 async fn the_isr_is_too_small() {
-    let Scene { cluster, client, producer } = scene(&[1, 2, 3], "1500").await;
+    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], "1500").await;
     for peer in ["2", "3"] {
         cluster.faults(1).set(fault(FaultKind::Replication, peer, Action::Hold, 0)).expect("fits");
     }
-    // Somebody has to lag behind something: an idle partition is in sync for ever.
-    write(&producer).await.expect_err("nobody copies it");
+    // Followers of an idle partition never fall out of sync, so write a record.
+    write(&producer).await.expect_err("not replicated");
     until_isr_is(&client, &[1]).await;
     let error = write(&producer).await.expect_err("one copy is too few");
     assert_eq!(error.kafka_code(), Some(ErrorCode::NotEnoughReplicas), "{error}");
@@ -82,7 +82,7 @@ async fn the_isr_is_too_small() {
 
 #[tokio::test]
 async fn the_isr_is_frozen() {
-    let Scene { cluster, client, producer } = scene(&[1, 2, 3], "1500").await;
+    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], "1500").await;
     // The leader cannot tell the controllers that broker 3 has stopped copying.
     cluster.faults(1).set(fault(FaultKind::Isr, "*", Action::Drop, 0)).expect("fits");
     cluster.faults(1).set(fault(FaultKind::Replication, "3", Action::Hold, 0)).expect("fits");
@@ -97,7 +97,7 @@ async fn the_isr_is_frozen() {
 
 #[tokio::test]
 async fn there_is_no_leader() {
-    let Scene { mut cluster, client, producer } = scene(&[2], "4000").await;
+    let Fixture { mut cluster, client, producer } = fixture(&[2], "4000").await;
     cluster.crash(2).await;
     let gone = async {
         while client.admin().describe_topics(&[TOPIC.to_owned()]).await.expect("described")[0]
@@ -108,8 +108,8 @@ async fn there_is_no_leader() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the session of broker 2 ends");
-    let error = write(&producer).await.expect_err("nobody takes it");
+    tokio::time::timeout(TIMEOUT, gone).await.expect("the session of broker 2 ends");
+    let error = write(&producer).await.expect_err("no leader");
     assert_eq!(error.persisted(), Persisted::No, "{error}");
     assert!(error.to_string().contains("the partition has no leader"), "{error}");
     cluster.restart(2).await.expect("it starts again");
@@ -118,17 +118,17 @@ async fn there_is_no_leader() {
 
 #[tokio::test]
 async fn a_follower_is_alive_but_slow() {
-    let Scene { cluster, client, producer } = scene(&[1, 2, 3], "700").await;
+    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], "700").await;
     // Within replica.lag.time.max.ms, so that the follower stays in the ISR.
     cluster.faults(1).set(fault(FaultKind::Replication, "3", Action::Delay, 1000)).expect("fits");
     let error = write(&producer).await.expect_err("the copy comes too late");
     assert_eq!(error.kafka_code(), Some(ErrorCode::RequestTimedOut), "{error}");
     assert_eq!(error.persisted(), Persisted::Maybe, "{error}");
-    // And this time it was stored: "maybe" is no "no".
+    // The record reported as `Maybe` was in fact stored.
     let mut consumer = client.consumer().assign(TOPIC, 0, minikafka_client::Start::At(Offset(2))).start();
     let next = futures::StreamExt::next(&mut consumer);
     let record =
-        tokio::time::timeout(PATIENCE, next).await.expect("in time").expect("goes on").expect("a record");
+        tokio::time::timeout(TIMEOUT, next).await.expect("in time").expect("goes on").expect("a record");
     assert_eq!(record.offset.0, 2);
     assert_eq!(isr(&client).await.len(), 3);
 }

@@ -1,12 +1,12 @@
-//! The cluster as another project's test uses it.
+//! Tests the embedded cluster through its public API.
 
 use std::time::{Duration, Instant};
 
 use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, Record};
 use minikafka_testing::{ApiKey, ErrorCode, FaultKind, TestCluster, Then};
 
-/// Longer than any time-out that is configured here.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Longer than any timeout configured here.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn producer(cluster: &TestCluster) -> Producer {
     let client = cluster
@@ -22,8 +22,8 @@ async fn producer(cluster: &TestCluster) -> Producer {
 }
 
 async fn send(producer: &Producer, value: &'static str) -> Result<i64, minikafka_client::ProduceError> {
-    let delivery = producer.send(Record::to("t").value(value)).await.expect("taken");
-    let stored = tokio::time::timeout(PATIENCE, delivery).await.expect("a verdict in time")?;
+    let delivery = producer.send(Record::to("t").value(value)).await.expect("queued");
+    let stored = tokio::time::timeout(TIMEOUT, delivery).await.expect("a result in time")?;
     Ok(stored.offset.expect("acks=all tells it").0)
 }
 
@@ -35,8 +35,8 @@ async fn three_nodes_start_serve_and_lose_one() {
     let client = cluster.client().build().expect("a client");
     let producer = client.producer();
     for round in 0..2 {
-        let stored = producer.send(Record::to("made-by-itself").key("k").value("v")).await.expect("taken");
-        let stored = tokio::time::timeout(PATIENCE, stored).await.expect("in time").expect("stored");
+        let stored = producer.send(Record::to("made-by-itself").key("k").value("v")).await.expect("queued");
+        let stored = tokio::time::timeout(TIMEOUT, stored).await.expect("in time").expect("stored");
         assert_eq!(stored.offset.map(|offset| offset.0), Some(round));
         if round == 0 {
             let view = client.view();
@@ -59,7 +59,7 @@ async fn the_second_call_is_refused_and_made_again() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_told_as_maybe_and_stored_once() {
+async fn a_write_with_a_lost_response_is_stored_once() {
     let cluster = TestCluster::start(1).await.expect("it starts");
     let producer = producer(&cluster).await;
     assert_eq!(send(&producer, "first").await.expect("stored"), 0);
@@ -82,7 +82,7 @@ async fn an_unknown_key_is_named() {
     assert!(error.to_string().contains("min.insync.replicas"), "{error}");
 }
 
-/// A client that wrote to a topic goes on asking for its leaders; that must not create it anew.
+/// Metadata refreshes of a former producer must not recreate the topic.
 #[tokio::test]
 async fn a_deleted_topic_stays_deleted() {
     let cluster = TestCluster::start(1).await.expect("it starts");
@@ -91,18 +91,19 @@ async fn a_deleted_topic_stays_deleted() {
     let client = set.build().expect("a client");
     let producer = client.producer();
     for topic in ["gone", "kept"] {
-        producer.send(Record::to(topic).value("v")).await.expect("taken").await.expect("created and stored");
+        producer.send(Record::to(topic).value("v")).await.expect("queued").await.expect("created and stored");
     }
     let deleted = client.admin().delete_topics(&["gone".to_owned()]).await.expect("answered");
     assert!(deleted.iter().all(|(_, outcome)| outcome.is_ok()), "{deleted:?}");
-    producer.send(Record::to("new").value("v")).await.expect("taken").await.expect("created and stored");
+    producer.send(Record::to("new").value("v")).await.expect("queued").await.expect("created and stored");
     assert!(
         client.admin().list_offsets(&[("never-was".to_owned(), 0, OffsetSpec::Latest)]).await[0].1.is_err()
     );
     assert_eq!(client.admin().list_topics().await.expect("listed"), ["kept", "new"]);
-    // Whoever writes to it again wants it again: it is another topic, with another id.
-    let anew = producer.send(Record::to("gone").value("v")).await.expect("taken");
-    let stored = tokio::time::timeout(Duration::from_secs(10), anew).await.expect("in time").expect("stored");
+    // A new write recreates the topic with a different id.
+    let recreated = producer.send(Record::to("gone").value("v")).await.expect("queued");
+    let stored =
+        tokio::time::timeout(Duration::from_secs(10), recreated).await.expect("in time").expect("stored");
     assert_eq!(stored.offset.map(|offset| offset.0), Some(0));
 }
 
@@ -116,7 +117,7 @@ async fn a_panic_fails_its_own_cluster_only() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, stopped).await.expect("the panic is reported");
+    tokio::time::timeout(TIMEOUT, stopped).await.expect("the panic is reported");
     let error = cluster.restart(1).await.expect_err("the panic was not expected");
     assert!(error.to_string().ends_with("injected panic in heartbeats"), "{error}");
     let failure = std::thread::spawn(|| drop(cluster)).join().expect_err("the drop fails the test");
@@ -130,7 +131,7 @@ async fn a_node_restarts_with_its_records_after_an_expected_panic() {
     let producer = producer(&cluster).await;
     assert_eq!(send(&producer, "before").await.expect("stored"), 0);
     cluster.faults(1).inject_panic(FaultKind::Metadata);
-    let panic = tokio::time::timeout(PATIENCE, cluster.expect_panic(1)).await.expect("it panics");
+    let panic = tokio::time::timeout(TIMEOUT, cluster.expect_panic(1)).await.expect("it panics");
     assert!(panic.message.ends_with("injected panic in metadata"), "{panic}");
     cluster.restart(1).await.expect("it starts");
     assert_eq!(send(&producer, "after").await.expect("stored"), 1);
@@ -162,7 +163,7 @@ async fn records_round_trip_at_the_limits_of_the_java_clients_ranges() {
     }
     let mut consumer = client.consumer().assign("t", 0, minikafka_client::Start::Earliest).start();
     for value in ["a", "b"] {
-        let next = tokio::time::timeout(PATIENCE, consumer.next()).await.expect("in time");
+        let next = tokio::time::timeout(TIMEOUT, consumer.next()).await.expect("in time");
         assert_eq!(next.expect("open").expect("a record").value, Some(value.into()));
     }
 }

@@ -1,7 +1,7 @@
 //! A program written against the client and testing APIs of the first release (def44c5).
 //!
-//! This file is frozen: if it stops compiling or passing, fix the library. The struct literals and matches are
-//! exhaustive on purpose, because a new field or variant would break users too.
+//! This file is frozen: if it stops compiling or passing, fix the library. The struct literals and matches
+//! are exhaustive on purpose, because a new field or variant would break users too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

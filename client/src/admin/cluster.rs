@@ -1,4 +1,4 @@
-//! The nodes of the cluster and what each offers.
+//! Describes the cluster's brokers and their API versions.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use minikafka_wire::ApiKey;
 use minikafka_wire::describe_cluster::DescribeClusterRequest;
 use minikafka_wire::unregister_broker::UnregisterBrokerRequest;
 
-use super::handle::{Admin, Repeat};
+use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Lane, OfferedVersions};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{Broker, ClusterView, broker_from_wire, node};
@@ -17,55 +17,55 @@ use crate::metadata::{Broker, ClusterView, broker_from_wire, node};
 pub struct ClusterNode {
     /// Id, address, rack.
     pub broker: Broker,
-    /// Whether it is fenced; none if the broker that was asked is too old to tell.
+    /// Whether the broker is fenced, or `None` if the cluster is too old to report it.
     pub fenced: Option<bool>,
 }
 
-/// The cluster.
+/// The metadata of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: Option<String>,
-    /// The broker that takes admin requests.
+    /// The broker that handles admin requests.
     pub controller: Option<BrokerId>,
-    /// Its brokers, also fenced ones where the broker tells them.
+    /// The brokers, including fenced ones if the cluster reports them.
     pub nodes: BTreeMap<BrokerId, ClusterNode>,
 }
 
-/// First version of DescribeCluster that tells of fenced brokers.
+/// The first DescribeCluster version that includes fenced brokers.
 const FIRST_WITH_FENCED: i16 = 2;
 
 impl Admin {
     /// Id, controller and brokers of the cluster.
     ///
     /// # Errors
-    /// Nobody to ask, no answer.
+    /// No broker is reachable, or the request times out.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
-        let keeper = self.shared.keeper.clone();
-        self.any_broker("describing the cluster", Repeat::Question, |connection, left| {
-            let keeper = keeper.clone();
+        let metadata_cache = self.shared.metadata_cache.clone();
+        self.any_broker("describing the cluster", RetryPolicy::ReadOnly, |connection, left| {
+            let metadata_cache = metadata_cache.clone();
             async move {
                 let Some(version) = connection.offered().common(ApiKey::DescribeCluster, i16::MAX) else {
-                    let answer = keeper.metadata(Some(Vec::new()), false).await?;
-                    return Ok(ClusterDescription::from_view(ClusterView::from_wire(&answer)));
+                    let response = metadata_cache.metadata(Some(Vec::new()), false).await?;
+                    return Ok(ClusterDescription::from_view(ClusterView::from_wire(&response)));
                 };
                 let request = DescribeClusterRequest {
                     endpoint_type: 1,
                     include_fenced_brokers: true,
                     ..DescribeClusterRequest::default()
                 };
-                let answer = connection.exchange(version, &request, left).await?;
-                BrokerError::check(answer.error_code, answer.error_message)
+                let response = connection.exchange(version, &request, left).await?;
+                BrokerError::check(response.error_code, response.error_message)
                     .map_err(|error| Error::broker("the cluster", error))?;
                 let tells_fenced = version >= FIRST_WITH_FENCED;
-                let nodes = answer.brokers.iter().filter_map(|found| {
+                let nodes = response.brokers.iter().filter_map(|found| {
                     let broker =
                         broker_from_wire(found.broker_id, &found.host, found.port, found.rack.as_deref())?;
                     Some((broker.id, ClusterNode { broker, fenced: tells_fenced.then_some(found.is_fenced) }))
                 });
                 Ok(ClusterDescription {
-                    cluster_id: Some(answer.cluster_id.clone()),
-                    controller: node(answer.controller_id),
+                    cluster_id: Some(response.cluster_id.clone()),
+                    controller: node(response.controller_id),
                     nodes: nodes.collect(),
                 })
             }
@@ -73,29 +73,32 @@ impl Admin {
         .await
     }
 
-    /// Forgets a broker that will not come back; one that is still there registers anew.
+    /// Removes the registration of a decommissioned broker. A running broker registers again.
     ///
     /// # Errors
-    /// Nobody to ask, no answer, or the refusal (102: no such broker).
+    /// The request fails or is rejected, with `BROKER_ID_NOT_REGISTERED` for an unknown broker.
     pub async fn unregister_broker(&self, id: BrokerId) -> Result<(), Error> {
-        self.any_broker("unregistering a broker", Repeat::Command, |connection, left| async move {
-            let answer = connection.call(&UnregisterBrokerRequest { broker_id: id.0 }, left).await?;
-            BrokerError::check(answer.error_code, answer.error_message)
+        self.any_broker("unregistering a broker", RetryPolicy::Mutating, |connection, left| async move {
+            let response = connection.call(&UnregisterBrokerRequest { broker_id: id.0 }, left).await?;
+            BrokerError::check(response.error_code, response.error_message)
                 .map_err(|error| Error::broker(format!("broker {id}"), error))
         })
         .await
     }
 
-    /// What each broker offers; a broker that cannot be asked has the reason in its place.
+    /// Returns the API versions of each broker, or the error from contacting it.
     ///
     /// # Errors
-    /// Nobody to ask for the list of brokers.
+    /// The list of brokers cannot be fetched.
     pub async fn api_versions(&self) -> Result<Vec<(Broker, Result<OfferedVersions, Error>)>, Error> {
-        let keeper = self.shared.keeper.clone();
+        let metadata_cache = self.shared.metadata_cache.clone();
         let view = self
-            .any_broker("asking for metadata", Repeat::Question, |_, _| {
-                let keeper = keeper.clone();
-                async move { Ok(ClusterView::from_wire(&keeper.metadata(Some(Vec::new()), false).await?)) }
+            .any_broker("fetching metadata", RetryPolicy::ReadOnly, |_, _| {
+                let metadata_cache = metadata_cache.clone();
+                async move {
+                    let response = metadata_cache.metadata(Some(Vec::new()), false).await?;
+                    Ok(ClusterView::from_wire(&response))
+                }
             })
             .await?;
         let mut found = Vec::new();

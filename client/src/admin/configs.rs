@@ -1,4 +1,4 @@
-//! Configs of topics and brokers, each value with its source.
+//! Describes and alters topic and broker configs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,21 +7,21 @@ use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::describe_configs::{self, DescribeConfigsRequest};
 use minikafka_wire::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
 
-use super::handle::{Admin, Repeat};
+use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Connection, Lane};
 use crate::error::{BrokerError, Error};
 use crate::shared::Shared;
 
-/// Whose configs are asked for.
+/// A resource that has configs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
     /// A topic.
     Topic(String),
-    /// A broker, asked itself.
+    /// A broker. Requests go directly to it.
     Broker(BrokerId),
     /// The dynamic defaults of all brokers.
     ClusterDefault,
-    /// The log levels of a broker, asked itself.
+    /// The log levels of a broker. Requests go directly to it.
     BrokerLogger(BrokerId),
 }
 
@@ -52,9 +52,9 @@ impl std::fmt::Display for ConfigResource {
 pub enum ConfigSource {
     /// Set on the topic.
     Topic,
-    /// Set on one broker while it runs.
+    /// Set dynamically on one broker.
     DynamicBroker,
-    /// Set on all brokers while they run.
+    /// Set dynamically as the default for all brokers.
     DynamicDefaultBroker,
     /// From the broker's configuration file.
     StaticBroker,
@@ -62,7 +62,7 @@ pub enum ConfigSource {
     Default,
     /// A log level.
     BrokerLogger,
-    /// Something newer than this client.
+    /// A source that this client does not recognize.
     Other(i8),
 }
 
@@ -80,23 +80,23 @@ impl ConfigSource {
     }
 }
 
-/// One of the places a value can come from.
+/// The value that one source defines for a config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key in that place.
+    /// The name of the key in this source.
     pub name: String,
-    /// Its value there.
+    /// The value in this source.
     pub value: Option<String>,
-    /// The place.
+    /// The source that defines the value.
     pub source: ConfigSource,
 }
 
-/// One key with the value in force.
+/// A config key with its effective value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
     /// The key.
     pub name: String,
-    /// The value; none if it is secret.
+    /// The value, or `None` if it is sensitive.
     pub value: Option<String>,
     /// Where it comes from.
     pub source: ConfigSource,
@@ -104,7 +104,7 @@ pub struct ConfigEntry {
     pub read_only: bool,
     /// Whether it is secret.
     pub sensitive: bool,
-    /// All places that give a value, the strongest first.
+    /// Every source that defines a value, highest precedence first.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
@@ -129,9 +129,9 @@ impl ConfigEntry {
 /// A change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// Gives it a value of its own.
+    /// Sets the value on this resource.
     Set(String),
-    /// Takes its own value away, so that the next place counts.
+    /// Removes the value, so that the next source applies.
     Unset,
 }
 
@@ -146,10 +146,10 @@ impl ConfigChange {
 }
 
 impl Admin {
-    /// Changes single configs of one resource, all or none (or with `validate_only` says whether it could be done).
+    /// Atomically changes individual configs of a resource. With `validate_only`, nothing is changed.
     ///
     /// # Errors
-    /// Nobody to ask, no answer, or the refusal.
+    /// No broker is reachable, or the request times out or is rejected.
     pub async fn alter_configs(
         &self,
         resource: &ConfigResource,
@@ -163,14 +163,14 @@ impl Admin {
             configs: changes.iter().map(|(key, change)| change.to_wire(key)).collect(),
         };
         let shared = self.shared.clone();
-        self.any_broker("changing configs", Repeat::Command, |connection, left| {
+        self.any_broker("changing configs", RetryPolicy::Mutating, |connection, left| {
             let (shared, resource) = (shared.clone(), resource.clone());
             let request = IncrementalAlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
             async move {
-                let connection = asked_itself(&shared, &resource, connection).await?;
-                let answer = connection.call(&request, left).await?;
+                let connection = route_to_owner(&shared, &resource, connection).await?;
+                let response = connection.call(&request, left).await?;
                 let result =
-                    answer.responses.into_iter().next().ok_or_else(|| silent(&connection, &resource))?;
+                    response.responses.into_iter().next().ok_or_else(|| silent(&connection, &resource))?;
                 BrokerError::check(result.error_code, result.error_message)
                     .map_err(|error| Error::broker(resource, error))
             }
@@ -178,21 +178,21 @@ impl Admin {
         .await
     }
 
-    /// The configs of one resource, all keys or the given ones.
+    /// Returns the given configs of a resource, or all of them if `keys` is `None`.
     ///
     /// # Errors
-    /// Nobody to ask, no answer, or the broker's refusal (3: no such topic).
+    /// The request fails or is rejected, with `UNKNOWN_TOPIC_OR_PARTITION` for a missing topic.
     pub async fn describe_configs(
         &self,
         resource: &ConfigResource,
         keys: Option<&[String]>,
     ) -> Result<Vec<ConfigEntry>, Error> {
         let shared = self.shared.clone();
-        self.any_broker("describing configs", Repeat::Question, |connection, left| {
+        self.any_broker("describing configs", RetryPolicy::ReadOnly, |connection, left| {
             let (shared, resource) = (shared.clone(), resource.clone());
             let keys = keys.map(<[String]>::to_vec);
             async move {
-                let connection = asked_itself(&shared, &resource, connection).await?;
+                let connection = route_to_owner(&shared, &resource, connection).await?;
                 ask(&connection, &resource, keys, left).await
             }
         })
@@ -200,8 +200,8 @@ impl Admin {
     }
 }
 
-/// A broker's own configs are known to itself alone.
-async fn asked_itself(
+/// Routes requests about a broker to that broker, because no other knows its configs.
+async fn route_to_owner(
     shared: &Shared,
     resource: &ConfigResource,
     any: Arc<Connection>,
@@ -217,7 +217,7 @@ async fn asked_itself(
 fn silent(connection: &Connection, resource: &ConfigResource) -> Error {
     Error::Protocol {
         address: connection.address().clone(),
-        reason: format!("its answer says nothing about {resource}"),
+        reason: format!("the response omits {resource}"),
     }
 }
 
@@ -234,8 +234,8 @@ async fn ask(
         include_synonyms: true,
         include_documentation: false,
     };
-    let answer = connection.call(&request, wait).await?;
-    let result = answer.results.into_iter().next().ok_or_else(|| silent(connection, resource))?;
+    let response = connection.call(&request, wait).await?;
+    let result = response.results.into_iter().next().ok_or_else(|| silent(connection, resource))?;
     BrokerError::check(result.error_code, result.error_message)
         .map_err(|error| Error::broker(resource, error))?;
     Ok(result.configs.into_iter().map(ConfigEntry::from_wire).collect())
@@ -244,13 +244,13 @@ async fn ask(
 /// The `min.insync.replicas` of a topic.
 pub(crate) async fn min_insync_replicas(shared: &Shared, topic: &str) -> Result<u16, Error> {
     const KEY: &str = "min.insync.replicas";
-    let connection = shared.keeper.any().await?;
+    let connection = shared.metadata_cache.any().await?;
     let resource = ConfigResource::Topic(topic.to_owned());
     let entries =
         ask(&connection, &resource, Some(vec![KEY.to_owned()]), shared.config.request_timeout).await?;
     let value = entries.into_iter().find(|entry| entry.name == KEY).and_then(|entry| entry.value);
     value.and_then(|text| text.parse().ok()).ok_or_else(|| {
-        let message = Some(format!("the broker does not tell {KEY}"));
+        let message = Some(format!("the response omits {KEY}"));
         let error = BrokerError::from_wire(ErrorCode::InvalidConfig.code(), message).expect("not zero");
         Error::broker(resource, error)
     })

@@ -1,18 +1,18 @@
-//! Feature levels: what the cluster has agreed on, and how to change it.
+//! Updates the cluster's finalized feature levels.
 
 use minikafka_wire::update_features::{self, UpdateFeaturesRequest};
 
-use super::handle::{Admin, Repeat, millis};
+use super::handle::{Admin, RetryPolicy, millis};
 use crate::error::{BrokerError, Error};
 
 /// Which changes of a level are allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FeatureChange {
-    /// Only up.
+    /// Upgrades only.
     Upgrade,
-    /// Down where nothing is lost.
+    /// Downgrades that lose no metadata.
     SafeDowngrade,
-    /// Down whatever is lost.
+    /// Any downgrade, even if it loses metadata.
     UnsafeDowngrade,
 }
 
@@ -26,22 +26,22 @@ impl FeatureChange {
     }
 }
 
-/// One feature and the level it shall have.
+/// A feature and its target level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureUpdate {
     /// Its name, for example `eligible.leader.replicas.version`.
     pub name: String,
-    /// The level; 0 switches it off.
+    /// The target level. 0 disables the feature.
     pub level: i16,
-    /// Which way it may go.
+    /// The kind of change that is allowed.
     pub change: FeatureChange,
 }
 
 impl Admin {
-    /// Changes feature levels, all or none (or with `validate_only` says whether it could be done).
+    /// Atomically updates feature levels. With `validate_only`, nothing is changed.
     ///
     /// # Errors
-    /// Nobody to ask, no answer, or the refusal, which holds for all.
+    /// The request fails or is rejected. A rejection applies to all updates.
     pub async fn update_features(&self, updates: &[FeatureUpdate], validate_only: bool) -> Result<(), Error> {
         let wanted = |update: &FeatureUpdate| update_features::FeatureUpdate {
             feature: update.name.clone(),
@@ -49,15 +49,15 @@ impl Admin {
             allow_downgrade: update.change != FeatureChange::Upgrade,
             upgrade_type: update.change.code(),
         };
-        self.any_broker("updating features", Repeat::Command, |connection, left| {
+        self.any_broker("updating features", RetryPolicy::Mutating, |connection, left| {
             let feature_updates = updates.iter().map(wanted).collect();
             let request = UpdateFeaturesRequest { timeout_ms: millis(left), feature_updates, validate_only };
             async move {
-                let answer = connection.call(&request, left).await?;
-                BrokerError::check(answer.error_code, answer.error_message)
+                let response = connection.call(&request, left).await?;
+                BrokerError::check(response.error_code, response.error_message)
                     .map_err(|error| Error::broker("the features", error))?;
-                // Until version 1 each feature has a verdict of its own.
-                for result in answer.results {
+                // Versions 0 and 1 return a result per feature.
+                for result in response.results {
                     BrokerError::check(result.error_code, result.error_message)
                         .map_err(|error| Error::broker(format!("feature {}", result.feature), error))?;
                 }

@@ -12,7 +12,7 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::shared::Shared;
 
-/// Asks and changes the cluster. Cheap to clone.
+/// An admin client that inspects and changes the cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Admin {
     pub(super) shared: Arc<Shared>,
@@ -24,20 +24,20 @@ impl std::fmt::Debug for Admin {
     }
 }
 
-/// How long the first broker may take to answer a question before another is asked: a paused process takes connections, but never
-/// answers. Each further one has twice as long.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The timeout of the first attempt of a read-only call; it doubles with each retry. It is short because a
+/// paused broker accepts connections but never responds.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A broker may not have heard of a new topic yet. Later than this it certainly has, and the topic is not there.
-pub(super) const NEWS_TRAVELS: Duration = Duration::from_secs(1);
+/// How long an unknown topic is retried, because new metadata takes time to reach every broker.
+pub(super) const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
 
-/// Which failures are tried again.
+/// Which failures are retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repeat {
-    /// The call changes nothing: every failure that may pass.
-    Question,
-    /// The call changes something: only what certainly was not begun.
-    Command,
+pub(super) enum RetryPolicy {
+    /// A read-only call retries every retriable error.
+    ReadOnly,
+    /// A mutating call is retried only if it certainly had no effect.
+    Mutating,
 }
 
 impl Admin {
@@ -45,12 +45,12 @@ impl Admin {
         Admin { shared }
     }
 
-    /// Calls any broker, again and again while failures may pass, for at most `default.api.timeout.ms`. The closure is given the
-    /// connection and the time that is left.
+    /// Sends a request to any broker, with retries for up to `default.api.timeout.ms`. The closure receives
+    /// the connection and the timeout of the attempt.
     pub(super) async fn any_broker<T, F>(
         &self,
         what: &str,
-        repeat: Repeat,
+        repeat: RetryPolicy,
         mut call: impl FnMut(Arc<Connection>, Duration) -> F,
     ) -> Result<T, Error>
     where
@@ -63,19 +63,19 @@ impl Admin {
         let mut last: Option<Error> = None;
         loop {
             let left = limit.saturating_sub(begun.elapsed());
-            let patience = match repeat {
-                Repeat::Question => {
-                    left.min(PATIENCE * 2_u32.saturating_pow(failures)).min(config.request_timeout)
+            let attempt_timeout = match repeat {
+                RetryPolicy::ReadOnly => {
+                    left.min(ATTEMPT_TIMEOUT * 2_u32.saturating_pow(failures)).min(config.request_timeout)
                 }
-                Repeat::Command => left,
+                RetryPolicy::Mutating => left,
             };
             let one = async {
-                let connection = self.shared.keeper.any().await?;
-                call(connection, patience).await
+                let connection = self.shared.metadata_cache.any().await?;
+                call(connection, attempt_timeout).await
             };
             match tokio::time::timeout(left, one).await {
                 Ok(Ok(value)) => return Ok(value),
-                Ok(Err(error)) if !may_repeat(repeat, &error, begun.elapsed()) => return Err(error),
+                Ok(Err(error)) if !may_retry(repeat, &error, begun.elapsed()) => return Err(error),
                 Ok(Err(error)) => last = Some(error),
                 Err(_) => {
                     let last = last.map(Box::new);
@@ -93,18 +93,18 @@ impl Admin {
     }
 }
 
-/// A time limit on the wire.
+/// Converts a timeout to the protocol's milliseconds.
 pub(super) fn millis(limit: Duration) -> i32 {
     i32::try_from(limit.as_millis()).unwrap_or(i32::MAX)
 }
 
-fn may_repeat(repeat: Repeat, error: &Error, so_far: Duration) -> bool {
+fn may_retry(repeat: RetryPolicy, error: &Error, so_far: Duration) -> bool {
     match repeat {
-        Repeat::Question if error.kafka_code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-            so_far < NEWS_TRAVELS
+        RetryPolicy::ReadOnly if error.kafka_code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            so_far < METADATA_PROPAGATION
         }
-        Repeat::Question => error.is_retriable(),
-        Repeat::Command => {
+        RetryPolicy::ReadOnly => error.is_retriable(),
+        RetryPolicy::Mutating => {
             matches!(error, Error::Unreachable { .. })
                 || matches!(error, Error::Broker { error, .. } if error.code == ErrorCode::NotController)
         }

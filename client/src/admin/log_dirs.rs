@@ -3,7 +3,7 @@
 use minikafka_model::{BrokerId, PartitionIndex};
 use minikafka_wire::describe_log_dirs::{DescribeLogDirsRequest, LogDirResult};
 
-use super::handle::{Admin, Repeat};
+use super::handle::{Admin, RetryPolicy};
 use crate::connection::Lane;
 use crate::error::{BrokerError, Error};
 
@@ -16,7 +16,7 @@ pub struct LogDir {
     pub error: Option<BrokerError>,
     /// The replicas in it.
     pub replicas: Vec<LogDirReplica>,
-    /// Bytes of its volume, if the broker tells them.
+    /// The size of the volume in bytes, if reported.
     pub total_bytes: Option<i64>,
     /// Bytes free on its volume.
     pub usable_bytes: Option<i64>,
@@ -29,11 +29,11 @@ pub struct LogDirReplica {
     pub topic: String,
     /// The partition.
     pub partition: PartitionIndex,
-    /// Bytes of its segments.
+    /// The total size of the segments in bytes.
     pub size: i64,
     /// How far its log end is behind the high watermark.
     pub offset_lag: i64,
-    /// Whether it is a copy on its way into this directory.
+    /// Whether this is a future replica that is being moved into the directory.
     pub is_future: bool,
 }
 
@@ -61,20 +61,20 @@ impl LogDir {
 }
 
 impl Admin {
-    /// The log directories of one broker, which is asked itself.
+    /// Returns the log directories of a broker.
     ///
     /// # Errors
-    /// The broker cannot be reached, does not answer, or refuses.
+    /// The broker is unreachable, times out or rejects the request.
     pub async fn describe_log_dirs(&self, broker: BrokerId) -> Result<Vec<LogDir>, Error> {
         let shared = self.shared.clone();
-        self.any_broker("describing log directories", Repeat::Question, |_, left| {
+        self.any_broker("describing log directories", RetryPolicy::ReadOnly, |_, left| {
             let shared = shared.clone();
             async move {
                 let connection = shared.find_broker(broker, Lane::Control).await?;
-                let answer = connection.call(&DescribeLogDirsRequest { topics: None }, left).await?;
-                BrokerError::check(answer.error_code, None)
+                let response = connection.call(&DescribeLogDirsRequest { topics: None }, left).await?;
+                BrokerError::check(response.error_code, None)
                     .map_err(|error| Error::broker(format!("broker {broker}"), error))?;
-                Ok(answer.results.into_iter().map(LogDir::from_wire).collect())
+                Ok(response.results.into_iter().map(LogDir::from_wire).collect())
             }
         })
         .await

@@ -1,4 +1,4 @@
-//! Topics, configs, offsets and nodes: the calls behind the commands. Each returns one result per item asked for.
+//! Admin calls for topics, configs, offsets and brokers. Batch calls return one result per item.
 
 mod cluster;
 mod configs;
@@ -18,7 +18,7 @@ pub use features::{FeatureChange, FeatureUpdate};
 pub use handle::Admin;
 pub use log_dirs::{LogDir, LogDirReplica};
 pub use offsets::{EpochEnd, FoundOffset, OffsetSpec};
-pub(crate) use offsets::{ask_epoch_ends, ask_offsets};
+pub(crate) use offsets::{request_epoch_ends, request_offsets};
 pub use partitions::{ElectionType, EligibleLeaders, MorePartitions, TopicDescription};
 pub use quorum::{QuorumDescription, QuorumReplica, VoterEndpoint};
 pub use reassignments::Reassignment;

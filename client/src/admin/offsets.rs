@@ -1,4 +1,4 @@
-//! Offsets by place or time, and where leader epochs end: asked of each partition's leader.
+//! Looks up offsets and leader epoch end offsets at partition leaders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,22 +15,22 @@ use crate::connection::{Connection, Lane};
 use crate::error::{BrokerError, Error};
 use crate::shared::Shared;
 
-/// Which offset is looked for.
+/// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
-    /// The end of what a consumer of this isolation level sees.
+    /// The high watermark, or the last stable offset for `read_committed`.
     Latest,
     /// The record with the greatest timestamp (from ListOffsets version 7).
     MaxTimestamp,
-    /// The first record of this time or later.
+    /// The first record at or after this timestamp.
     Time(WallMs),
     /// The log start offset on the leader's own disk (from version 8).
     EarliestLocal,
-    /// The end of what lies in tiered storage (from version 9).
+    /// The last offset in tiered storage (from version 9).
     LatestTiered,
-    /// The first record that waits for its way into tiered storage (from version 11).
+    /// The first offset not yet uploaded to tiered storage (from version 11).
     EarliestPendingUpload,
 }
 
@@ -48,12 +48,12 @@ impl OffsetSpec {
     }
 }
 
-/// An offset that was found.
+/// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// The offset; none if no record is as late as was asked.
+    /// The offset, or `None` if every record is older than the requested timestamp.
     pub offset: Option<Offset>,
-    /// The record's time, where one was looked for.
+    /// The record's timestamp, for lookups by time.
     pub timestamp: Option<WallMs>,
     /// Epoch of the leader that appended the record.
     pub leader_epoch: Option<LeaderEpoch>,
@@ -62,29 +62,29 @@ pub struct FoundOffset {
 /// The end of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The newest epoch not after the one asked for; none if the leader knows none.
+    /// The largest epoch at or below the requested one, if the leader has any.
     pub epoch: Option<LeaderEpoch>,
-    /// Its end, exclusive.
+    /// The end offset of the epoch (exclusive).
     pub end_offset: Option<Offset>,
 }
 
-/// A partition by name.
-pub(crate) type Place = (String, PartitionIndex);
+/// A topic name and partition index.
+pub(crate) type PartitionKey = (String, PartitionIndex);
 
-fn tell<T>(place: &Place, error_code: i16, value: T) -> Result<T, Error> {
+fn send_without_response<T>(place: &PartitionKey, error_code: i16, value: T) -> Result<T, Error> {
     let (topic, partition) = place;
     BrokerError::check(error_code, None)
         .map(|()| value)
         .map_err(|error| Error::broker(format!("partition {topic}-{partition}"), error))
 }
 
-/// One ListOffsets request to one broker, with what each partition's current leader epoch is believed to be.
-pub(crate) async fn ask_offsets(
+/// Sends one ListOffsets request, with the cached leader epoch of each partition.
+pub(crate) async fn request_offsets(
     connection: &Connection,
-    asked: &[(Place, OffsetSpec, Option<LeaderEpoch>)],
+    asked: &[(PartitionKey, OffsetSpec, Option<LeaderEpoch>)],
     isolation: IsolationLevel,
     wait: Duration,
-) -> Result<Vec<(Place, Result<FoundOffset, Error>)>, Error> {
+) -> Result<Vec<(PartitionKey, Result<FoundOffset, Error>)>, Error> {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for ((topic, partition), spec, epoch) in asked {
         topics.entry(topic).or_default().push(ListOffsetsPartition {
@@ -103,9 +103,9 @@ pub(crate) async fn ask_offsets(
         topics,
         timeout_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
     };
-    let answer = connection.call(&request, wait).await?;
+    let response = connection.call(&request, wait).await?;
     let mut found = Vec::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for partition in topic.partitions {
             let place = (topic.name.clone(), PartitionIndex(partition.partition_index));
             let value = FoundOffset {
@@ -113,19 +113,19 @@ pub(crate) async fn ask_offsets(
                 timestamp: (partition.timestamp >= 0).then_some(WallMs(partition.timestamp)),
                 leader_epoch: (partition.leader_epoch >= 0).then_some(LeaderEpoch(partition.leader_epoch)),
             };
-            let result = tell(&place, partition.error_code, value);
+            let result = send_without_response(&place, partition.error_code, value);
             found.push((place, result));
         }
     }
     Ok(found)
 }
 
-/// One OffsetForLeaderEpoch request to one broker: per partition the current leader epoch and the epoch whose end is wanted.
-pub(crate) async fn ask_epoch_ends(
+/// Sends one OffsetForLeaderEpoch request, with each partition's current epoch and the epoch to look up.
+pub(crate) async fn request_epoch_ends(
     connection: &Connection,
-    asked: &[(Place, Option<LeaderEpoch>, LeaderEpoch)],
+    asked: &[(PartitionKey, Option<LeaderEpoch>, LeaderEpoch)],
     wait: Duration,
-) -> Result<Vec<(Place, Result<EpochEnd, Error>)>, Error> {
+) -> Result<Vec<(PartitionKey, Result<EpochEnd, Error>)>, Error> {
     let mut topics: BTreeMap<&str, Vec<EpochPartition>> = BTreeMap::new();
     for ((topic, partition), current, epoch) in asked {
         topics.entry(topic).or_default().push(EpochPartition {
@@ -139,16 +139,16 @@ pub(crate) async fn ask_epoch_ends(
         .map(|(topic, partitions)| EpochTopic { topic: topic.to_owned(), partitions })
         .collect();
     let request = OffsetForLeaderEpochRequest { replica_id: -1, topics };
-    let answer = connection.call(&request, wait).await?;
+    let response = connection.call(&request, wait).await?;
     let mut found = Vec::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for partition in topic.partitions {
             let place = (topic.topic.clone(), PartitionIndex(partition.partition));
             let value = EpochEnd {
                 epoch: (partition.leader_epoch >= 0).then_some(LeaderEpoch(partition.leader_epoch)),
                 end_offset: (partition.end_offset >= 0).then_some(Offset(partition.end_offset)),
             };
-            let result = tell(&place, partition.error_code, value);
+            let result = send_without_response(&place, partition.error_code, value);
             found.push((place, result));
         }
     }
@@ -156,8 +156,8 @@ pub(crate) async fn ask_epoch_ends(
 }
 
 impl Admin {
-    /// Looks offsets up, each at its partition's leader; failures that may pass are tried again for at most `default.api.timeout.ms`.
-    /// What this client's `isolation.level` hides is not counted.
+    /// Looks up offsets at the partition leaders, respecting `isolation.level`. Retriable errors are retried
+    /// for up to `default.api.timeout.ms`.
     pub async fn list_offsets(
         &self,
         asked: &[(String, i32, OffsetSpec)],
@@ -172,10 +172,10 @@ impl Admin {
         futures::future::join_all(lookups).await
     }
 
-    /// Where a leader epoch of a partition ended, says its leader (Kafka semantics 4.3).
+    /// Returns the end offset of a leader epoch in the leader's log (KIP-101).
     ///
     /// # Errors
-    /// No leader, no answer, or the leader's refusal.
+    /// The partition has no leader, or the request times out or is rejected.
     pub async fn epoch_end(
         &self,
         topic: &str,
@@ -187,14 +187,14 @@ impl Admin {
         let (leader, _) = self.shared.leader(topic, place.1, limit).await?;
         let connection = self.shared.broker(leader.id, Lane::Control).await?;
         let asked = [(place.clone(), None, epoch)];
-        let answers = ask_epoch_ends(&connection, &asked, self.shared.config.request_timeout).await?;
-        answers.into_iter().next().map_or_else(|| Err(left_out(&place, leader.id)), |(_, result)| result)
+        let responses = request_epoch_ends(&connection, &asked, self.shared.config.request_timeout).await?;
+        responses.into_iter().next().map_or_else(|| Err(left_out(&place, leader.id)), |(_, result)| result)
     }
 }
 
 async fn find_offset(
     shared: &Shared,
-    place: &Place,
+    place: &PartitionKey,
     spec: OffsetSpec,
     deadline: Instant,
     limit: Duration,
@@ -209,7 +209,7 @@ async fn find_offset(
             Ok(Err(error)) if !error.is_retriable() => return Err(error),
             Ok(Err(error)) => {
                 if error.refreshes_metadata() {
-                    shared.keeper.refresh();
+                    shared.metadata_cache.refresh();
                 }
                 last = Some(error);
             }
@@ -230,7 +230,7 @@ async fn find_offset(
 
 async fn find_offset_once(
     shared: &Shared,
-    place: &Place,
+    place: &PartitionKey,
     spec: OffsetSpec,
     deadline: Instant,
 ) -> Result<FoundOffset, Error> {
@@ -239,12 +239,12 @@ async fn find_offset_once(
     let connection = shared.broker(leader.id, Lane::Control).await?;
     let asked = [(place.clone(), spec, partition.leader_epoch)];
     let wait = shared.config.request_timeout.min(left);
-    let answers = ask_offsets(&connection, &asked, shared.config.isolation_level, wait).await?;
-    answers.into_iter().next().map_or_else(|| Err(left_out(place, leader.id)), |(_, result)| result)
+    let responses = request_offsets(&connection, &asked, shared.config.isolation_level, wait).await?;
+    responses.into_iter().next().map_or_else(|| Err(left_out(place, leader.id)), |(_, result)| result)
 }
 
-fn left_out(place: &Place, broker: BrokerId) -> Error {
-    let message = Some(format!("broker {broker} answered, but not about this partition"));
+fn left_out(place: &PartitionKey, broker: BrokerId) -> Error {
+    let message = Some(format!("the response from broker {broker} omits this partition"));
     let error = BrokerError::from_wire(ErrorCode::UnknownServerError.code(), message);
     Error::broker(format!("partition {}-{}", place.0, place.1), error.expect("not zero"))
 }

@@ -1,4 +1,4 @@
-//! Partitions: their replicas with the eligible ones beside the ISR, more of them, and elections by hand.
+//! Describes partitions, adds partitions and triggers leader elections.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +10,35 @@ use minikafka_wire::describe_topic_partitions::{
 };
 use minikafka_wire::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 
-use super::handle::{Admin, Repeat, millis};
+use super::handle::{Admin, RetryPolicy, millis};
 use super::topics::not_controller;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{PartitionView, TopicView, node, node_ids};
 
-/// A topic with what Metadata does not tell of its partitions.
+/// A topic with its eligible leader replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// The topic as Metadata draws it.
+    /// The topic's metadata.
     pub view: TopicView,
-    /// The eligible leader replicas of each partition (KIP-966); none if the broker does not tell them.
+    /// The eligible leader replicas of each partition (KIP-966), if the broker reports them.
     pub eligible: Option<BTreeMap<PartitionIndex, EligibleLeaders>>,
 }
 
-/// Replicas outside the ISR that hold everything committed.
+/// Replicas outside the ISR that have all committed records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EligibleLeaders {
-    /// They may lead without loss.
+    /// The replicas that can become leader without data loss.
     pub elr: Vec<BrokerId>,
-    /// Once eligible, or the last leader: a hint for an unclean election.
+    /// Formerly eligible replicas or the last leader, used as a hint in unclean elections.
     pub last_known: Vec<BrokerId>,
 }
 
-/// How a leader is chosen by hand.
+/// The type of a manual leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionType {
-    /// The first replica leads again, if it is in sync.
+    /// Elects the first replica if it is in sync.
     Preferred,
-    /// Any living replica leads where there is no leader: what it does not have is lost.
+    /// Elects any live replica of a leaderless partition. Records that it lacks are lost.
     Unclean,
 }
 
@@ -51,18 +51,18 @@ impl ElectionType {
     }
 }
 
-/// A topic that gets more partitions.
+/// A request to add partitions to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MorePartitions {
     /// The topic.
     pub topic: String,
-    /// How many it shall have in all.
+    /// The new total number of partitions.
     pub total: i32,
-    /// Replicas of each new partition, chosen by hand.
+    /// A manual replica assignment for each new partition.
     pub assignment: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// A page of topics joins those before it: a topic may go over the edge of a page.
+/// Merges a page into the earlier ones. A topic can span pages.
 fn join(topics: &mut BTreeMap<String, TopicDescription>, page: DescribeTopicPartitionsResponse) {
     for found in page.topics {
         let Some(name) = found.name else { continue };
@@ -103,18 +103,18 @@ fn partition_view(found: &PartitionResult) -> PartitionView {
 }
 
 impl Admin {
-    /// These topics with their eligible leader replicas, `page` partitions in one answer at most. A topic that does not exist
-    /// carries its error.
+    /// Describes topics with their eligible leader replicas, fetching at most `page` partitions per request.
+    /// A missing topic is returned with its error.
     ///
     /// # Errors
-    /// Nobody to ask, no answer.
+    /// No broker is reachable, or the request times out.
     pub async fn describe_topic_partitions(
         &self,
         names: &[String],
         page: i32,
     ) -> Result<Vec<TopicDescription>, Error> {
         let admin = self.clone();
-        self.any_broker("describing topics", Repeat::Question, |connection, left| {
+        self.any_broker("describing topics", RetryPolicy::ReadOnly, |connection, left| {
             let (admin, names) = (admin.clone(), names.to_vec());
             async move {
                 if connection.offered().common(ApiKey::DescribeTopicPartitions, i16::MAX).is_none() {
@@ -129,9 +129,9 @@ impl Admin {
                     DescribeTopicPartitionsRequest { topics, response_partition_limit: page, cursor: None };
                 let mut found = BTreeMap::new();
                 loop {
-                    let mut answer = connection.call(&request, left).await?;
-                    request.cursor = answer.next_cursor.take();
-                    join(&mut found, answer);
+                    let mut response = connection.call(&request, left).await?;
+                    request.cursor = response.next_cursor.take();
+                    join(&mut found, response);
                     if request.cursor.is_none() {
                         return Ok(found.into_values().collect());
                     }
@@ -141,7 +141,7 @@ impl Admin {
         .await
     }
 
-    /// Gives topics more partitions (or with `validate_only` says what would happen).
+    /// Adds partitions to topics. With `validate_only`, nothing is changed.
     ///
     /// # Errors
     /// As [`Admin::create_topics`].
@@ -158,12 +158,12 @@ impl Admin {
                 partitions.iter().map(|ids| PartitionsAssignment { broker_ids: replicas(ids) }).collect()
             }),
         };
-        self.any_broker("adding partitions", Repeat::Command, |connection, left| {
+        self.any_broker("adding partitions", RetryPolicy::Mutating, |connection, left| {
             let topics = wanted.iter().map(topic).collect();
             let request = CreatePartitionsRequest { topics, timeout_ms: millis(left), validate_only };
             async move {
-                let answer = connection.call(&request, left).await?;
-                let results = answer.results.into_iter();
+                let response = connection.call(&request, left).await?;
+                let results = response.results.into_iter();
                 let results: Vec<_> = results
                     .map(|result| (result.name, BrokerError::check(result.error_code, result.error_message)))
                     .collect();
@@ -173,11 +173,11 @@ impl Admin {
         .await
     }
 
-    /// Holds elections for the given partitions, or wherever one is due, and tells what became of each. Where nothing was to be done
-    /// the result is `ElectionNotNeeded`, or with all partitions asked for, absent.
+    /// Elects leaders for the given partitions, or for all if `None`. A partition that needs no election
+    /// yields `ElectionNotNeeded` if it was listed and is omitted otherwise.
     ///
     /// # Errors
-    /// The call as a whole: nobody to ask, no answer, or the broker's refusal.
+    /// No broker is reachable, or the request times out or is rejected.
     pub async fn elect_leaders(
         &self,
         election: ElectionType,
@@ -193,17 +193,17 @@ impl Admin {
                 .map(|(topic, partitions)| TopicPartitions { topic: topic.to_owned(), partitions })
                 .collect::<Vec<_>>()
         });
-        self.any_broker("electing leaders", Repeat::Command, |connection, left| {
+        self.any_broker("electing leaders", RetryPolicy::Mutating, |connection, left| {
             let request = ElectLeadersRequest {
                 election_type: election.code(),
                 topic_partitions: wanted.clone(),
                 timeout_ms: millis(left),
             };
             async move {
-                let answer = connection.call(&request, left).await?;
-                BrokerError::check(answer.error_code, None)
+                let response = connection.call(&request, left).await?;
+                BrokerError::check(response.error_code, None)
                     .map_err(|error| Error::broker("the elections", error))?;
-                let topics = answer.replica_election_results.into_iter();
+                let topics = response.replica_election_results.into_iter();
                 let results = topics.flat_map(|topic| {
                     let name = topic.topic;
                     topic.partition_result.into_iter().map(move |result| {

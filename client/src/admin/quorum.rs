@@ -1,11 +1,11 @@
-//! The controller quorum: who leads, who follows, and how far each has come.
+//! Describes the controller quorum and its replication progress.
 
 use minikafka_model::{BrokerId, Uuid};
 use minikafka_wire::describe_quorum::{
     DescribeQuorumRequest, QuorumNode, QuorumPartition, QuorumTopic, ReplicaState,
 };
 
-use super::handle::{Admin, Repeat};
+use super::handle::{Admin, RetryPolicy};
 use crate::connection::Connection;
 use crate::error::{BrokerError, Error};
 use crate::metadata::node;
@@ -18,19 +18,19 @@ const METADATA_LOG: &str = "__cluster_metadata";
 pub struct QuorumDescription {
     /// The active controller.
     pub leader: Option<BrokerId>,
-    /// Its term.
+    /// The leader's epoch (Raft term).
     pub leader_epoch: i32,
-    /// End of what is committed.
+    /// The end offset of the committed metadata.
     pub high_watermark: i64,
     /// Controllers with a vote.
     pub voters: Vec<QuorumReplica>,
     /// Brokers, and controllers without a vote.
     pub observers: Vec<QuorumReplica>,
-    /// Where the voters listen, if the broker tells it.
+    /// The voters' listeners, if reported.
     pub endpoints: Vec<VoterEndpoint>,
 }
 
-/// One member.
+/// A voter or observer of the quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumReplica {
     /// Its node id.
@@ -41,7 +41,7 @@ pub struct QuorumReplica {
     pub log_end_offset: Option<i64>,
     /// When it last fetched, in milliseconds since 1970.
     pub last_fetch: Option<i64>,
-    /// When it last had everything.
+    /// When it was last caught up, in milliseconds since 1970.
     pub last_caught_up: Option<i64>,
 }
 
@@ -85,12 +85,12 @@ fn endpoints(nodes: Vec<QuorumNode>) -> Vec<VoterEndpoint> {
 }
 
 impl Admin {
-    /// The controller quorum.
+    /// Describes the controller quorum.
     ///
     /// # Errors
-    /// Nobody to ask, no answer (also because no controller leads), or the broker's refusal.
+    /// The request fails or is rejected. It times out if there is no active controller.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
-        self.any_broker("describing the quorum", Repeat::Question, |connection, left| async move {
+        self.any_broker("describing the quorum", RetryPolicy::ReadOnly, |connection, left| async move {
             ask(&connection, left).await
         })
         .await
@@ -100,13 +100,13 @@ impl Admin {
 async fn ask(connection: &Connection, left: std::time::Duration) -> Result<QuorumDescription, Error> {
     let partitions = vec![QuorumPartition { partition_index: 0 }];
     let topics = vec![QuorumTopic { topic_name: METADATA_LOG.to_owned(), partitions }];
-    let answer = connection.call(&DescribeQuorumRequest { topics }, left).await?;
+    let response = connection.call(&DescribeQuorumRequest { topics }, left).await?;
     let refused = |error| Error::broker("the quorum", error);
-    BrokerError::check(answer.error_code, answer.error_message).map_err(refused)?;
-    let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    BrokerError::check(response.error_code, response.error_message).map_err(refused)?;
+    let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let state = found.ok_or_else(|| Error::Protocol {
         address: connection.address().clone(),
-        reason: "its answer says nothing about the metadata log".to_owned(),
+        reason: "the response omits the metadata log".to_owned(),
     })?;
     BrokerError::check(state.error_code, state.error_message).map_err(refused)?;
     Ok(QuorumDescription {
@@ -115,6 +115,6 @@ async fn ask(connection: &Connection, left: std::time::Duration) -> Result<Quoru
         high_watermark: state.high_watermark,
         voters: state.current_voters.iter().map(QuorumReplica::from_wire).collect(),
         observers: state.observers.iter().map(QuorumReplica::from_wire).collect(),
-        endpoints: endpoints(answer.nodes),
+        endpoints: endpoints(response.nodes),
     })
 }

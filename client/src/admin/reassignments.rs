@@ -8,33 +8,33 @@ use minikafka_wire::alter_partition_reassignments::{
 };
 use minikafka_wire::list_partition_reassignments::{ListPartitionReassignmentsRequest, ReassignmentsTopic};
 
-use super::handle::{Admin, Repeat, millis};
+use super::handle::{Admin, RetryPolicy, millis};
 use crate::error::{BrokerError, Error};
 use crate::metadata::node_ids;
 
-/// A partition on the move.
+/// A partition reassignment in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reassignment {
     /// Old and new replicas.
     pub replicas: Vec<BrokerId>,
-    /// Those that come.
+    /// The replicas being added.
     pub adding: Vec<BrokerId>,
-    /// Those that go.
+    /// The replicas being removed.
     pub removing: Vec<BrokerId>,
 }
 
-/// A partition by name.
-type Place = (String, PartitionIndex);
+/// A topic name and partition index.
+type PartitionKey = (String, PartitionIndex);
 
 impl Admin {
-    /// Begins to move partitions to these replicas; without replicas a move is called off.
+    /// Starts reassigning partitions to the given replicas. `None` cancels a reassignment.
     ///
     /// # Errors
-    /// The call as a whole: nobody to ask, no answer, or the broker's refusal. What became of each partition is in the list.
+    /// The request fails or is rejected. Per-partition errors are in the returned list.
     pub async fn alter_reassignments(
         &self,
-        wanted: &[(Place, Option<Vec<BrokerId>>)],
-    ) -> Result<Vec<(Place, Result<(), BrokerError>)>, Error> {
+        wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
+    ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for ((topic, partition), replicas) in wanted {
             topics.entry(topic).or_default().push(ReassignablePartition {
@@ -46,17 +46,17 @@ impl Admin {
             .into_iter()
             .map(|(name, partitions)| ReassignableTopic { name: name.to_owned(), partitions })
             .collect();
-        self.any_broker("moving partitions", Repeat::Command, |connection, left| {
+        self.any_broker("moving partitions", RetryPolicy::Mutating, |connection, left| {
             let request = AlterPartitionReassignmentsRequest {
                 timeout_ms: millis(left),
                 topics: topics.clone(),
                 ..AlterPartitionReassignmentsRequest::default()
             };
             async move {
-                let answer = connection.call(&request, left).await?;
-                BrokerError::check(answer.error_code, answer.error_message)
+                let response = connection.call(&request, left).await?;
+                BrokerError::check(response.error_code, response.error_message)
                     .map_err(|error| Error::broker("the reassignment", error))?;
-                let results = answer.responses.into_iter().flat_map(|topic| {
+                let results = response.responses.into_iter().flat_map(|topic| {
                     let name = topic.name;
                     topic.partitions.into_iter().map(move |result| {
                         let place = (name.clone(), PartitionIndex(result.partition_index));
@@ -69,14 +69,14 @@ impl Admin {
         .await
     }
 
-    /// The partitions on the move, among the given ones or all.
+    /// Lists the reassignments in progress, for the given partitions or for all.
     ///
     /// # Errors
-    /// Nobody to ask, no answer, or the broker's refusal.
+    /// No broker is reachable, or the request times out or is rejected.
     pub async fn list_reassignments(
         &self,
-        partitions: Option<&[Place]>,
-    ) -> Result<BTreeMap<Place, Reassignment>, Error> {
+        partitions: Option<&[PartitionKey]>,
+    ) -> Result<BTreeMap<PartitionKey, Reassignment>, Error> {
         let wanted = partitions.map(|partitions| {
             let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
             for (topic, partition) in partitions {
@@ -90,14 +90,14 @@ impl Admin {
                 })
                 .collect::<Vec<_>>()
         });
-        self.any_broker("listing moving partitions", Repeat::Question, |connection, left| {
+        self.any_broker("listing reassignments", RetryPolicy::ReadOnly, |connection, left| {
             let request =
                 ListPartitionReassignmentsRequest { timeout_ms: millis(left), topics: wanted.clone() };
             async move {
-                let answer = connection.call(&request, left).await?;
-                BrokerError::check(answer.error_code, answer.error_message)
+                let response = connection.call(&request, left).await?;
+                BrokerError::check(response.error_code, response.error_message)
                     .map_err(|error| Error::broker("the reassignments", error))?;
-                let moving = answer.topics.into_iter().flat_map(|topic| {
+                let moving = response.topics.into_iter().flat_map(|topic| {
                     let name = topic.name;
                     topic.partitions.into_iter().map(move |found| {
                         let place = (name.clone(), PartitionIndex(found.partition_index));

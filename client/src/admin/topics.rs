@@ -8,7 +8,7 @@ use minikafka_wire::create_topics::{
 };
 use minikafka_wire::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
-use super::handle::{Admin, Repeat, millis};
+use super::handle::{Admin, RetryPolicy, millis};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, TopicView};
 
@@ -17,21 +17,21 @@ use crate::metadata::{ClusterView, TopicView};
 /// ```
 /// use minikafka_client::NewTopic;
 ///
-/// let topic = NewTopic::new("orders").partitions(3).replication_factor(3).config("min.insync.replicas", "2");
-/// assert_eq!(topic.name, "orders");
+/// let topic = NewTopic::new("orders").partitions(3).replication_factor(3).config("min.insync.replicas",
+/// "2"); assert_eq!(topic.name, "orders");
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Number of partitions; the broker's default without one.
+    /// The number of partitions, or `None` for the broker's default.
     pub partitions: Option<i32>,
-    /// Replicas of each partition; the broker's default without one.
+    /// The replication factor, or `None` for the broker's default.
     pub replication_factor: Option<i16>,
-    /// Replicas of each partition chosen by hand, instead of the two numbers.
+    /// A manual replica assignment, used instead of `partitions` and `replication_factor`.
     pub assignment: BTreeMap<PartitionIndex, Vec<BrokerId>>,
-    /// Configs that differ from the broker's.
+    /// Topic-level config overrides.
     pub configs: Vec<(String, String)>,
 }
 
@@ -41,26 +41,26 @@ impl NewTopic {
         NewTopic { name: name.into(), ..NewTopic::default() }
     }
 
-    /// With this many partitions.
+    /// Sets the number of partitions.
     pub fn partitions(mut self, count: i32) -> NewTopic {
         self.partitions = Some(count);
         self
     }
 
-    /// With this many replicas of each partition.
+    /// Sets the replication factor.
     pub fn replication_factor(mut self, factor: i16) -> NewTopic {
         self.replication_factor = Some(factor);
         self
     }
 
-    /// With these replicas of one partition, the preferred leader first.
+    /// Assigns replicas to a partition. The first is the preferred leader.
     pub fn assign(mut self, partition: i32, replicas: impl IntoIterator<Item = i32>) -> NewTopic {
         let replicas = replicas.into_iter().map(BrokerId).collect();
         self.assignment.insert(PartitionIndex(partition), replicas);
         self
     }
 
-    /// With this config.
+    /// Adds a topic config.
     pub fn config(mut self, key: impl Into<String>, value: impl Into<String>) -> NewTopic {
         self.configs.push((key.into(), value.into()));
         self
@@ -88,11 +88,11 @@ impl NewTopic {
 /// A topic as it was created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id, if the broker told it.
+    /// The topic id, if reported.
     pub id: Option<TopicId>,
-    /// Number of partitions, if the broker told it.
+    /// The number of partitions, if reported.
     pub partitions: Option<i32>,
-    /// Replicas of each partition, if the broker told it.
+    /// The replication factor, if reported.
     pub replication_factor: Option<i16>,
 }
 
@@ -119,23 +119,23 @@ pub(super) fn not_controller<T>(results: &[(String, Result<T, BrokerError>)]) ->
 }
 
 impl Admin {
-    /// Creates topics (or with `validate_only` says what would happen).
+    /// Creates topics. With `validate_only`, nothing is created.
     ///
     /// # Errors
-    /// The call as a whole: nobody to ask, no answer. After a lost connection or a time-out it is not known whether the topics were
-    /// created. What became of each topic is in the list.
+    /// No broker is reachable, or the request fails. After a disconnect or timeout the topics may still have
+    /// been created. Per-topic errors are in the returned list.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<(String, Result<CreatedTopic, BrokerError>)>, Error> {
         let wanted: Vec<CreatableTopic> = topics.iter().map(NewTopic::to_wire).collect();
-        self.any_broker("creating topics", Repeat::Command, |connection, left| {
+        self.any_broker("creating topics", RetryPolicy::Mutating, |connection, left| {
             let request =
                 CreateTopicsRequest { topics: wanted.clone(), timeout_ms: millis(left), validate_only };
             async move {
-                let answer = connection.call(&request, left).await?;
-                let results: Vec<_> = answer.topics.into_iter().map(CreatedTopic::from_wire).collect();
+                let response = connection.call(&request, left).await?;
+                let results: Vec<_> = response.topics.into_iter().map(CreatedTopic::from_wire).collect();
                 not_controller(&results).map(|()| results)
             }
         })
@@ -151,15 +151,15 @@ impl Admin {
         names: &[String],
     ) -> Result<Vec<(String, Result<(), BrokerError>)>, Error> {
         let state = |name: &String| DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::ZERO };
-        self.any_broker("deleting topics", Repeat::Command, |connection, left| {
+        self.any_broker("deleting topics", RetryPolicy::Mutating, |connection, left| {
             let request = DeleteTopicsRequest {
                 topics: names.iter().map(state).collect(),
                 topic_names: names.to_vec(),
                 timeout_ms: millis(left),
             };
             async move {
-                let answer = connection.call(&request, left).await?;
-                let results = answer.responses.into_iter().map(|result| {
+                let response = connection.call(&request, left).await?;
+                let results = response.responses.into_iter().map(|result| {
                     let outcome = BrokerError::check(result.error_code, result.error_message);
                     (result.name.unwrap_or_default(), outcome)
                 });
@@ -170,22 +170,22 @@ impl Admin {
         .await
         .inspect(|results| {
             let gone = results.iter().filter(|(_, outcome)| outcome.is_ok());
-            self.shared.keeper.forget(gone.map(|(name, _)| name.as_str()));
+            self.shared.metadata_cache.forget(gone.map(|(name, _)| name.as_str()));
         })
     }
 
     /// Every topic with its partitions, and the brokers that are not fenced.
     ///
     /// # Errors
-    /// Nobody to ask, no answer.
+    /// No broker is reachable, or the request times out.
     pub async fn describe_all_topics(&self) -> Result<ClusterView, Error> {
         self.look(None).await
     }
 
-    /// These topics. One that does not exist carries its error ([`TopicView::error`]); none is created.
+    /// Describes topics without auto-creating them. A missing topic has [`TopicView::error`] set.
     ///
     /// # Errors
-    /// Nobody to ask, no answer.
+    /// No broker is reachable, or the request times out.
     pub async fn describe_topics(&self, names: &[String]) -> Result<Vec<TopicView>, Error> {
         let mut view = self.look(Some(names.to_vec())).await?;
         let missing = |name: &String| TopicView {
@@ -201,16 +201,16 @@ impl Admin {
     /// The names of all topics, sorted.
     ///
     /// # Errors
-    /// Nobody to ask, no answer.
+    /// No broker is reachable, or the request times out.
     pub async fn list_topics(&self) -> Result<Vec<String>, Error> {
         Ok(self.look(None).await?.topics.into_keys().collect())
     }
 
     async fn look(&self, names: Option<Vec<String>>) -> Result<ClusterView, Error> {
-        let keeper = self.shared.keeper.clone();
-        self.any_broker("asking for metadata", Repeat::Question, |_, _| {
-            let (keeper, names) = (keeper.clone(), names.clone());
-            async move { Ok(ClusterView::from_wire(&keeper.metadata(names, false).await?)) }
+        let metadata_cache = self.shared.metadata_cache.clone();
+        self.any_broker("fetching metadata", RetryPolicy::ReadOnly, |_, _| {
+            let (metadata_cache, names) = (metadata_cache.clone(), names.clone());
+            async move { Ok(ClusterView::from_wire(&metadata_cache.metadata(names, false).await?)) }
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! `host:port`, also with an IPv6 address in brackets.
+//! Broker addresses.
 
 use std::fmt;
 use std::str::FromStr;

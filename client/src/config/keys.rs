@@ -1,4 +1,4 @@
-//! The one table of configuration keys: Kafka's names with the Java client's defaults (Kafka 4.4).
+//! The configuration keys, with the names and defaults of the Java client (Kafka 4.4).
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ pub struct ConfigKey {
     pub name: &'static str,
     /// The default, as text.
     pub default: &'static str,
-    /// What it means.
+    /// A description of the key.
     pub doc: &'static str,
 }
 
 macro_rules! keys {
     ($($(#[doc = $doc:literal])+ $field:ident: $kind:ty = $name:literal, $default:literal;)*) => {
-        /// The values of all keys. Made by [`ClientBuilder`](crate::ClientBuilder).
+        /// The effective configuration, built by [`ClientBuilder`](crate::ClientBuilder).
         #[derive(Debug, Clone, PartialEq)]
         pub struct ClientConfig { $($(#[doc = $doc])+ pub $field: $kind,)* }
 
@@ -51,67 +51,67 @@ macro_rules! keys {
 }
 
 keys! {
-    /// Brokers to ask first, `host:port` with commas between; the others are learned from them.
+    /// Comma-separated `host:port` addresses used to discover the cluster.
     bootstrap_servers: Vec<Address> = "bootstrap.servers", "";
-    /// How this client names itself to brokers.
+    /// The name that identifies this client to brokers.
     client_id: String = "client.id", "minikafka-client";
-    /// Rack of this client, for reads from a near replica.
+    /// The client's rack, for fetching from the closest replica.
     client_rack: String = "client.rack", "";
-    /// Longest wait for the answer to one request. Where only a shorter `delivery.timeout.ms` is set, a third of that.
+    /// Timeout of one request. If only a shorter `delivery.timeout.ms` is set, a third of that.
     request_timeout: Duration = "request.timeout.ms", "30000";
-    /// Longest wait of an admin call or a lookup, over all its tries.
+    /// Timeout of an admin call or lookup, including retries.
     default_api_timeout: Duration = "default.api.timeout.ms", "60000";
-    /// Pause before a failed request is tried again, at first.
+    /// Initial delay before retrying a failed request.
     retry_backoff: Duration = "retry.backoff.ms", "100";
-    /// Pause before a failed request is tried again, at most.
+    /// Maximum delay before retrying a failed request.
     retry_backoff_max: Duration = "retry.backoff.max.ms", "1000";
-    /// Pause before a lost connection is made again, at first.
+    /// Initial delay before reconnecting.
     reconnect_backoff: Duration = "reconnect.backoff.ms", "50";
-    /// Pause before a lost connection is made again, at most.
+    /// Maximum delay before reconnecting.
     reconnect_backoff_max: Duration = "reconnect.backoff.max.ms", "1000";
-    /// Longest time to make a connection.
+    /// Timeout for establishing a connection.
     connection_setup_timeout: Duration = "socket.connection.setup.timeout.ms", "10000";
-    /// Age at which metadata is asked for again though nothing failed.
+    /// Interval at which metadata is refreshed even without errors.
     metadata_max_age: Duration = "metadata.max.age.ms", "300000";
-    /// Let the broker create a missing topic when it is first asked for.
+    /// Let the broker create a missing topic on first use.
     allow_auto_create_topics: bool = "allow.auto.create.topics", "true";
-    /// What a delivery waits for: `all`, `1` or `0`.
+    /// The acknowledgements that a write requires: `all`, `1` or `0`.
     acks: Acks = "acks", "all";
     /// Give each record a sequence number, so that a retry is never stored twice.
     enable_idempotence: bool = "enable.idempotence", "true";
-    /// Tries after the first one, within the delivery timeout.
+    /// Maximum number of retries within the delivery timeout.
     retries: u32 = "retries", "2147483647";
-    /// Requests to one broker that wait for their answers.
+    /// Maximum number of unacknowledged requests per broker.
     max_in_flight: usize = "max.in.flight.requests.per.connection", "5";
-    /// From `send` to the verdict: a record is delivered within it or fails.
+    /// Time after `send` within which a record is delivered or fails.
     delivery_timeout: Duration = "delivery.timeout.ms", "120000";
     /// How long a batch waits for more records.
     linger: Duration = "linger.ms", "5";
-    /// Bytes at which a batch is sent without waiting for more.
+    /// Size in bytes at which a batch is sent without lingering. 0 disables batching.
     batch_size: usize = "batch.size", "16384";
-    /// Bytes of records that wait to be delivered; beyond it `send` waits.
+    /// Bytes available for undelivered records. `send` waits when they are used up.
     buffer_memory: usize = "buffer.memory", "33554432";
-    /// Largest record, and largest request unless it holds a single batch.
+    /// Maximum size of a record, and of a request with more than one batch.
     max_request_size: usize = "max.request.size", "1048576";
-    /// Longest wait of `send` for metadata and buffer memory.
+    /// Maximum time that `send` waits for metadata and buffer memory.
     max_block: Duration = "max.block.ms", "60000";
     /// How batches are compressed: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     compression: Compression = "compression.type", "none";
     /// Spread records over partitions as if none had a key.
     partitioner_ignore_keys: bool = "partitioner.ignore.keys", "false";
-    /// Refuse to send to a topic that promises fewer in-sync replicas than this (not a key of Kafka's); needs acks=all.
+    /// Reject writes to topics with a lower effective min ISR. Requires acks=all. Not a Kafka key.
     require_min_insync_replicas: Option<u16> = "require.min.insync.replicas", "";
-    /// Fewest bytes worth an answer to a fetch before its wait is over.
+    /// Minimum number of bytes that the broker waits for before responding to a fetch.
     fetch_min_bytes: usize = "fetch.min.bytes", "1";
-    /// Longest wait of a fetch at the broker.
+    /// Maximum time that the broker waits for `fetch.min.bytes`.
     fetch_max_wait: Duration = "fetch.max.wait.ms", "500";
-    /// Most bytes in one answer to a fetch (a first larger batch is still given).
+    /// Maximum bytes per fetch response. The first batch is returned even if it is larger.
     fetch_max_bytes: usize = "fetch.max.bytes", "52428800";
-    /// Most bytes of one partition in one answer (a first larger batch is still given).
+    /// Maximum bytes per partition in a response. The first batch is returned even if it is larger.
     max_partition_fetch_bytes: usize = "max.partition.fetch.bytes", "1048576";
-    /// Which records are seen: `read_uncommitted` or `read_committed`.
+    /// Which records are visible: `read_uncommitted` or `read_committed`.
     isolation_level: IsolationLevel = "isolation.level", "read_uncommitted";
-    /// Where to go on when a position does not exist: `earliest`, `latest` or `none`.
+    /// Where to resume when the position is out of range: `earliest`, `latest` or `none`.
     auto_offset_reset: OffsetReset = "auto.offset.reset", "latest";
     /// Check the CRC of every batch read.
     check_crcs: bool = "check.crcs", "true";

@@ -1,4 +1,4 @@
-//! Configuration: Kafka's key names, the Java client's defaults, and an answer for a key that is not known.
+//! Parses and validates the client configuration.
 
 mod address;
 mod keys;
@@ -16,32 +16,32 @@ pub use value::{Acks, Compression, IsolationLevel, OffsetReset};
 use keys::WITHOUT_EFFECT;
 pub(crate) use value::Value;
 
-/// A configuration that cannot work.
+/// An invalid configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// No such key.
+    /// A misspelled or malformed key.
     #[error("unknown key {key}{}", did_you_mean(nearest.as_deref()))]
     UnknownKey {
-        /// As given.
+        /// The key as written.
         key: String,
-        /// The known key that looks most like it, if one does.
+        /// The most similar known key, if any is close.
         nearest: Option<String>,
     },
-    /// A value that the key does not take.
+    /// An invalid value.
     #[error("{key}={value}: {problem}")]
     BadValue {
         /// The key.
         key: String,
-        /// As given.
+        /// The value as written.
         value: String,
-        /// What would be right.
+        /// Why the value is invalid.
         problem: String,
     },
-    /// Values that do not go together.
+    /// Settings that are missing, unsupported or in conflict.
     #[error("{0}")]
     Conflict(String),
-    /// A file that cannot be read, or a line of it that is not `key=value`.
+    /// A file that cannot be read or contains an invalid setting.
     #[error("{0}")]
     File(String),
 }
@@ -114,7 +114,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Takes every `key=value` of a `.properties` file.
+    /// Applies every setting of a `.properties` file.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<(), ConfigError> {
         let text = std::fs::File::open(path)
             .and_then(properties::read_text)
@@ -126,7 +126,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Checks what can only be judged together.
+    /// Validates ranges and combinations of settings.
     pub(crate) fn finish(mut self) -> Result<ClientConfig, ConfigError> {
         let conflict = |text: String| Err(ConfigError::Conflict(text));
         let config = &self.config;
@@ -159,9 +159,9 @@ impl Settings {
                     shortest.show()
                 ));
             }
-            // Only one of the two was asked for: the other follows.
+            // Derive the timeout that was not set from the one that was.
             if self.given.contains("delivery.timeout.ms") {
-                // A leader that gives no answer is worth a second try, at another one.
+                // Leave time to retry at a new leader if the old one does not respond.
                 self.config.request_timeout = config.delivery_timeout.saturating_sub(config.linger) / 3;
             } else {
                 self.config.delivery_timeout = shortest;
@@ -175,7 +175,7 @@ impl Settings {
         Ok(config)
     }
 
-    /// As in the Java client: asked for explicitly, idempotence insists; by default, it gives way (Kafka semantics 11.3).
+    /// A conflicting setting disables idempotence, or is an error if idempotence was enabled explicitly.
     fn settle_idempotence(&mut self) -> Result<(), ConfigError> {
         let config = &self.config;
         if !config.enable_idempotence {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_answered_with_its_neighbour() {
+    fn a_misspelled_key_gets_a_suggestion() {
         let error = settings(&[("linger.msec", "1")]).expect_err("unknown");
         assert_eq!(error.to_string(), "unknown key linger.msec; did you mean linger.ms?");
         let error = settings(&[("sasl.mechanism", "PLAIN")]).expect_err("not there");
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_value_names_key_value_and_what_is_right() {
+    fn an_invalid_value_reports_what_is_expected() {
         let error = settings(&[("acks", "2")]).expect_err("no such acks");
         assert_eq!(error.to_string(), "acks=2: expected one of all, 1, 0");
         settings(&[("security.protocol", "SSL")]).expect_err("not there");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_codec_that_was_left_out_is_told_with_its_feature() {
+    fn a_disabled_codec_names_its_feature() {
         for (name, is_there) in [
             ("gzip", cfg!(feature = "gzip")),
             ("snappy", cfg!(feature = "snappy")),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn idempotence_gives_way_unless_it_was_asked_for() {
+    fn conflicts_disable_idempotence_unless_it_is_explicit() {
         assert!(!settings(&[("acks", "1")]).expect("gives way").enable_idempotence);
         let error = settings(&[("acks", "1"), ("enable.idempotence", "true")]).expect_err("insists");
         assert!(error.to_string().contains("acks=1"), "{error}");
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_from_the_defaults_can_be_listed() {
+    fn non_default_values_are_listed() {
         let config = settings(&[("linger.ms", "0"), ("acks", "-1")]).expect("good");
         let differs = config.diff_from_default();
         assert_eq!(

@@ -1,4 +1,4 @@
-//! How the values of configuration keys are read and shown.
+//! Parses and formats configuration values.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use super::address::Address;
 
 /// A type that a configuration value can have.
 pub(crate) trait Value: Sized + Clone + PartialEq {
-    /// Reads the text of a value; the error says what would be right.
+    /// Parses a value. The error describes the expected format.
     fn parse(text: &str) -> Result<Self, String>;
-    /// The text that [`Value::parse`] reads again.
+    /// Formats the value so that [`Value::parse`] accepts it.
     fn show(&self) -> String;
 }
 
@@ -52,7 +52,7 @@ macro_rules! whole_number {
 }
 whole_number!(u16, u32, usize);
 
-/// Milliseconds, as in Kafka's configuration; a unit (`ms`, `s`, `m`, `h`) may be named.
+/// Milliseconds, or a number with the unit `ms`, `s`, `m` or `h`.
 impl Value for Duration {
     fn parse(text: &str) -> Result<Duration, String> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
@@ -97,7 +97,9 @@ impl Value for Option<u16> {
 }
 
 macro_rules! choice {
-    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $first:literal $(| $other:literal)*,)* }) => {
+    ($(#[$doc:meta])* $name:ident {
+        $($(#[$variant_doc:meta])* $variant:ident = $first:literal $(| $other:literal)*,)*
+    }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum $name { $($(#[$variant_doc])* $variant,)* }
@@ -124,13 +126,13 @@ macro_rules! choice {
 }
 
 choice! {
-    /// What a producer waits for before it calls a record delivered (Kafka semantics 1.4).
+    /// The acknowledgement that a producer waits for.
     Acks {
-        /// Until the record is below the high watermark: every in-sync replica has it.
+        /// Every in-sync replica has the record, so it is below the high watermark.
         All = "all" | "-1",
-        /// Until the leader has appended it.
+        /// The leader has appended the record.
         Leader = "1",
-        /// Nothing: the broker does not answer at all.
+        /// No acknowledgement. The broker sends no response.
         None = "0",
     }
 }
@@ -149,7 +151,7 @@ impl Acks {
 choice! {
     /// How batches are compressed.
     Compression {
-        /// Not at all.
+        /// No compression.
         None = "none",
         /// gzip.
         Gzip = "gzip",
@@ -196,13 +198,13 @@ impl IsolationLevel {
 }
 
 choice! {
-    /// Where a consumer goes on when its position does not exist (any more).
+    /// Where a consumer resumes when its position is out of range.
     OffsetReset {
         /// At the log start offset.
         Earliest = "earliest",
-        /// At the end of what is committed.
+        /// At the end of the committed records.
         Latest = "latest",
-        /// Nowhere: the application is told and decides.
+        /// No reset. The application receives an error and must seek.
         None = "none",
     }
 }

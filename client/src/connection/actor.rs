@@ -1,4 +1,4 @@
-//! One connection: a writing and a reading task, joined by the queue of questions that wait for their answers.
+//! A broker connection: a writer task and a reader task, linked by the queue of in-flight requests.
 
 use std::io;
 use std::marker::PhantomData;
@@ -24,34 +24,34 @@ use super::versions::OfferedVersions;
 use crate::config::{Address, ClientConfig};
 use crate::error::{BrokerError, Error};
 
-/// Requests handed to a connection but not answered yet; more callers wait.
+/// The maximum number of pipelined requests. Further callers wait.
 const MAX_PIPELINED: usize = 256;
-/// Largest answer that is read; a broker that announces more is not speaking Kafka's protocol.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
-/// Requests written without looking at the queue again.
+/// The maximum response size. A larger length means that the peer is not a Kafka broker.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// The maximum number of requests taken from the queue for one write.
 const WRITE_BURST: usize = 32;
 
-/// What this client calls itself in ApiVersions.
+/// The client software name sent in ApiVersions.
 const SOFTWARE_NAME: &str = "minikafka";
 
-/// A question on its way.
+/// A request waiting to be written.
 struct Outgoing {
     frame: Frame,
     correlation_id: i32,
-    answer: Answer,
+    response: ResponseSlot,
 }
 
-enum Answer {
-    /// The broker answers.
+enum ResponseSlot {
+    /// A response is expected.
     Awaited(oneshot::Sender<Bytes>),
-    /// The broker stays silent (acks=0): told once it is written.
+    /// No response is expected (acks=0). The caller is notified after the write.
     None(oneshot::Sender<()>),
 }
 
-/// A question that was written and waits for its answer.
+/// A written request that awaits its response.
 struct Pending {
     correlation_id: i32,
-    answer: oneshot::Sender<Bytes>,
+    response: oneshot::Sender<Bytes>,
 }
 
 /// The state shared with the two tasks.
@@ -74,7 +74,7 @@ impl Shared {
     }
 }
 
-/// A connection to a broker whose offered versions are known.
+/// A broker connection that has completed version negotiation.
 pub(crate) struct Connection {
     shared: Arc<Shared>,
     requests: mpsc::Sender<Outgoing>,
@@ -90,7 +90,7 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Connects and asks what the broker offers.
+    /// Connects and negotiates API versions.
     pub(crate) async fn open(address: &Address, config: &ClientConfig) -> Result<Connection, Error> {
         let unreachable = |reason| Error::Unreachable { attempts: vec![(address.clone(), reason)] };
         let stream = socket::open(address, config.connection_setup_timeout).await.map_err(unreachable)?;
@@ -112,50 +112,51 @@ impl Connection {
             offered: OfferedVersions::default(),
         };
         connection.offered =
-            connection.ask_versions(config.request_timeout.min(config.connection_setup_timeout)).await?;
+            connection.request_versions(config.request_timeout.min(config.connection_setup_timeout)).await?;
         Ok(connection)
     }
 
-    /// ApiVersions in our highest version; an older broker answers 35 and names its own (users reference 2.3).
-    async fn ask_versions(&self, wait: Duration) -> Result<OfferedVersions, Error> {
+    /// Sends the newest ApiVersions request. An older broker returns `UNSUPPORTED_VERSION` with the versions
+    /// that it supports (KIP-511).
+    async fn request_versions(&self, wait: Duration) -> Result<OfferedVersions, Error> {
         let api = ApiKey::ApiVersions.api();
         let request = ApiVersionsRequest {
             client_software_name: SOFTWARE_NAME.to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..ApiVersionsRequest::default()
         };
-        let answer = self.exchange(api.versions.max, &request, wait).await?;
-        let answer = if answer.error_code == ErrorCode::UnsupportedVersion.code() {
-            let theirs = answer.api_keys.iter().find(|row| row.api_key == api.key.code());
+        let response = self.exchange(api.versions.max, &request, wait).await?;
+        let response = if response.error_code == ErrorCode::UnsupportedVersion.code() {
+            let theirs = response.api_keys.iter().find(|row| row.api_key == api.key.code());
             let theirs = theirs
                 .map_or(Versions::between(0, 0), |row| Versions::between(row.min_version, row.max_version));
             let version = api.common_version(theirs).unwrap_or(0);
             self.exchange(version, &request, wait).await?
         } else {
-            answer
+            response
         };
-        let ApiVersionsResponse { error_code, .. } = &answer;
+        let ApiVersionsResponse { error_code, .. } = &response;
         BrokerError::check(*error_code, None)
             .map_err(|error| Error::broker(format!("ApiVersions at {}", self.address()), error))?;
-        Ok(OfferedVersions::from_wire(&answer))
+        Ok(OfferedVersions::from_wire(&response))
     }
 
-    /// Where the broker is.
+    /// The broker's address.
     pub(crate) fn address(&self) -> &Address {
         &self.shared.address
     }
 
-    /// What the broker offers.
+    /// The API versions that the broker supports.
     pub(crate) fn offered(&self) -> &OfferedVersions {
         &self.offered
     }
 
-    /// Whether no request can be sent any more.
+    /// Whether the connection is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.shared.ended.get().is_some()
     }
 
-    /// The version of `R` to speak here, not above `most`.
+    /// The highest common version of `R`, capped at `most`.
     pub(crate) fn version_of<R: Request>(&self, most: i16) -> Result<i16, Error> {
         self.offered.common(R::KEY, most).ok_or_else(|| Error::Unsupported {
             address: self.address().clone(),
@@ -165,14 +166,14 @@ impl Connection {
         })
     }
 
-    /// Asks in the highest common version.
+    /// Sends a request in the highest common version and waits for the response.
     pub(crate) async fn call<R: Request>(&self, request: &R, wait: Duration) -> Result<R::Response, Error> {
         let version = self.version_of::<R>(i16::MAX)?;
         self.exchange(version, request, wait).await
     }
 
-    /// Asks in this version. An answer that does not come within `wait` ends the connection: answers come in order, so none behind it
-    /// could be had either.
+    /// Sends a request in the given version. A timeout closes the connection, because responses arrive in
+    /// order and later ones would be blocked too.
     pub(crate) async fn exchange<R: Request>(
         &self,
         version: i16,
@@ -182,51 +183,55 @@ impl Connection {
         self.begin(version, request).await?.finish(wait).await
     }
 
-    /// Puts a question on its way. Questions are asked in the order of these calls.
+    /// Queues a request. Requests are written in call order.
     pub(crate) async fn begin<R: Request>(&self, version: i16, request: &R) -> Result<Begun<R>, Error> {
-        let (answer, receiver) = oneshot::channel();
-        let correlation_id = self.send(version, request, Answer::Awaited(answer)).await?;
+        let (response, receiver) = oneshot::channel();
+        let correlation_id = self.send(version, request, ResponseSlot::Awaited(response)).await?;
         Ok(Begun { shared: self.shared.clone(), receiver, correlation_id, version, request: PhantomData })
     }
 
-    /// Sends a request that the broker does not answer; returns once it is written. A broker that takes nothing for as long as `wait` is
-    /// given up.
-    pub(crate) async fn tell<R: Request>(
+    /// Writes a request that has no response. Closes the connection if the write takes longer than `wait`.
+    pub(crate) async fn send_without_response<R: Request>(
         &self,
         version: i16,
         request: &R,
         wait: Duration,
     ) -> Result<(), Error> {
         let (written, receiver) = oneshot::channel();
-        let told = async {
-            self.send(version, request, Answer::None(written)).await?;
+        let reported = async {
+            self.send(version, request, ResponseSlot::None(written)).await?;
             receiver.await.map_err(|_| self.shared.lost())
         };
-        tokio::time::timeout(wait, told).await.unwrap_or_else(|_| {
+        tokio::time::timeout(wait, reported).await.unwrap_or_else(|_| {
             self.shared.end(|| format!("{} could not be written within {} ms", R::KEY, wait.as_millis()));
             Err(self.shared.lost())
         })
     }
 
-    async fn send<R: Request>(&self, version: i16, request: &R, answer: Answer) -> Result<i32, Error> {
+    async fn send<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+        response: ResponseSlot,
+    ) -> Result<i32, Error> {
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed) & i32::MAX;
         let frame =
             encode_request(correlation_id, Some(&self.client_id), version, request).map_err(|error| {
                 Error::Protocol {
                     address: self.address().clone(),
-                    reason: format!("cannot be asked: {error}"),
+                    reason: format!("cannot encode the request: {error}"),
                 }
             })?;
         if self.is_closed() {
             return Err(self.shared.lost());
         }
-        let outgoing = Outgoing { frame, correlation_id, answer };
+        let outgoing = Outgoing { frame, correlation_id, response };
         self.requests.send(outgoing).await.map_err(|_| self.shared.lost())?;
         Ok(correlation_id)
     }
 }
 
-/// A question that was asked.
+/// A request that has been queued.
 pub(crate) struct Begun<R> {
     shared: Arc<Shared>,
     receiver: oneshot::Receiver<Bytes>,
@@ -236,7 +241,7 @@ pub(crate) struct Begun<R> {
 }
 
 impl<R: Request> Begun<R> {
-    /// Waits for the answer; see [`Connection::exchange`].
+    /// Waits for the response; see [`Connection::exchange`].
     pub(crate) async fn finish(self, wait: Duration) -> Result<R::Response, Error> {
         let frame = match tokio::time::timeout(wait, self.receiver).await {
             Ok(Ok(frame)) => frame,
@@ -247,7 +252,7 @@ impl<R: Request> Begun<R> {
             }
         };
         decode_response::<R>(&frame, self.correlation_id, self.version).map_err(|error| {
-            self.shared.end(|| format!("its answer to {} cannot be understood", R::KEY));
+            self.shared.end(|| format!("malformed {} response", R::KEY));
             Error::Protocol { address: self.shared.address.clone(), reason: error.to_string() }
         })
     }
@@ -262,20 +267,20 @@ async fn write_all(
     let work = async {
         let mut burst = Vec::with_capacity(WRITE_BURST);
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
-            for Outgoing { mut frame, correlation_id, answer } in burst.drain(..) {
-                // The question is in the queue before its answer can come.
-                let written = match answer {
-                    Answer::Awaited(answer) => {
-                        if pending.send(Pending { correlation_id, answer }).await.is_err() {
+            for Outgoing { mut frame, correlation_id, response } in burst.drain(..) {
+                // Register the request before its response can arrive.
+                let written = match response {
+                    ResponseSlot::Awaited(response) => {
+                        if pending.send(Pending { correlation_id, response }).await.is_err() {
                             return Ok(());
                         }
                         None
                     }
-                    Answer::None(written) => Some(written),
+                    ResponseSlot::None(written) => Some(written),
                 };
                 socket.write_all_buf(&mut frame).await?;
                 if let Some(written) = written {
-                    // Nobody may be waiting any more.
+                    // The caller may have stopped waiting.
                     let _ = written.send(());
                 }
             }
@@ -288,11 +293,11 @@ async fn write_all(
         },
         () = shared.stop.cancelled() => {}
     }
-    // What is still in the queue is dropped with it: its callers hear of the lost connection.
+    // Dropping the queue fails the remaining requests with a connection error.
 }
 
 async fn read_all(shared: Arc<Shared>, socket: OwnedReadHalf, mut waiting: mpsc::Receiver<Pending>) {
-    let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_ANSWER_BYTES).new_codec();
+    let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_RESPONSE_BYTES).new_codec();
     let mut frames = FramedRead::new(socket, codec);
     let work = async {
         while let Some(frame) = frames.next().await {
@@ -300,26 +305,26 @@ async fn read_all(shared: Arc<Shared>, socket: OwnedReadHalf, mut waiting: mpsc:
                 Ok(frame) => frame.freeze(),
                 Err(error) => return format!("reading failed: {error}"),
             };
-            let Ok(question) = waiting.try_recv() else {
-                return "an answer came that nobody asked for".to_owned();
+            let Ok(in_flight) = waiting.try_recv() else {
+                return "received a response with no request in flight".to_owned();
             };
             match peek_correlation_id(&frame) {
-                Ok(found) if found == question.correlation_id => {
-                    // Whoever asked may have given up.
-                    let _ = question.answer.send(frame);
+                Ok(found) if found == in_flight.correlation_id => {
+                    // The caller may have stopped waiting.
+                    let _ = in_flight.response.send(frame);
                 }
                 Ok(found) => {
-                    let expected = question.correlation_id;
-                    return format!("the answer to question {found} came in the place of {expected}");
+                    let expected = in_flight.correlation_id;
+                    return format!("received correlation id {found}, expected {expected}");
                 }
                 Err(error) => return error.to_string(),
             }
         }
-        "the broker has closed it".to_owned()
+        "closed by the broker".to_owned()
     };
     tokio::select! {
         reason = work => shared.end(|| reason),
         () = shared.stop.cancelled() => {}
     }
-    // Dropping the queue drops the waiting questions: their callers hear why the connection ended.
+    // Dropping the queue fails the remaining requests with a connection error.
 }

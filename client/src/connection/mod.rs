@@ -1,4 +1,4 @@
-//! Connections to brokers: one actor each, requests pipelined, answers matched in order.
+//! Broker connections, with pipelined requests and in-order responses.
 
 mod actor;
 mod pool;

@@ -1,4 +1,4 @@
-//! The connections of a client: one per broker and lane, made when first wanted and made anew with a growing pause.
+//! The connection pool. Connections are opened on demand, one per broker and lane, and reopened with backoff.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,23 +13,24 @@ use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
 use crate::error::Error;
 
-/// Connections are kept apart by use, so that a long poll or a stuck write delays nothing else.
+/// The purpose of a connection. Separate lanes keep a long poll or stalled write from delaying other
+/// requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// Metadata, admin calls, lookups.
     Control,
-    /// What one producer writes, or one consumer reads: answers come in order, so that two of them would wait for each other.
+    /// Dedicated to one producer or consumer, to avoid head-of-line blocking.
     Own(u32),
 }
 
-/// The lane of one producer or consumer. Its connections close with it.
+/// A dedicated lane. Dropping it closes its connections.
 pub(crate) struct OwnLane {
     pool: Arc<Pool>,
     number: u32,
 }
 
 impl OwnLane {
-    /// Its name in the pool.
+    /// The lane's key in the pool.
     pub(crate) fn lane(&self) -> Lane {
         Lane::Own(self.number)
     }
@@ -63,7 +64,7 @@ pub(crate) struct Pool {
     next_lane: AtomicU32,
 }
 
-/// Locked while a connection is being made, so that only one is.
+/// Locked while connecting, to prevent duplicate connections.
 type SharedSlot = Arc<tokio::sync::Mutex<Slot>>;
 
 impl Pool {
@@ -72,7 +73,7 @@ impl Pool {
         Pool { config, backoff, slots: Mutex::default(), next_lane: AtomicU32::new(0) }
     }
 
-    /// A lane that nobody else uses.
+    /// Allocates a dedicated lane.
     pub(crate) fn own_lane(self: &Arc<Pool>) -> Arc<OwnLane> {
         let number = self.next_lane.fetch_add(1, Ordering::Relaxed);
         Arc::new(OwnLane { pool: Arc::clone(self), number })
@@ -80,7 +81,7 @@ impl Pool {
 
     /// The connection to a known broker.
     ///
-    /// Waits out the pause after a failed try; callers bound their patience themselves.
+    /// Waits for the reconnect backoff. Callers apply their own timeout.
     pub(crate) async fn broker(
         &self,
         id: BrokerId,
@@ -108,7 +109,7 @@ impl Pool {
     fn is_open(&self, peer: Peer) -> bool {
         let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
         slots.get(&(peer, Lane::Control)).is_some_and(|slot| {
-            // One that is being made is not open.
+            // A locked slot is still connecting.
             slot.try_lock().is_ok_and(|slot| slot.connection.as_ref().is_some_and(|open| !open.is_closed()))
         })
     }
@@ -133,7 +134,7 @@ impl Pool {
             Ok(connection) => {
                 tracing::debug!("connected to {address} for {lane:?}");
                 let connection = Arc::new(connection);
-                // A broker that takes connections and drops them at once is not hammered either.
+                // The backoff also applies if the broker accepts the connection and drops it immediately.
                 *slot = Slot {
                     connection: Some(connection.clone()),
                     failures: 0,

@@ -8,10 +8,10 @@ use tokio::net::TcpStream;
 
 use crate::config::Address;
 
-/// A peer that was paused or cut off is noticed by the kernel within about this time, also where nothing is under way.
+/// TCP keepalive time, which lets the kernel detect an unreachable peer on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// Connects within `limit`; the error tells the reason for every address of the name.
+/// Connects within `limit`. The error lists the failure for each resolved address.
 pub(super) async fn open(address: &Address, limit: Duration) -> Result<TcpStream, String> {
     match tokio::time::timeout(limit, connect(address)).await {
         Ok(Ok(stream)) => prepare(&stream).map(|()| stream).map_err(|error| error.to_string()),
@@ -23,7 +23,7 @@ pub(super) async fn open(address: &Address, limit: Duration) -> Result<TcpStream
 async fn connect(address: &Address) -> Result<TcpStream, String> {
     let resolved = tokio::net::lookup_host((address.host.as_str(), address.port))
         .await
-        .map_err(|error| format!("the name is not known: {error}"))?;
+        .map_err(|error| format!("cannot resolve the host name: {error}"))?;
     let mut reasons: Vec<String> = Vec::new();
     for ip in resolved {
         match TcpStream::connect(ip).await {

@@ -1,4 +1,4 @@
-//! What a broker offers: its answer to ApiVersions.
+//! The contents of an ApiVersions response.
 
 use std::collections::BTreeMap;
 
@@ -11,44 +11,44 @@ pub struct OfferedVersions {
     apis: BTreeMap<i16, Versions>,
     /// Name and level of every finalized feature.
     pub features: BTreeMap<String, i16>,
-    /// Name of every feature the broker knows, with the lowest and the highest level it can work at.
+    /// The minimum and maximum level of each feature that the broker supports.
     pub supported_features: BTreeMap<String, (i16, i16)>,
-    /// Metadata offset at which the levels were true.
+    /// The metadata offset at which the feature levels were read.
     pub features_epoch: Option<i64>,
 }
 
 impl OfferedVersions {
-    pub(crate) fn from_wire(answer: &ApiVersionsResponse) -> OfferedVersions {
-        let apis = answer
+    pub(crate) fn from_wire(response: &ApiVersionsResponse) -> OfferedVersions {
+        let apis = response
             .api_keys
             .iter()
             .map(|api| (api.api_key, Versions::between(api.min_version, api.max_version)))
             .collect();
-        let features = answer
+        let features = response
             .finalized_features
             .iter()
             .map(|feature| (feature.name.clone(), feature.max_version_level))
             .collect();
-        let supported = answer.supported_features.iter();
+        let supported = response.supported_features.iter();
         let supported_features = supported
             .map(|feature| (feature.name.clone(), (feature.min_version, feature.max_version)))
             .collect();
         let features_epoch =
-            (answer.finalized_features_epoch >= 0).then_some(answer.finalized_features_epoch);
+            (response.finalized_features_epoch >= 0).then_some(response.finalized_features_epoch);
         OfferedVersions { apis, features, supported_features, features_epoch }
     }
 
-    /// The versions offered of one API.
+    /// Returns the supported versions of an API.
     pub fn of(&self, api: ApiKey) -> Option<Versions> {
         self.apis.get(&api.code()).copied()
     }
 
-    /// Every API number with its versions, also those this client does not know.
+    /// Iterates over all API keys and their versions, including APIs unknown to this client.
     pub fn iter(&self) -> impl Iterator<Item = (i16, Versions)> + '_ {
         self.apis.iter().map(|(key, versions)| (*key, *versions))
     }
 
-    /// The version to speak: the highest that both sides know, but not above `most`.
+    /// Returns the highest version that both sides support, capped at `most`.
     pub(crate) fn common(&self, api: ApiKey, most: i16) -> Option<i16> {
         let theirs = self.of(api)?;
         api.api().common_version(Versions::between(theirs.min, theirs.max.min(most)))

@@ -1,19 +1,19 @@
-//! The task behind a consumer: keeps one fetch under way at each broker that has something to fetch, looks positions up, and checks them
-//! against new leader epochs.
+//! The consumer's background task. It keeps one fetch in flight per broker, looks up start offsets and
+//! validates positions after leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, Uuid};
+use minikafka_model::{BrokerId, TopicId, Uuid};
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::answer::{Answered, Wanted};
-use super::handler::{Handed, ResponseHandler};
-use super::positions::{MAX_BUFFERED, Place, Position, Positions};
+use super::handler::{FetchEvent, ResponseHandler};
+use super::positions::{MAX_BUFFERED, PartitionKey, Position, Positions};
+use super::response::{FetchResult, FetchTarget};
 use super::validate::{self, Checked};
 use crate::backoff::Backoff;
 use crate::connection::OwnLane;
@@ -23,30 +23,30 @@ use crate::shared::{Shared, known_topic};
 
 /// First version of Fetch that names topics by id.
 const FIRST_WITH_IDS: i16 = 13;
-/// A broker that answers so much later than its longest wait may be frozen.
-const SILENCE: Duration = Duration::from_secs(2);
-/// Ended requests that wait to be looked at.
+/// A response this long after `fetch.max.wait.ms` suggests that the broker is stalled.
+const STALL_MARGIN: Duration = Duration::from_secs(2);
+/// The capacity of the queue of completed requests.
 const MAX_ENDED: usize = 256;
 
-/// A request of this task that has ended.
+/// A completed request.
 pub(super) enum Ended {
-    Fetch(BrokerId, Vec<Wanted>, Result<Answered, Error>),
+    Fetch(BrokerId, Vec<FetchTarget>, Result<FetchResult, Error>),
     Check(Checked),
 }
 
 pub(super) struct Fetcher {
     shared: Arc<Shared>,
-    out: mpsc::Sender<Handed>,
+    out: mpsc::Sender<FetchEvent>,
     ended: mpsc::Receiver<Ended>,
     ended_to: mpsc::Sender<Ended>,
-    /// Brokers at which a fetch is under way.
+    /// Brokers with a fetch in flight.
     asked: BTreeSet<BrokerId>,
     lane: Arc<OwnLane>,
     handler: ResponseHandler,
 }
 
 impl Fetcher {
-    pub(super) fn new(shared: Arc<Shared>, positions: Positions, out: mpsc::Sender<Handed>) -> Fetcher {
+    pub(super) fn new(shared: Arc<Shared>, positions: Positions, out: mpsc::Sender<FetchEvent>) -> Fetcher {
         let (ended_to, ended) = mpsc::channel(MAX_ENDED);
         let backoff = Backoff::new(shared.config.retry_backoff, shared.config.retry_backoff_max);
         let lane = shared.pool.own_lane();
@@ -55,25 +55,25 @@ impl Fetcher {
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut known = self.shared.keeper.subscribe();
+        let mut known = self.shared.metadata_cache.subscribe();
         let positions = self.handler.positions.clone();
         loop {
-            let wake_at = self.ask();
+            let wake_at = self.send_request();
             let timer = async {
                 match wake_at {
                     Some(moment) => sleep_until(moment).await,
                     None => std::future::pending().await,
                 }
             };
-            let handed = tokio::select! {
+            let events = tokio::select! {
                 () = stop.cancelled() => return,
                 Some(ended) = self.ended.recv() => self.take(ended),
                 () = positions.shared.wake.notified() => Vec::new(),
                 _ = known.changed() => Vec::new(),
                 () = timer => Vec::new(),
             };
-            for item in handed {
-                // The application's side is gone, or it reads too slowly and this task waits for it.
+            for item in events {
+                // Wait for a slow application, and exit if it dropped the consumer.
                 tokio::select! {
                     () = stop.cancelled() => return,
                     sent = self.out.send(item) => if sent.is_err() { return },
@@ -83,22 +83,22 @@ impl Fetcher {
         }
     }
 
-    /// Sends every request that can be sent; when to look again.
-    fn ask(&mut self) -> Option<Instant> {
-        let view = self.shared.keeper.view();
+    /// Sends all requests that are ready and returns the next wake-up time.
+    fn send_request(&mut self) -> Option<Instant> {
+        let view = self.shared.metadata_cache.view();
         let now = Instant::now();
         let mut wake_at: Option<Instant> = None;
-        let mut fetches: BTreeMap<BrokerId, Vec<Wanted>> = BTreeMap::new();
+        let mut fetches: BTreeMap<BrokerId, Vec<FetchTarget>> = BTreeMap::new();
         let positions = self.handler.positions.clone();
         let mut table = positions.table();
         let mut refresh = false;
         for (place, position) in &mut table.partitions {
-            self.shared.keeper.want(&place.0, Interest::Read);
+            self.shared.metadata_cache.track(&place.0, Interest::Read);
             let leader_epoch = view.partition(&place.0, place.1).and_then(|known| known.leader_epoch);
-            // A position is looked up and checked also while nothing more is fetched: what is buffered may be worthless.
+            // Validate even when fetching is paused, because buffered records may have been truncated.
             let unsure = position.start.is_some() || validate::is_due(position, leader_epoch);
             let full = position.paused || position.lost || position.buffered >= MAX_BUFFERED;
-            if position.asked_in_vain(view.leader(&place.0, place.1).map(|leader| leader.id)) {
+            if position.is_request_stale(view.leader(&place.0, place.1).map(|leader| leader.id)) {
                 position.asked = None;
             }
             if position.asked.is_some() || (full && !unsure) {
@@ -114,11 +114,11 @@ impl Fetcher {
                 continue;
             };
             if unsure {
-                position.ask(leader.id);
+                position.send_request(leader.id);
                 let job = validate::Job::new(place.clone(), position, leader.id, leader_epoch);
                 let (shared, ended) = (self.shared.clone(), self.ended_to.clone());
                 tokio::spawn(async move {
-                    // The receiver is gone only when the consumer is.
+                    // Fails only if the consumer was dropped.
                     let _ = ended.send(Ended::Check(job.run(&shared).await)).await;
                 });
                 continue;
@@ -130,10 +130,10 @@ impl Fetcher {
             if self.asked.contains(&broker) {
                 continue;
             }
-            fetches.entry(broker).or_default().push(Wanted {
+            fetches.entry(broker).or_default().push(FetchTarget {
                 place: place.clone(),
                 generation: position.generation,
-                request: position.ask(broker),
+                request: position.send_request(broker),
                 at: position.fetch_at,
                 leader_epoch,
                 topic_id: view.topic(&place.0).and_then(|topic| topic.id),
@@ -142,22 +142,28 @@ impl Fetcher {
         }
         drop(table);
         if refresh {
-            self.shared.keeper.refresh();
+            self.shared.metadata_cache.refresh();
         }
         for (broker, wanted) in fetches {
             self.asked.insert(broker);
             let (shared, ended, lane) = (self.shared.clone(), self.ended_to.clone(), self.lane.clone());
             tokio::spawn(async move {
-                let answer = watched(&shared, fetch(&shared, broker, &lane, &wanted)).await;
-                // The receiver is gone only when the consumer is.
-                let _ = ended.send(Ended::Fetch(broker, wanted, answer)).await;
+                let response = watched(&shared, fetch(&shared, broker, &lane, &wanted)).await;
+                // Fails only if the consumer was dropped.
+                let _ = ended.send(Ended::Fetch(broker, wanted, response)).await;
             });
         }
         wake_at
     }
 
-    /// A topic that certainly does not exist is told; a missing leader is waited for.
-    fn without_leader(&self, place: &Place, position: &mut Position, view: &ClusterView, now: Instant) {
+    /// Reports a missing topic or partition. A missing leader is retried silently.
+    fn without_leader(
+        &self,
+        place: &PartitionKey,
+        position: &mut Position,
+        view: &ClusterView,
+        now: Instant,
+    ) {
         position.not_before = Some(now + self.handler.backoff.pause(0));
         let missing = match known_topic(view, &place.0) {
             Ok(topic) if topic.partitions.contains_key(&place.1) => None,
@@ -170,29 +176,29 @@ impl Fetcher {
         };
         if let Some(error) = missing {
             position.not_before = Some(now + self.handler.backoff.pause(u32::MAX));
-            // Where the application does not read, it need not hear it twice.
-            let _ = self.out.try_send(Handed::Trouble(error));
+            // The error recurs, so it can be dropped if the queue is full.
+            let _ = self.out.try_send(FetchEvent::Error(error));
         }
     }
 
-    fn take(&mut self, ended: Ended) -> Vec<Handed> {
+    fn take(&mut self, ended: Ended) -> Vec<FetchEvent> {
         match ended {
-            Ended::Fetch(broker, wanted, answer) => {
+            Ended::Fetch(broker, wanted, response) => {
                 self.asked.remove(&broker);
-                self.handler.fetched(broker, wanted, answer)
+                self.handler.fetched(broker, wanted, response)
             }
             Ended::Check(checked) => self.handler.checked(checked),
         }
     }
 }
 
-/// Asks for metadata while an answer does not come: another broker may lead meanwhile.
+/// Refreshes metadata while a response is overdue, because the leader may have changed.
 async fn watched<T>(shared: &Shared, asking: impl Future<Output = T>) -> T {
     tokio::pin!(asking);
     loop {
         tokio::select! {
-            answer = &mut asking => return answer,
-            () = sleep(shared.config.fetch_max_wait + SILENCE) => shared.keeper.refresh(),
+            response = &mut asking => return response,
+            () = sleep(shared.config.fetch_max_wait + STALL_MARGIN) => shared.metadata_cache.refresh(),
         }
     }
 }
@@ -201,8 +207,8 @@ async fn fetch(
     shared: &Shared,
     broker: BrokerId,
     lane: &OwnLane,
-    wanted: &[Wanted],
-) -> Result<Answered, Error> {
+    wanted: &[FetchTarget],
+) -> Result<FetchResult, Error> {
     let config = &shared.config;
     let connection = shared.broker(broker, lane.lane()).await?;
     let by_id = wanted.iter().all(|wanted| wanted.topic_id.is_some());
@@ -233,8 +239,8 @@ async fn fetch(
         ..FetchRequest::default()
     };
     let wait = config.request_timeout + config.fetch_max_wait;
-    let answer = connection.exchange(version, &request, wait).await?;
-    Ok(Answered::from_wire(answer, wanted))
+    let response = connection.exchange(version, &request, wait).await?;
+    Ok(FetchResult::from_wire(response, wanted))
 }
 
 fn limited(bytes: usize) -> i32 {

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use super::decode::Fetched;
 use super::positions::{Positions, Start};
-use super::walk::Fetched;
 use crate::backoff::Backoff;
 use crate::config::OffsetReset;
 use crate::error::Error;
 use crate::shared::Shared;
 
-/// What the fetching task hands over.
+/// An item passed from the fetcher to the application.
 #[derive(Debug)]
-pub(super) enum Handed {
+pub(super) enum FetchEvent {
     Records(Box<Fetched>),
-    Trouble(Error),
+    Error(Error),
 }
 
 /// Applies fetch responses and offset lookups.
@@ -24,7 +24,7 @@ pub(super) struct ResponseHandler {
 }
 
 impl ResponseHandler {
-    /// Where to go when the position does not exist; `None` leaves that to the application.
+    /// The reset target for an out-of-range position. `None` leaves it to the application.
     pub(super) fn reset(&self) -> Option<Start> {
         match self.shared.config.auto_offset_reset {
             OffsetReset::Earliest => Some(Start::Earliest),

@@ -1,11 +1,11 @@
-//! The consumer: a stream of records from partitions that were assigned by hand.
+//! The consumer: a stream of records from manually assigned partitions.
 
-mod answer;
+mod decode;
 mod fetcher;
 mod handler;
 mod positions;
+mod response;
 mod validate;
-mod walk;
 
 #[cfg(test)]
 mod tests;
@@ -18,19 +18,19 @@ use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use decode::ConsumerRecord;
 pub use positions::{Positions, Start};
-pub use walk::ConsumerRecord;
 
 use crate::error::Error;
 use crate::shared::Shared;
+use decode::{Fetched, Step};
 use fetcher::Fetcher;
-use handler::Handed;
-use walk::{Fetched, Step};
+use handler::FetchEvent;
 
-/// Answers that wait to be read, over all partitions (each of which has a bound of its own).
+/// The maximum number of buffered responses in total. Each partition also has its own limit.
 const MAX_WAITING: usize = 1024;
 
-/// Begins a consumer.
+/// Configures a [`Consumer`].
 ///
 /// ```no_run
 /// # async fn example(client: minikafka_client::Client) -> Result<(), minikafka_client::Error> {
@@ -56,13 +56,13 @@ impl ConsumerBuilder {
         ConsumerBuilder { shared, positions: Positions::default() }
     }
 
-    /// With this partition, from there on.
+    /// Assigns a partition, to be read from `start`.
     pub fn assign(self, topic: &str, partition: i32, start: Start) -> ConsumerBuilder {
         self.positions.assign(topic, partition, start);
         self
     }
 
-    /// Begins to fetch. Must be called inside a tokio runtime.
+    /// Starts fetching. Must be called inside a tokio runtime.
     pub fn start(self) -> Consumer {
         let (sender, receiver) = mpsc::channel(MAX_WAITING);
         let stop = CancellationToken::new();
@@ -72,31 +72,31 @@ impl ConsumerBuilder {
     }
 }
 
-/// A stream of records. Records of one partition come in the order of their offsets; partitions take turns, answer by answer.
+/// A stream of records, in offset order within each partition. Partitions are interleaved by fetch response.
 ///
-/// An error in the stream does not end it: the consumer goes on where it can (after [`Error::LogTruncation`] at the point of truncation,
-/// after [`Error::Corrupt`] behind the damaged batch),
-/// and stands still in a partition whose position does not exist until it is told where to go ([`Positions::seek`]).
+/// An error does not end the stream. The consumer resumes at the truncation point after
+/// [`Error::LogTruncation`], and at the next batch after [`Error::Corrupt`]. A partition whose position is
+/// reported out of range waits for [`Positions::seek`].
 pub struct Consumer {
     positions: Positions,
-    waiting: mpsc::Receiver<Handed>,
+    waiting: mpsc::Receiver<FetchEvent>,
     current: Option<Box<Fetched>>,
     _stop: DropGuard,
 }
 
 impl Consumer {
-    /// Positions, lag, seek, pause: usable while the stream is read.
+    /// Returns a handle to seek, pause and query positions while the stream is being read.
     pub fn positions(&self) -> Positions {
         self.positions.clone()
     }
 
-    /// The next record of the answer being read.
-    fn walk(&mut self) -> Option<Result<ConsumerRecord, Error>> {
+    /// Returns the next record of the current response.
+    fn decode(&mut self) -> Option<Result<ConsumerRecord, Error>> {
         loop {
             let fetched = self.current.as_mut()?;
             let mut table = self.positions.table();
             let Some(position) = table.current(&fetched.place, fetched.generation) else {
-                // A seek has made it worthless.
+                // A seek has invalidated this response.
                 self.current = None;
                 return None;
             };
@@ -108,7 +108,7 @@ impl Consumer {
                     return Some(Ok(record));
                 }
                 Ok(Step::Passed(next)) => position.next = Some(next),
-                // The batches behind a damaged one are good.
+                // Later batches can still be read.
                 Err(error) => return Some(Err(error)),
                 Ok(Step::End) => {
                     position.buffered = position.buffered.saturating_sub(1);
@@ -128,12 +128,12 @@ impl Stream for Consumer {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            if let Some(item) = self.walk() {
+            if let Some(item) = self.decode() {
                 return Poll::Ready(Some(item));
             }
             match self.waiting.poll_recv(context) {
-                Poll::Ready(Some(Handed::Records(fetched))) => self.current = Some(fetched),
-                Poll::Ready(Some(Handed::Trouble(error))) => return Poll::Ready(Some(Err(error))),
+                Poll::Ready(Some(FetchEvent::Records(fetched))) => self.current = Some(fetched),
+                Poll::Ready(Some(FetchEvent::Error(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => return Poll::Pending,
             }

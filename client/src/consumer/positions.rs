@@ -1,5 +1,5 @@
-//! Where a consumer stands in each of its partitions. Shared by the application's side and the fetching task; every change that makes
-//! what is under way worthless (a seek, a truncation, a new assignment) raises the partition's generation.
+//! The consumer's position in each partition, shared by the application and the fetcher. A seek, truncation
+//! or assignment increments the partition's generation, which invalidates buffered and in-flight data.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, WallMs};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Fetched answers of one partition that wait to be read; while there are this many it is not fetched.
+/// Fetching of a partition pauses while this many of its responses are buffered.
 pub(super) const MAX_BUFFERED: usize = 2;
 
 /// Where reading begins.
@@ -16,18 +16,18 @@ pub(super) const MAX_BUFFERED: usize = 2;
 pub enum Start {
     /// At the log start offset.
     Earliest,
-    /// At the end of what is committed.
+    /// At the end of the committed records.
     Latest,
     /// At this offset.
     At(Offset),
-    /// At the first record of this time or later.
+    /// At the first record with this timestamp or a later one.
     Time(WallMs),
 }
 
-/// A partition by name.
-pub(super) type Place = (Arc<str>, PartitionIndex);
+/// A topic name and partition index.
+pub(super) type PartitionKey = (Arc<str>, PartitionIndex);
 
-/// One partition.
+/// The fetch state of a partition.
 #[derive(Debug)]
 pub(super) struct Position {
     pub(super) generation: u64,
@@ -35,29 +35,29 @@ pub(super) struct Position {
     pub(super) next: Option<Offset>,
     /// Epoch of the last record that the application got.
     pub(super) last_epoch: Option<LeaderEpoch>,
-    /// Still to be looked up.
+    /// A start position that has not been resolved to an offset yet.
     pub(super) start: Option<Start>,
-    /// Offset to fetch next; before it lies what is buffered.
+    /// The next offset to fetch, after the buffered records.
     pub(super) fetch_at: Offset,
     /// Epoch of the last batch before `fetch_at`.
     pub(super) fetch_epoch: Option<LeaderEpoch>,
-    /// Newest leader epoch against which `fetch_at` was found good.
+    /// The latest leader epoch against which `fetch_at` was validated.
     pub(super) validated: Option<LeaderEpoch>,
     pub(super) paused: bool,
-    /// Its offset does not exist, and the application has to say where to go on.
+    /// The offset is out of range and the application must seek.
     pub(super) lost: bool,
-    /// The broker at which a request about this partition is under way.
+    /// The broker with a request in flight for this partition.
     pub(super) asked: Option<BrokerId>,
-    /// The number of that request: answers to earlier ones are not awaited any more.
+    /// The id of that request. Responses to earlier requests are ignored.
     pub(super) request: u64,
     pub(super) buffered: usize,
-    /// Nothing is asked before.
+    /// The end of the retry backoff.
     pub(super) not_before: Option<Instant>,
-    /// Facts of the last answer.
+    /// Offsets from the last response.
     pub(super) high_watermark: Option<Offset>,
     pub(super) end: Option<Offset>,
     pub(super) log_start: Option<Offset>,
-    /// A near replica that the leader named, and until when to read from it.
+    /// The preferred read replica and when that preference expires.
     pub(super) near: Option<(BrokerId, Instant)>,
 }
 
@@ -83,26 +83,26 @@ impl Position {
             near: None,
         };
         if let Start::At(offset) = start {
-            position.stand_at(offset, None);
+            position.move_to(offset, None);
         }
         position
     }
 
-    /// A request about it goes to this broker; its number.
-    pub(super) fn ask(&mut self, broker: BrokerId) -> u64 {
+    /// Records a request to `broker` and returns its id.
+    pub(super) fn send_request(&mut self, broker: BrokerId) -> u64 {
         self.asked = Some(broker);
         self.request += 1;
         self.request
     }
 
-    /// Whether the broker that was asked is nobody to be asked any more: a frozen one may not answer for long.
-    pub(super) fn asked_in_vain(&self, leader: Option<BrokerId>) -> bool {
+    /// Whether the request in flight went to a broker that no longer serves the partition and may be stalled.
+    pub(super) fn is_request_stale(&self, leader: Option<BrokerId>) -> bool {
         let is_near = |broker| self.near.is_some_and(|(near, _)| near == broker);
         self.asked.is_some_and(|asked| leader.is_some_and(|leader| leader != asked) && !is_near(asked))
     }
 
-    /// Stands at an offset; what was fetched before is worthless.
-    pub(super) fn stand_at(&mut self, offset: Offset, epoch: Option<LeaderEpoch>) {
+    /// Moves to an offset and invalidates fetched data.
+    pub(super) fn move_to(&mut self, offset: Offset, epoch: Option<LeaderEpoch>) {
         self.start = None;
         self.next = Some(offset);
         self.last_epoch = epoch;
@@ -111,7 +111,7 @@ impl Position {
         self.end = None;
     }
 
-    /// Everything that the last answer said is there was read.
+    /// Whether the position has reached the end offset of the last response.
     fn is_at_end(&self) -> bool {
         match (self.next, self.end) {
             (Some(next), Some(end)) => self.buffered == 0 && next >= end,
@@ -122,18 +122,23 @@ impl Position {
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    pub(super) partitions: BTreeMap<Place, Position>,
+    pub(super) partitions: BTreeMap<PartitionKey, Position>,
     generation: u64,
 }
 
 impl Table {
-    /// The partition, if it still is of this generation.
-    pub(super) fn current(&mut self, place: &Place, generation: u64) -> Option<&mut Position> {
+    /// Returns the partition's state if its generation matches.
+    pub(super) fn current(&mut self, place: &PartitionKey, generation: u64) -> Option<&mut Position> {
         self.partitions.get_mut(place).filter(|position| position.generation == generation)
     }
 
-    /// The partition, if this answer was awaited; from now on it is not.
-    pub(super) fn answered(&mut self, place: &Place, generation: u64, request: u64) -> Option<&mut Position> {
+    /// Completes the request in flight and returns the partition's state, unless the response is stale.
+    pub(super) fn answered(
+        &mut self,
+        place: &PartitionKey,
+        generation: u64,
+        request: u64,
+    ) -> Option<&mut Position> {
         let position = self.current(place, generation).filter(|position| position.request == request)?;
         position.asked = None;
         Some(position)
@@ -145,7 +150,7 @@ impl Table {
     }
 }
 
-/// A handle on a consumer's positions. Cheap to clone; it may be used beside the stream of records.
+/// A handle to a consumer's positions. It is cheap to clone and can be used while the stream is read.
 #[derive(Debug, Clone, Default)]
 pub struct Positions {
     pub(super) shared: Arc<SharedTable>,
@@ -154,9 +159,9 @@ pub struct Positions {
 #[derive(Debug, Default)]
 pub(super) struct SharedTable {
     table: Mutex<Table>,
-    /// The fetching task has something to do.
+    /// Wakes the fetcher.
     pub(super) wake: Notify,
-    /// Something was read, or an answer came.
+    /// Signals that records were consumed or a response arrived.
     pub(super) progress: Notify,
 }
 
@@ -172,7 +177,7 @@ impl Positions {
         changed
     }
 
-    /// Adds a partition, or moves one that is there already.
+    /// Assigns a partition, or seeks if it is already assigned.
     pub fn assign(&self, topic: &str, partition: i32, start: Start) {
         let mut table = self.table();
         let generation = table.next_generation();
@@ -184,13 +189,13 @@ impl Positions {
         self.shared.wake.notify_one();
     }
 
-    /// Takes a partition away. False if it was not assigned.
+    /// Removes a partition. Returns `false` if it was not assigned.
     pub fn unassign(&self, topic: &str, partition: i32) -> bool {
         let place = (Arc::from(topic), PartitionIndex(partition));
         self.table().partitions.remove(&place).is_some()
     }
 
-    /// Goes on at another place. False if the partition is not assigned.
+    /// Moves the position. Returns `false` if the partition is not assigned.
     pub fn seek(&self, topic: &str, partition: i32, to: Start) -> bool {
         let place = (Arc::from(topic), PartitionIndex(partition));
         let assigned = self.table().partitions.contains_key(&place);
@@ -200,23 +205,24 @@ impl Positions {
         assigned
     }
 
-    /// Stops fetching a partition; what is buffered is still given. False if it is not assigned.
+    /// Pauses fetching; buffered records are still delivered. Returns `false` if the partition is not
+    /// assigned.
     pub fn pause(&self, topic: &str, partition: i32) -> bool {
         self.change(topic, partition, |position| position.paused = true).is_some()
     }
 
-    /// Fetches a paused partition again. False if it is not assigned.
+    /// Resumes fetching. Returns `false` if the partition is not assigned.
     pub fn resume(&self, topic: &str, partition: i32) -> bool {
         self.change(topic, partition, |position| position.paused = false).is_some()
     }
 
-    /// Offset of the next record of a partition; none before it is known.
+    /// Returns the offset of the next record, if it is known yet.
     pub fn position(&self, topic: &str, partition: i32) -> Option<Offset> {
         let place = (Arc::from(topic), PartitionIndex(partition));
         self.table().partitions.get(&place)?.next
     }
 
-    /// Records between the position and the end of what this consumer may see, by the last answer; none before there was one.
+    /// Returns the distance from the position to the visible end offset, or `None` before the first response.
     pub fn lag(&self, topic: &str, partition: i32) -> Option<u64> {
         let place = (Arc::from(topic), PartitionIndex(partition));
         let table = self.table();
@@ -225,7 +231,7 @@ impl Positions {
         Some(u64::try_from(lag).unwrap_or(0))
     }
 
-    /// The near replica that a partition is read from, where the leader has named one to this consumer's `client.rack`.
+    /// Returns the preferred read replica, if the leader selected one for `client.rack` (KIP-392).
     pub fn near_replica(&self, topic: &str, partition: i32) -> Option<BrokerId> {
         let place = (Arc::from(topic), PartitionIndex(partition));
         let (near, until) = self.table().partitions.get(&place)?.near?;
@@ -237,7 +243,7 @@ impl Positions {
         self.table().partitions.keys().map(|(topic, partition)| (topic.to_string(), partition.0)).collect()
     }
 
-    /// Completes once each of these partitions was read up to its offset.
+    /// Waits until each given partition has been read up to its offset.
     pub async fn reached(&self, topic: &str, ends: &BTreeMap<i32, Offset>) {
         loop {
             let progress = self.shared.progress.notified();
@@ -253,7 +259,7 @@ impl Positions {
         }
     }
 
-    /// Completes once every assigned partition was read to its end, as the last answer about it told it.
+    /// Waits until every assigned partition has been read to its last reported end offset.
     pub async fn caught_up(&self) {
         loop {
             let progress = self.shared.progress.notified();
@@ -272,10 +278,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seek_makes_what_is_under_way_worthless() {
+    fn a_seek_invalidates_in_flight_fetches() {
         let positions = Positions::default();
         positions.assign("t", 0, Start::At(Offset(5)));
-        let place: Place = (Arc::from("t"), PartitionIndex(0));
+        let place: PartitionKey = (Arc::from("t"), PartitionIndex(0));
         let before = positions.table().partitions[&place].generation;
         assert!(positions.seek("t", 0, Start::At(Offset(2))));
         assert_eq!(positions.position("t", 0), Some(Offset(2)));
@@ -284,11 +290,11 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_known_once_an_answer_came() {
+    fn lag_is_known_after_the_first_response() {
         let positions = Positions::default();
         positions.assign("t", 0, Start::At(Offset(5)));
         assert_eq!(positions.lag("t", 0), None);
-        let place: Place = (Arc::from("t"), PartitionIndex(0));
+        let place: PartitionKey = (Arc::from("t"), PartitionIndex(0));
         positions.table().partitions.get_mut(&place).expect("assigned").end = Some(Offset(9));
         assert_eq!(positions.lag("t", 0), Some(4));
     }

@@ -53,7 +53,7 @@ async fn a_seek_drops_what_is_buffered() {
 }
 
 #[tokio::test]
-async fn reading_goes_on_after_failures() {
+async fn reading_resumes_after_failures() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
     broker.script(ApiKey::ListOffsets, [1], Action::Refuse(6));
@@ -84,26 +84,26 @@ async fn a_frozen_leader_is_not_awaited_once_another_leads() {
     let (old, new) = (Scripted::start(1).await, Scripted::start(1).await);
     for broker in [&old, &new] {
         broker.append(0, &["a"]);
-        // Both say the same of the cluster.
+        // Both brokers return the same metadata.
         broker.model().brokers = Some((old.port, new.port));
     }
     let mut consumer = client(&old, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
-    old.script(ApiKey::Fetch, 1..100_000, Action::ServeInSilence);
+    old.script(ApiKey::Fetch, 1..100_000, Action::ServeWithoutResponse);
     eventually("the old leader is silent", || old.calls(ApiKey::Fetch) > 0).await;
     for broker in [&old, &new] {
         let mut model = broker.model();
         (model.leader, model.leader_epoch) = (2, 4);
     }
     new.append(0, &["b"]);
-    // Asked again by the watch over silence, long before the request times out.
+    // The overdue response triggers a metadata refresh long before the request times out.
     let begun = std::time::Instant::now();
     assert_eq!(next(&mut consumer).await, (1, "b".to_owned()));
     assert!(begun.elapsed() < std::time::Duration::from_secs(15), "it waited for the time-out");
 }
 
 #[tokio::test]
-async fn a_damaged_batch_takes_no_others_along() {
+async fn a_corrupt_batch_does_not_affect_others() {
     let broker = Scripted::start(1).await;
     for value in ["a", "b", "c", "d"] {
         broker.append(0, &[value]);
@@ -128,7 +128,7 @@ async fn a_damaged_batch_takes_no_others_along() {
 }
 
 #[tokio::test]
-async fn a_truncation_under_the_reader_is_told() {
+async fn truncation_of_consumed_records_is_reported() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
     broker.append(0, &["b"]);
@@ -138,7 +138,7 @@ async fn a_truncation_under_the_reader_is_told() {
         assert_eq!(next(&mut consumer).await.0, expected);
     }
     {
-        // An unclean election: the new leader has one record of the old epoch, and goes its own way.
+        // An unclean election: the new leader's log diverges after one record.
         let mut model = broker.model();
         model.logs[0].truncate(1);
         model.leader_epoch = 4;
@@ -155,7 +155,7 @@ async fn a_truncation_under_the_reader_is_told() {
 }
 
 #[tokio::test]
-async fn a_new_leader_with_the_same_log_is_no_news() {
+async fn a_leader_change_without_truncation_is_silent() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
     let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
@@ -182,7 +182,7 @@ async fn a_paused_partition_is_not_fetched() {
 }
 
 #[tokio::test]
-async fn a_near_replica_that_the_leader_names_is_read_from() {
+async fn the_preferred_read_replica_is_used() {
     let (leader, follower) = (Scripted::start(1).await, Scripted::start(1).await);
     leader.model().near = Some(follower.port);
     follower.append(0, &["a"]);
@@ -190,7 +190,7 @@ async fn a_near_replica_that_the_leader_names_is_read_from() {
     let mut consumer = near.consumer().assign(TOPIC, 0, Start::At(Offset(0))).start();
     assert_eq!(next(&mut consumer).await, (0, "a".to_owned()));
     assert_eq!(consumer.positions().near_replica(TOPIC, 0).map(|id| id.0), Some(2));
-    // It goes, and the leader reads for itself again.
+    // When the follower stops, the consumer falls back to the leader.
     leader.append(0, &["a", "b"]);
     leader.model().near = None;
     drop(follower);
@@ -199,11 +199,11 @@ async fn a_near_replica_that_the_leader_names_is_read_from() {
 }
 
 #[tokio::test]
-async fn a_near_replica_that_is_behind_does_not_move_the_reader() {
+async fn a_lagging_read_replica_does_not_reset_the_position() {
     let (leader, follower) = (Scripted::start(1).await, Scripted::start(1).await);
     leader.append(0, &["a", "b", "c"]);
     leader.model().near = Some(follower.port);
-    // Each of them believes itself to be the only broker; the leader is to be believed.
+    // Each scripted broker lists only itself, so metadata must come from the leader.
     follower.script(ApiKey::Metadata, 1..1000, Action::Close);
     let near = client(&leader, &[("client.rack", "b"), ("auto.offset.reset", "earliest")]);
     let mut consumer = near.consumer().assign(TOPIC, 0, Start::At(Offset(2))).start();
@@ -213,7 +213,7 @@ async fn a_near_replica_that_is_behind_does_not_move_the_reader() {
 }
 
 #[tokio::test]
-async fn what_was_buffered_before_a_truncation_is_not_shown() {
+async fn truncation_discards_buffered_records() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
     let client = client(&broker, &[]);
@@ -235,6 +235,6 @@ async fn what_was_buffered_before_a_truncation_is_not_shown() {
         positions.table().partitions[&place].validated == Some(LeaderEpoch(4))
     })
     .await;
-    // Nothing that was read is gone, so there is nothing to tell.
+    // No consumed record was truncated, so there is no error.
     assert_eq!(next(&mut consumer).await, (1, "B".to_owned()));
 }

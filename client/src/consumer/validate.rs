@@ -1,17 +1,17 @@
-//! Finds positions (where to start, where to go on) and checks them against the log of a new leader (KIP-320, Kafka semantics 4.8).
+//! Resolves start offsets and validates positions against a new leader's log (KIP-320).
 
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-use super::handler::{Handed, ResponseHandler};
-use super::positions::{Place, Position, Start};
-use crate::admin::{EpochEnd, FoundOffset, OffsetSpec, ask_epoch_ends, ask_offsets};
+use super::handler::{FetchEvent, ResponseHandler};
+use super::positions::{PartitionKey, Position, Start};
+use crate::admin::{EpochEnd, FoundOffset, OffsetSpec, request_epoch_ends, request_offsets};
 use crate::connection::Lane;
 use crate::error::Error;
 use crate::shared::Shared;
 
-/// Whether a position was not yet checked against this leader epoch. Nothing is to check before a record was read, or where the broker
-/// tells no epochs.
+/// Whether the position needs validation in this leader epoch. It does not before the first record, or if the
+/// broker reports no epochs.
 pub(super) fn is_due(position: &Position, leader_epoch: Option<LeaderEpoch>) -> bool {
     position.fetch_epoch.is_some()
         && leader_epoch.is_some()
@@ -22,7 +22,7 @@ pub(super) fn is_due(position: &Position, leader_epoch: Option<LeaderEpoch>) -> 
 /// One partition to look up or to check.
 #[derive(Debug)]
 pub(super) struct Job {
-    place: Place,
+    place: PartitionKey,
     generation: u64,
     request: u64,
     leader: BrokerId,
@@ -31,10 +31,10 @@ pub(super) struct Job {
     last_epoch: LeaderEpoch,
 }
 
-/// What it came to.
+/// The result of a lookup or validation.
 #[derive(Debug)]
 pub(super) struct Checked {
-    place: Place,
+    place: PartitionKey,
     generation: u64,
     request: u64,
     leader_epoch: Option<LeaderEpoch>,
@@ -49,7 +49,7 @@ enum Found {
 
 impl Job {
     pub(super) fn new(
-        place: Place,
+        place: PartitionKey,
         position: &Position,
         leader: BrokerId,
         leader_epoch: Option<LeaderEpoch>,
@@ -66,18 +66,18 @@ impl Job {
     }
 
     pub(super) async fn run(self, shared: &Shared) -> Checked {
-        let found = self.ask(shared).await;
+        let found = self.send_request(shared).await;
         let Job { place, generation, request, leader_epoch, .. } = self;
         Checked { place, generation, request, leader_epoch, found }
     }
 
-    async fn ask(&self, shared: &Shared) -> Result<Found, Error> {
+    async fn send_request(&self, shared: &Shared) -> Result<Found, Error> {
         let config = &shared.config;
         let connection = shared.broker(self.leader, Lane::Control).await?;
         let place = (self.place.0.to_string(), self.place.1);
         let nothing = || Error::Protocol {
             address: connection.address().clone(),
-            reason: format!("its answer says nothing about {}-{}", place.0, place.1),
+            reason: format!("the response omits {}-{}", place.0, place.1),
         };
         let spec = match self.start {
             Some(Start::Earliest) => OffsetSpec::Earliest,
@@ -89,30 +89,30 @@ impl Job {
             }
             None => {
                 let asked = [(place.clone(), self.leader_epoch, self.last_epoch)];
-                let answers = ask_epoch_ends(&connection, &asked, config.request_timeout).await?;
-                return answers.into_iter().next().ok_or_else(nothing)?.1.map(Found::End);
+                let responses = request_epoch_ends(&connection, &asked, config.request_timeout).await?;
+                return responses.into_iter().next().ok_or_else(nothing)?.1.map(Found::End);
             }
         };
         let asked = [(place.clone(), spec, self.leader_epoch)];
-        let answers =
-            ask_offsets(&connection, &asked, config.isolation_level, config.request_timeout).await?;
-        answers.into_iter().next().ok_or_else(nothing)?.1.map(Found::Start)
+        let responses =
+            request_offsets(&connection, &asked, config.isolation_level, config.request_timeout).await?;
+        responses.into_iter().next().ok_or_else(nothing)?.1.map(Found::Start)
     }
 }
 
 impl ResponseHandler {
-    /// Takes the end of a lookup or a check; what the application is handed.
-    pub(super) fn checked(&mut self, checked: Checked) -> Vec<Handed> {
+    /// Handles a completed lookup or validation and returns the items for the application.
+    pub(super) fn checked(&mut self, checked: Checked) -> Vec<FetchEvent> {
         let Checked { place, generation, request, leader_epoch, found } = checked;
         let positions = self.positions.clone();
         let mut table = positions.table();
-        let anew = table.next_generation();
+        let renewed = table.next_generation();
         let Some(position) = table.answered(&place, generation, request) else { return Vec::new() };
         match found {
             Ok(Found::Start(found)) => {
                 match found.offset {
-                    Some(offset) => position.stand_at(offset, None),
-                    // No record is as late as was asked: at the end.
+                    Some(offset) => position.move_to(offset, None),
+                    // Every record is older than the timestamp, so start at the end.
                     None => position.start = Some(Start::Latest),
                 }
                 Vec::new()
@@ -120,12 +120,12 @@ impl ResponseHandler {
             Ok(Found::End(end)) => {
                 position.validated = leader_epoch;
                 truncated(position, end).map_or_else(Vec::new, |to| {
-                    // What is buffered belongs to a log that is no more.
-                    position.generation = anew;
+                    // Buffered records may come from the truncated log.
+                    position.generation = renewed;
                     position.buffered = 0;
                     let read = position.next;
                     let back = read.map_or(to, |next| next.min(to));
-                    position.stand_at(back, end.epoch);
+                    position.move_to(back, end.epoch);
                     position.validated = leader_epoch;
                     let error = Error::LogTruncation {
                         topic: place.0.to_string(),
@@ -134,24 +134,24 @@ impl ResponseHandler {
                         epoch: end.epoch.map_or(-1, |epoch| epoch.0),
                         end_offset: to.0,
                     };
-                    // The application hears of it if it has read what is gone.
-                    if read > Some(to) { vec![Handed::Trouble(error)] } else { Vec::new() }
+                    // Report the truncation only if it affects consumed records.
+                    if read > Some(to) { vec![FetchEvent::Error(error)] } else { Vec::new() }
                 })
             }
             Err(error) => {
                 tracing::debug!("{}-{}: {error}", place.0, place.1);
                 position.not_before = Some(Instant::now() + self.backoff.pause(0));
                 if error.refreshes_metadata() {
-                    self.shared.keeper.refresh();
+                    self.shared.metadata_cache.refresh();
                 }
-                let told = !error.is_retriable();
-                if told { vec![Handed::Trouble(error)] } else { Vec::new() }
+                let reported = !error.is_retriable();
+                if reported { vec![FetchEvent::Error(error)] } else { Vec::new() }
             }
         }
     }
 }
 
-/// Where the leader's log leaves what was fetched, if it does.
+/// Returns the offset at which the leader's log diverges from the fetched data, if any.
 fn truncated(position: &Position, end: EpochEnd) -> Option<Offset> {
     let (epoch, offset) = (end.epoch?, end.end_offset?);
     (Some(epoch) < position.fetch_epoch || offset < position.fetch_at).then_some(offset)
@@ -163,7 +163,7 @@ mod tests {
 
     fn position(fetch_at: i64, epoch: Option<i32>) -> Position {
         let mut position = Position::new(1, Start::At(Offset(0)));
-        position.stand_at(Offset(fetch_at), epoch.map(LeaderEpoch));
+        position.move_to(Offset(fetch_at), epoch.map(LeaderEpoch));
         position
     }
 

@@ -1,9 +1,9 @@
-//! What this client believes about the cluster: brokers, topics, leaders; and the task that keeps it fresh.
+//! Cached cluster metadata and the task that refreshes it.
 
-mod keeper;
+mod cache;
 mod view;
 
-pub(crate) use keeper::{Interest, Keeper};
+pub(crate) use cache::{Interest, MetadataCache};
 pub use view::{Broker, ClusterView, PartitionView, TopicView};
 pub(crate) use view::{LeaderHint, broker_from_wire, node, node_ids};
 

@@ -1,4 +1,4 @@
-//! One picture of the cluster, as a broker's Metadata answer drew it.
+//! A snapshot of the cluster, built from Metadata responses.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::config::Address;
 /// A broker that is not fenced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
-    /// Its id.
+    /// The broker id.
     pub id: BrokerId,
-    /// Where clients reach it.
+    /// The advertised address.
     pub address: Address,
     /// Its rack, if it has one.
     pub rack: Option<String>,
 }
 
-/// One partition, as far as known.
+/// The metadata of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionView {
-    /// Its index.
+    /// The partition index.
     pub index: PartitionIndex,
     /// Its leader, if it has one.
     pub leader: Option<BrokerId>,
@@ -31,46 +31,46 @@ pub struct PartitionView {
     pub replicas: Vec<BrokerId>,
     /// Its in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Replicas that cannot serve.
+    /// The offline replicas.
     pub offline: Vec<BrokerId>,
 }
 
-/// One topic, as far as known.
+/// The metadata of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicView {
-    /// Its name.
+    /// The topic name.
     pub name: String,
     /// Its id (from Metadata version 10).
     pub id: Option<TopicId>,
-    /// Why the broker tells nothing about it.
+    /// The error that the broker returned for this topic.
     pub error: Option<ErrorCode>,
-    /// Whether Kafka itself uses it.
+    /// Whether this is an internal topic.
     pub is_internal: bool,
     /// Its partitions by index.
     pub partitions: BTreeMap<PartitionIndex, PartitionView>,
 }
 
-/// The cluster.
+/// The metadata of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterView {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: Option<String>,
-    /// The broker that takes admin requests.
+    /// The broker that handles admin requests.
     pub controller: Option<BrokerId>,
     /// Brokers that are not fenced.
     pub brokers: BTreeMap<BrokerId, Broker>,
-    /// The topics that were asked for.
+    /// The requested topics.
     pub topics: BTreeMap<String, TopicView>,
 }
 
-/// A leader named in the answer to a write or a read (KIP-951).
+/// The current leader, as reported in a Produce or Fetch response (KIP-951).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaderHint {
     pub(crate) topic: String,
     pub(crate) partition: PartitionIndex,
     pub(crate) leader: BrokerId,
     pub(crate) epoch: LeaderEpoch,
-    /// Its address, if the answer names it.
+    /// The leader's address, if the response includes it.
     pub(crate) broker: Option<Broker>,
 }
 
@@ -79,12 +79,12 @@ pub(crate) fn node(id: i32) -> Option<BrokerId> {
     (id >= 0).then_some(BrokerId(id))
 }
 
-/// Node ids on the wire, all of them real.
+/// Converts node ids that are known to be valid.
 pub(crate) fn node_ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-/// A broker as several answers name it; `None` for a port that is none.
+/// Builds a broker from response fields. Returns `None` if the port is invalid.
 pub(crate) fn broker_from_wire(id: i32, host: &str, port: i32, rack: Option<&str>) -> Option<Broker> {
     let port = u16::try_from(port).ok().filter(|port| *port != 0)?;
     let address = Address { host: host.to_owned(), port };
@@ -121,13 +121,13 @@ impl TopicView {
 }
 
 impl ClusterView {
-    pub(crate) fn from_wire(answer: &MetadataResponse) -> ClusterView {
+    pub(crate) fn from_wire(response: &MetadataResponse) -> ClusterView {
         let broker = |b: &MetadataBroker| broker_from_wire(b.node_id, &b.host, b.port, b.rack.as_deref());
         ClusterView {
-            cluster_id: answer.cluster_id.clone(),
-            controller: node(answer.controller_id),
-            brokers: answer.brokers.iter().filter_map(broker).map(|b| (b.id, b)).collect(),
-            topics: answer
+            cluster_id: response.cluster_id.clone(),
+            controller: node(response.controller_id),
+            brokers: response.brokers.iter().filter_map(broker).map(|b| (b.id, b)).collect(),
+            topics: response
                 .topics
                 .iter()
                 .filter_map(TopicView::from_wire)
@@ -151,8 +151,8 @@ impl ClusterView {
         self.brokers.get(&self.partition(topic, partition)?.leader?)
     }
 
-    /// Takes a newer picture over an older one. What a slow broker says about a partition does not undo a newer leader epoch of the
-    /// same topic, and topics that were not asked for this time stay.
+    /// Merges newer metadata into this snapshot. A lagging broker cannot roll back a leader epoch of the same
+    /// topic id, and topics missing from the update are kept.
     #[must_use]
     pub(crate) fn updated_by(&self, mut newer: ClusterView) -> ClusterView {
         for (name, old) in &self.topics {
@@ -175,7 +175,7 @@ impl ClusterView {
         newer
     }
 
-    /// Takes leaders named in an answer, where they are newer than what is known. `None` if nothing is.
+    /// Applies the hints that are newer than this snapshot. Returns `None` if there are none.
     pub(crate) fn hinted(&self, hints: &[LeaderHint]) -> Option<ClusterView> {
         let mut view: Option<ClusterView> = None;
         for hint in hints {
@@ -202,7 +202,7 @@ impl ClusterView {
 pub(crate) mod tests {
     use super::*;
 
-    /// One topic `t` with a partition per leader given; a leader's epoch beside it.
+    /// Builds a topic `t` with one partition per pair of leader and epoch.
     pub(crate) fn view(leaders: &[(i32, i32)]) -> ClusterView {
         let partitions = leaders.iter().enumerate().map(|(index, (leader, epoch))| MetadataPartition {
             partition_index: i32::try_from(index).expect("few"),
@@ -238,11 +238,11 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_topic_made_anew_begins_at_any_epoch() {
+    fn a_recreated_topic_may_have_any_epoch() {
         let known = view(&[(2, 5)]);
-        let mut anew = view(&[(1, 0)]);
-        anew.topics.get_mut("t").expect("there").id = Some(TopicId(Uuid(8)));
-        assert_eq!(leader(&known.updated_by(anew)), Some(1));
+        let mut renewed = view(&[(1, 0)]);
+        renewed.topics.get_mut("t").expect("there").id = Some(TopicId(Uuid(8)));
+        assert_eq!(leader(&known.updated_by(renewed)), Some(1));
     }
 
     #[test]

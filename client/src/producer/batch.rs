@@ -1,4 +1,4 @@
-//! Records of one partition on their way: collected, encoded once, and sent as often as it takes.
+//! A producer batch, which is encoded once and reused for retries.
 
 use std::sync::Arc;
 
@@ -11,26 +11,26 @@ use super::delivery::{Delivery, Outcome};
 use super::record::Record;
 use crate::config::Compression;
 
-/// Place of a batch in the order of sending: of its creation, and within a batch that was split, of its first record.
+/// The send order of a batch: its creation number and, after a split, the index of its first record.
 pub(crate) type Order = (u64, u32);
 
-/// A batch and what became of it so far.
+/// A batch and its delivery state.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) topic: Arc<str>,
     pub(crate) partition: PartitionIndex,
     pub(crate) order: Order,
     pub(crate) outcome: Arc<Outcome>,
-    /// When its first record came.
+    /// When the first record was appended.
     pub(crate) created: Instant,
     /// Bytes of `buffer.memory` that it holds.
     pub(crate) reserved: usize,
-    /// Times it was sent.
+    /// The number of send attempts.
     pub(crate) tries: u32,
     /// The broker that was tried last, and how often in a row.
     pub(crate) tried: Option<BrokerId>,
     pub(crate) tries_there: u32,
-    /// It is not sent again before.
+    /// The end of the retry backoff.
     pub(crate) not_before: Option<Instant>,
     /// Id, epoch and first sequence, once it was sent by an idempotent producer.
     pub(crate) stamp: Option<ProducerStamp>,
@@ -45,13 +45,13 @@ enum Content {
 }
 
 impl Batch {
-    /// With room for so many bytes.
+    /// Creates a batch with the given capacity in bytes.
     pub(crate) fn new(
         topic: Arc<str>,
         partition: PartitionIndex,
         order: Order,
         now: Instant,
-        room: usize,
+        capacity: usize,
     ) -> Batch {
         Batch {
             outcome: Arc::new(Outcome::new(topic.clone(), partition)),
@@ -65,7 +65,7 @@ impl Batch {
             tries_there: 0,
             not_before: None,
             stamp: None,
-            content: Content::Open(BatchBuilder::with_capacity(room)),
+            content: Content::Open(BatchBuilder::with_capacity(capacity)),
             count: 0,
         }
     }
@@ -91,12 +91,12 @@ impl Batch {
         }
     }
 
-    /// Records in it.
+    /// The number of records.
     pub(crate) fn count(&self) -> u32 {
         self.count
     }
 
-    /// Bytes it takes in a request, before compression.
+    /// The uncompressed size in bytes.
     pub(crate) fn size(&self) -> usize {
         match &self.content {
             Content::Open(builder) => builder.size(),
@@ -104,10 +104,10 @@ impl Batch {
         }
     }
 
-    /// The bytes to send, with the stamp it has now.
+    /// Encodes the batch with its current producer id, epoch and sequence.
     ///
     /// # Errors
-    /// The codec's.
+    /// Compression fails.
     pub(crate) fn encode(&mut self, compression: Compression) -> Result<Bytes, String> {
         let encoded = match &mut self.content {
             Content::Encoded { bytes, stamp } if *stamp == self.stamp => return Ok(bytes.clone()),
@@ -120,7 +120,7 @@ impl Batch {
         Ok(encoded)
     }
 
-    /// Two halves of a batch that was too large; their deliveries follow. `None` for a single record.
+    /// Splits an oversized batch in two and redirects its deliveries. Returns `None` for a single record.
     pub(crate) fn split(&mut self, compression: Compression) -> Option<[Batch; 2]> {
         let at = self.count / 2;
         if at == 0 {
@@ -144,7 +144,7 @@ impl Batch {
                 &record.headers,
             );
         }
-        // What the whole held is shared out, and no byte of it is lost.
+        // The halves' reservations must add up to the original.
         halves[0].reserved = self.reserved / 2;
         halves[1].reserved = self.reserved - halves[0].reserved;
         self.reserved = 0;

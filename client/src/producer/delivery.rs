@@ -1,4 +1,4 @@
-//! The verdict on a record, as a future. The records of a batch share one verdict.
+//! The future for a record's delivery result. The records of a batch share one result.
 
 use std::fmt;
 use std::future::Future;
@@ -17,9 +17,9 @@ pub struct Stored {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The offset; with acks=0 nobody tells it.
+    /// The offset, or `None` with acks=0.
     pub offset: Option<Offset>,
-    /// The timestamp: the producer's, or the broker's where the topic says `LogAppendTime`.
+    /// The producer's timestamp, or the broker's if the topic uses `LogAppendTime`.
     pub timestamp: WallMs,
 }
 
@@ -30,14 +30,14 @@ impl fmt::Display for Stored {
     }
 }
 
-/// The verdict on a batch.
+/// The final result of a batch.
 #[derive(Debug, Clone)]
-pub(crate) enum Verdict {
-    /// Stored, the first record at this offset.
+pub(crate) enum BatchResult {
+    /// The batch was stored.
     Stored {
         /// Offset of the first record, unless acks=0.
         base: Option<Offset>,
-        /// The broker's stamp, with `LogAppendTime`.
+        /// The broker's timestamp, with `LogAppendTime`.
         append_time: Option<WallMs>,
     },
     /// Not delivered.
@@ -51,7 +51,7 @@ pub(crate) enum Verdict {
     },
 }
 
-/// What is known of one batch: its attempts so far and, in the end, the verdict.
+/// The attempts and final result of a batch.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     topic: Arc<str>,
@@ -61,17 +61,17 @@ pub(crate) struct Outcome {
 
 #[derive(Debug, Default)]
 struct State {
-    verdict: Option<Verdict>,
+    verdict: Option<BatchResult>,
     history: History,
-    /// The last attempt has left this client.
+    /// Whether the latest attempt was sent.
     sent: bool,
-    /// Nobody waits for it any more: it may not leave either.
+    /// Whether the batch was abandoned and must not be sent.
     given_up: bool,
     wakers: Vec<Option<Waker>>,
 }
 
 impl Outcome {
-    /// Nothing is known yet of a batch for this partition.
+    /// Creates the state of a batch that has not been sent.
     pub(crate) fn new(topic: Arc<str>, partition: PartitionIndex) -> Outcome {
         Outcome { topic, partition, state: Mutex::default() }
     }
@@ -80,26 +80,26 @@ impl Outcome {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An attempt begins.
-    pub(crate) fn begins(&self) {
+    /// Starts an attempt.
+    pub(crate) fn begin_attempt(&self) {
         self.state().sent = false;
     }
 
-    /// The attempt leaves this client now. False: it must not, for it was given up.
-    pub(crate) fn leaves(&self) -> bool {
+    /// Marks the attempt as sent. Returns `false` if the batch was abandoned and must not be sent.
+    pub(crate) fn mark_sent(&self) -> bool {
         let mut state = self.state();
         state.sent = !state.given_up;
         state.sent
     }
 
-    /// Gives the batch up. Whether a broker may have heard of the last attempt; if not, none ever will.
+    /// Abandons the batch. Returns whether the latest attempt was sent; if not, it never will be.
     pub(crate) fn give_up(&self) -> bool {
         let mut state = self.state();
         state.given_up = true;
         state.sent
     }
 
-    /// Notes an attempt that did not succeed.
+    /// Records a failed attempt.
     pub(crate) fn note(&self, attempt: Attempt) {
         self.state().history.add(attempt);
     }
@@ -109,8 +109,8 @@ impl Outcome {
         self.state().history.clone()
     }
 
-    /// Gives the verdict; the first one counts. True if this was it.
-    pub(crate) fn settle(&self, verdict: Verdict) -> bool {
+    /// Sets the result. Returns `false` if one was already set.
+    pub(crate) fn complete(&self, verdict: BatchResult) -> bool {
         let mut state = self.state();
         if state.verdict.is_some() {
             return false;
@@ -122,7 +122,7 @@ impl Outcome {
         true
     }
 
-    /// Whether there is a verdict.
+    /// Whether the result is set.
     pub(crate) fn is_settled(&self) -> bool {
         self.state().verdict.is_some()
     }
@@ -130,7 +130,7 @@ impl Outcome {
 
 /// Resolves once the record is delivered or has failed, within `delivery.timeout.ms`.
 ///
-/// It is `'static` and can be dropped at any time: the record is delivered all the same, and only its verdict is lost.
+/// The future is `'static`. Dropping it discards the result but does not cancel the write.
 #[derive(Debug)]
 #[must_use = "a delivery that is not awaited hides whether the record was stored"]
 pub struct Delivery {
@@ -179,13 +179,13 @@ impl Future for Delivery {
                     }
                     return Poll::Pending;
                 }
-                Some(Verdict::Stored { base, append_time }) => {
+                Some(BatchResult::Stored { base, append_time }) => {
                     let (base, append_time) = (*base, *append_time);
                     drop(state);
                     return Poll::Ready(Ok(this.stored(base, append_time)));
                 }
-                Some(Verdict::Failed(error)) => return Poll::Ready(Err(error.clone())),
-                Some(Verdict::Split { at, halves }) => {
+                Some(BatchResult::Failed(error)) => return Poll::Ready(Err(error.clone())),
+                Some(BatchResult::Split { at, halves }) => {
                     let second = this.index >= *at;
                     let half = halves[usize::from(second)].clone();
                     let at = *at;
@@ -204,7 +204,7 @@ impl Future for Delivery {
 impl Drop for Delivery {
     fn drop(&mut self) {
         if let Some(slot) = self.slot {
-            // After the verdict the list is gone.
+            // The waker list is cleared on completion.
             if let Some(waker) = self.outcome.state().wakers.get_mut(slot) {
                 *waker = None;
             }
@@ -225,12 +225,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_record_of_a_batch_hears_its_offset() {
+    async fn every_record_of_a_batch_gets_its_offset() {
         let outcome = unknown();
         let deliveries: Vec<Delivery> = (0..3).map(|index| delivery(&outcome, index)).collect();
         let waiting = tokio::spawn(futures::future::join_all(deliveries));
         tokio::task::yield_now().await;
-        assert!(outcome.settle(Verdict::Stored { base: Some(Offset(40)), append_time: None }));
+        assert!(outcome.complete(BatchResult::Stored { base: Some(Offset(40)), append_time: None }));
         let offsets: Vec<Option<Offset>> =
             waiting.await.expect("joined").into_iter().map(|stored| stored.expect("stored").offset).collect();
         assert_eq!(offsets, [Some(Offset(40)), Some(Offset(41)), Some(Offset(42))]);
@@ -241,9 +241,9 @@ mod tests {
         let whole = unknown();
         let halves = [unknown(), unknown()];
         let (early, late) = (delivery(&whole, 1), delivery(&whole, 2));
-        whole.settle(Verdict::Split { at: 2, halves: halves.clone() });
-        halves[0].settle(Verdict::Stored { base: Some(Offset(0)), append_time: Some(WallMs(9)) });
-        halves[1].settle(Verdict::Stored { base: Some(Offset(7)), append_time: None });
+        whole.complete(BatchResult::Split { at: 2, halves: halves.clone() });
+        halves[0].complete(BatchResult::Stored { base: Some(Offset(0)), append_time: Some(WallMs(9)) });
+        halves[1].complete(BatchResult::Stored { base: Some(Offset(7)), append_time: None });
         let early = early.await.expect("stored");
         assert_eq!((early.offset, early.timestamp), (Some(Offset(1)), WallMs(9)));
         assert_eq!(early.to_string(), "t-0 at offset 1");
@@ -251,9 +251,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_verdict_counts() {
+    fn only_the_first_result_counts() {
         let outcome = unknown();
-        assert!(outcome.settle(Verdict::Stored { base: None, append_time: None }));
-        assert!(!outcome.settle(Verdict::Stored { base: Some(Offset(1)), append_time: None }));
+        assert!(outcome.complete(BatchResult::Stored { base: None, append_time: None }));
+        assert!(!outcome.complete(BatchResult::Stored { base: Some(Offset(1)), append_time: None }));
     }
 }

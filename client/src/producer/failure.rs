@@ -1,4 +1,4 @@
-//! Why a record was not delivered: every attempt, the state of the partition, and whether it may have been stored all the same.
+//! Produce errors, with the attempts, the partition state and whether the record may have been stored.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,44 +9,44 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex};
 use crate::error::{BrokerError, Error, is_retriable};
 use crate::metadata::ClusterView;
 
-/// Attempts that are kept one by one; of more, the first and the newest are kept.
+/// The maximum number of recorded attempts. Beyond it, the first and the latest are kept.
 pub(crate) const MAX_ATTEMPTS_KEPT: usize = 256;
 
-/// Whether a record that failed may have been stored all the same.
+/// Whether a record may have been stored although its delivery failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Persisted {
-    /// Every attempt was a definite no.
+    /// The record was definitely not stored.
     No,
     /// At least one attempt has an unknown outcome.
     Maybe,
 }
 
-/// What one attempt came to.
+/// The outcome of a failed attempt.
 #[derive(Debug, Clone)]
 pub enum AttemptOutcome {
-    /// The broker answered with an error.
+    /// The broker returned an error.
     Refused {
         /// The error.
         error: BrokerError,
-        /// Whether the broker may have stored the records before it gave up.
+        /// Whether the broker may have appended the records before failing.
         may_be_stored: bool,
     },
-    /// The request was sent, but no answer came.
+    /// The request was sent, but no response arrived.
     NoAnswer(Error),
     /// The request was not sent.
     NotSent(Error),
-    /// The partition had no leader, so nobody could be asked.
+    /// The partition had no leader.
     NoLeader,
 }
 
-/// One attempt to deliver.
+/// A delivery attempt.
 #[derive(Debug, Clone)]
 pub struct Attempt {
     /// When it ended.
     pub at: SystemTime,
-    /// The broker that was asked, if one was.
+    /// The target broker, if there was one.
     pub broker: Option<BrokerId>,
-    /// What it came to.
+    /// How the attempt failed.
     pub outcome: AttemptOutcome,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Adds an attempt. A partition without a leader is one attempt, however often it was looked at.
+    /// Records an attempt. Consecutive attempts without a leader count as one.
     pub(crate) fn add(&mut self, attempt: Attempt) {
         self.may_be_stored |= attempt.may_be_stored();
         if let (Some(last), AttemptOutcome::NoLeader) = (self.attempts.last_mut(), &attempt.outcome)
@@ -106,22 +106,22 @@ impl History {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GaveUp {
-    /// A broker's answer that no retry can change.
+    /// The broker returned a non-retriable error.
     Refused,
     /// `delivery.timeout.ms` has passed.
     Deadline {
-        /// How long it is.
+        /// The configured timeout.
         limit: Duration,
     },
     /// `retries` are used up.
     Retries,
     /// The producer was closed.
     Closed,
-    /// The records could not be made into a request.
+    /// The records could not be encoded.
     Unsendable(String),
 }
 
-/// What was last known of the partition.
+/// The last known state of the partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionState {
     /// Its leader.
@@ -130,7 +130,7 @@ pub struct PartitionState {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Its in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// The effective `min.insync.replicas`, where the producer has asked for it.
+    /// The effective `min.insync.replicas`, if the producer has fetched it.
     pub min_isr: Option<u16>,
 }
 
@@ -169,7 +169,7 @@ impl fmt::Display for PartitionState {
     }
 }
 
-/// A record that was not delivered. Cheap to clone: the records of a batch share it.
+/// A failed delivery. Cheap to clone, because the records of a batch share it.
 #[derive(Debug, Clone)]
 pub struct ProduceError(Arc<Detail>);
 
@@ -208,17 +208,17 @@ impl ProduceError {
         &self.0.why
     }
 
-    /// Every attempt, oldest first (of very many, the first and the newest).
+    /// Returns the attempts, oldest first. Of a long history, only the first and the latest are kept.
     pub fn attempts(&self) -> &[Attempt] {
         &self.0.history.attempts
     }
 
-    /// Attempts that were made but are not listed.
+    /// Returns the number of attempts omitted from [`ProduceError::attempts`].
     pub fn attempts_left_out(&self) -> usize {
         self.0.history.left_out
     }
 
-    /// The last error a broker answered, also where a deadline came after it.
+    /// Returns the last broker error, even if the delivery timed out afterwards.
     pub fn last_answer(&self) -> Option<&BrokerError> {
         self.0.history.attempts.iter().rev().find_map(|attempt| match &attempt.outcome {
             AttemptOutcome::Refused { error, .. } => Some(error),
@@ -226,14 +226,14 @@ impl ProduceError {
         })
     }
 
-    /// The code of the last error a broker answered.
+    /// Returns the code of the last broker error.
     pub fn kafka_code(&self) -> Option<ErrorCode> {
         self.last_answer()
             .map(|error| error.code)
             .or_else(|| self.0.history.attempts.iter().rev().find_map(Attempt::code))
     }
 
-    /// Whether the same record may well be delivered later.
+    /// Whether sending the record again may succeed.
     pub fn is_retriable(&self) -> bool {
         match self.0.why {
             GaveUp::Refused => self.kafka_code().is_some_and(is_retriable),
@@ -242,17 +242,17 @@ impl ProduceError {
         }
     }
 
-    /// Whether this producer cannot go on at all.
+    /// Whether the producer is unusable after this error.
     pub fn is_fatal(&self) -> bool {
         self.0.why == GaveUp::Closed
     }
 
-    /// Whether the record may have been stored all the same.
+    /// Whether the record may have been stored despite the error.
     pub fn persisted(&self) -> Persisted {
         self.0.history.persisted()
     }
 
-    /// What was last known of the partition.
+    /// The last known state of the partition.
     pub fn last_known(&self) -> Option<&PartitionState> {
         self.0.last_known.as_ref()
     }
@@ -276,7 +276,7 @@ impl ProduceError {
             AttemptOutcome::NotSent(error) => error.to_string(),
             AttemptOutcome::NoLeader => "the partition has no leader".to_owned(),
         };
-        // What happened last does not hide what a broker said before.
+        // Include the last broker error even if a different failure followed.
         match self.last_answer() {
             Some(error) => format!("{current}; before that a broker answered {error}{}", meaning(error.code)),
             None => current,
@@ -284,7 +284,7 @@ impl ProduceError {
     }
 }
 
-/// A few words beside the codes that are the heart of the matter.
+/// Explains the error codes that concern replication.
 fn meaning(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::NotEnoughReplicas => " (too few in-sync replicas: nothing is stored)",
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_does_not_hide_the_brokers_answer() {
+    fn a_timeout_keeps_the_broker_error() {
         let error = error(vec![refused(19, false), refused(19, false)]);
         assert_eq!(error.kafka_code(), Some(ErrorCode::NotEnoughReplicas));
         assert_eq!(error.persisted(), Persisted::No);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn nor_does_a_missing_leader_afterwards() {
+    fn a_missing_leader_keeps_the_broker_error() {
         let none = Attempt { at: SystemTime::UNIX_EPOCH, broker: None, outcome: AttemptOutcome::NoLeader };
         let error = error(vec![refused(7, true), none.clone(), none]);
         assert_eq!(error.attempts().len(), 2, "no leader is one attempt");

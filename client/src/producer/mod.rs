@@ -1,15 +1,15 @@
-//! The producer: `send` gives an immediate answer about what it can know, and a [`Delivery`] for the rest.
+//! The producer. `send` validates and buffers a record, and returns a [`Delivery`] for the result.
 
+mod accumulator;
 mod batch;
+mod completion;
 mod delivery;
+mod durability;
 mod failure;
-mod ledger;
 mod partitioner;
-mod promise;
 mod record;
 mod rules;
 mod sender;
-mod settle;
 mod state;
 mod worker;
 
@@ -24,9 +24,9 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use accumulator::CloseReport;
 pub use delivery::{Delivery, Stored};
 pub use failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
-pub use ledger::CloseReport;
 pub use partitioner::{murmur2, partition_of_key};
 pub use record::Record;
 
@@ -34,25 +34,25 @@ use crate::config::Acks;
 use crate::error::Error;
 use crate::metadata::{ClusterView, Interest, TopicView};
 use crate::shared::{Shared, known_topic};
-use ledger::Ledger;
+use accumulator::Accumulator;
+use durability::{Durability, DurabilityCache};
 use partitioner::Sticky;
-use promise::{Promise, Promises};
 use rules::Rules;
 use sender::Sender;
-use state::Core;
+use state::ProducerState;
 
-/// Why a record was not taken. Nothing was sent.
+/// Why a record could not be queued. Nothing was sent.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnqueueError {
     /// Larger than `max.request.size` or `buffer.memory`.
     #[error("the record takes up to {size} bytes, more than {key}={limit}")]
     TooLarge {
-        /// An upper bound of its bytes.
+        /// An upper bound on the record's size in bytes.
         size: usize,
-        /// The key that forbids it.
+        /// The config key whose limit was exceeded.
         key: &'static str,
-        /// Its value.
+        /// The limit in bytes.
         limit: usize,
     },
     /// `buffer.memory` was full for `max.block.ms` (or is full now, for [`Producer::try_send`]).
@@ -60,19 +60,19 @@ pub enum EnqueueError {
     BufferFull {
         /// `buffer.memory`.
         limit: usize,
-        /// How long it was awaited.
+        /// How long the call waited.
         after: Duration,
     },
-    /// The topic, or its metadata, could not be had within `max.block.ms`.
+    /// The topic's metadata was not available within `max.block.ms`.
     #[error("{error}")]
     Metadata {
         /// The topic.
         topic: String,
-        /// Why.
+        /// The cause of the failure.
         error: Error,
     },
-    /// What [`Producer::try_send`] needs to know is not known yet: use [`Producer::send`] for the first record of a topic.
-    #[error("nothing is known about topic {topic} yet")]
+    /// [`Producer::try_send`] has no metadata for the topic. Use [`Producer::send`] for the first record.
+    #[error("no metadata for topic {topic} yet")]
     NotKnownYet {
         /// The topic.
         topic: String,
@@ -82,25 +82,27 @@ pub enum EnqueueError {
     NoSuchPartition {
         /// The topic.
         topic: String,
-        /// The partition asked for.
+        /// The requested partition.
         partition: PartitionIndex,
-        /// How many there are.
+        /// The number of partitions in the topic.
         count: usize,
     },
-    /// The topic promises less than `require.min.insync.replicas` asks for.
+    /// The topic's effective min ISR is below `require.min.insync.replicas`.
     #[error(
-        "topic {topic} promises {effective} in-sync replica(s) for acks=all (min.insync.replicas={configured}, {replicas} replica(s)), but require.min.insync.replicas={required}"
+        "topic {topic} promises {effective} in-sync replica(s) for acks=all \
+         (min.insync.replicas={configured}, {replicas} replica(s)), but \
+         require.min.insync.replicas={required}"
     )]
     PromiseTooWeak {
         /// The topic.
         topic: String,
-        /// In-sync replicas that an acknowledged record is on, at least.
+        /// The minimum number of replicas that have an acknowledged record.
         effective: u16,
         /// Its `min.insync.replicas`.
         configured: u16,
-        /// Its replicas.
+        /// The replication factor.
         replicas: u16,
-        /// What this producer requires.
+        /// The value of `require.min.insync.replicas`.
         required: u16,
     },
     /// The producer was closed.
@@ -113,7 +115,7 @@ fn waited(after: Duration) -> String {
 }
 
 impl EnqueueError {
-    /// Whether the same record may be taken later.
+    /// Whether sending the record again may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
             EnqueueError::BufferFull { .. } | EnqueueError::NotKnownYet { .. } => true,
@@ -122,7 +124,7 @@ impl EnqueueError {
         }
     }
 
-    /// Kafka's code, where a broker gave one.
+    /// Returns the broker's error code, if any.
     pub fn kafka_code(&self) -> Option<minikafka_model::ErrorCode> {
         match self {
             EnqueueError::Metadata { error, .. } => error.kafka_code(),
@@ -131,16 +133,16 @@ impl EnqueueError {
     }
 }
 
-/// Writes records. Clones share everything.
+/// Writes records to topics. Clones share the same buffer and connections.
 ///
-/// When the last one is dropped, what was taken is still sent at once and has its verdict, as long as the runtime runs;
-/// [`Producer::close`] waits for it.
+/// When the last clone is dropped, buffered records are still sent as long as the runtime is running. Use
+/// [`Producer::close`] to wait for them.
 ///
-/// Records of one partition are stored in the order of `send`. With idempotence (the default) a record is stored once, however often it
-/// had to be sent.
+/// Records of a partition are stored in `send` order. With idempotence (the default), retries create no
+/// duplicates.
 #[derive(Clone)]
 pub struct Producer {
-    core: Arc<Core>,
+    core: Arc<ProducerState>,
     sticky: Arc<Mutex<Sticky>>,
     _stop: Arc<DropGuard>,
 }
@@ -148,14 +150,14 @@ pub struct Producer {
 impl Producer {
     pub(crate) fn start(shared: Arc<Shared>) -> Producer {
         let rules = Rules::of(&shared.config);
-        let core = Arc::new(Core {
+        let core = Arc::new(ProducerState {
             memory: Semaphore::new(shared.config.buffer_memory.min(Semaphore::MAX_PERMITS)),
-            ledger: Mutex::new(Ledger::new(rules)),
+            accumulator: Mutex::new(Accumulator::new(rules)),
             rules,
             wake: Notify::new(),
             resolved: Notify::new(),
             short: std::sync::atomic::AtomicUsize::new(0),
-            promises: Promises::default(),
+            durability_cache: DurabilityCache::default(),
             closing: CancellationToken::new(),
             shared,
         });
@@ -164,26 +166,27 @@ impl Producer {
         Producer { core, sticky: Arc::default(), _stop: Arc::new(stop.drop_guard()) }
     }
 
-    /// Takes a record into the buffer. Waits, at most `max.block.ms`, for the topic's metadata when it is new and for room in
-    /// `buffer.memory`; never for the delivery, which the returned future tells.
+    /// Buffers a record and returns a future for its delivery. Waits up to `max.block.ms` for topic metadata
+    /// and for space in `buffer.memory`.
     ///
     /// # Errors
-    /// What is wrong with the record or its topic, before anything is sent.
+    /// The record cannot be queued; see [`EnqueueError`]. Nothing was sent.
     pub async fn send(&self, record: Record) -> Result<Delivery, EnqueueError> {
-        // Whoever sends in a loop lets others run now and then: on a runtime of one thread nothing would leave before memory is full.
+        // Yield periodically. Otherwise a send loop on a single-threaded runtime starves the sender until the
+        // buffer is full.
         tokio::task::coop::consume_budget().await;
         let size = self.check_size(&record)?;
-        let mut view = self.core.shared.keeper.view();
+        let mut view = self.core.shared.metadata_cache.view();
         let mut deadline = None;
         if !self.is_known(&view, &record.topic) {
             deadline = Some(Instant::now() + self.core.shared.config.max_block);
-            self.learn(&record.topic).await?;
-            view = self.core.shared.keeper.view();
+            self.await_metadata(&record.topic).await?;
+            view = self.core.shared.metadata_cache.view();
         }
-        self.check_promise(&record.topic)?;
+        self.check_durability(&record.topic)?;
         if !self.reserve_now(size) {
             self.reserve(size, deadline).await?;
-            view = self.core.shared.keeper.view();
+            view = self.core.shared.metadata_cache.view();
         }
         self.append(&view, &record, size)
     }
@@ -191,18 +194,18 @@ impl Producer {
     /// As [`Producer::send`], without waiting.
     ///
     /// # Errors
-    /// As `send`, and where it would have to wait.
+    /// Fails as `send` does, and also when `send` would wait.
     pub fn try_send(&self, record: &Record) -> Result<Delivery, EnqueueError> {
         let size = self.check_size(record)?;
-        let view = self.core.shared.keeper.view();
+        let view = self.core.shared.metadata_cache.view();
         if !self.is_known(&view, &record.topic) {
-            self.core.shared.keeper.want(&record.topic, Interest::Write);
-            if view.topic(&record.topic).is_some() && self.core.promises.is_first_to_judge(&record.topic) {
-                tokio::spawn(judge(self.core.clone(), record.topic.to_string()));
+            self.core.shared.metadata_cache.track(&record.topic, Interest::Write);
+            if view.topic(&record.topic).is_some() && self.core.durability_cache.claim_check(&record.topic) {
+                tokio::spawn(refresh_durability(self.core.clone(), record.topic.to_string()));
             }
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
         }
-        self.check_promise(&record.topic)?;
+        self.check_durability(&record.topic)?;
         if !self.reserve_now(size) {
             let limit = self.core.shared.config.buffer_memory;
             return Err(EnqueueError::BufferFull { limit, after: Duration::ZERO });
@@ -210,40 +213,40 @@ impl Producer {
         self.append(&view, record, size)
     }
 
-    /// Sends everything taken so far at once, ignoring `linger.ms`, and waits until each record has its verdict.
+    /// Sends all buffered records, ignoring `linger.ms`, and waits until each is delivered or has failed.
     pub async fn flush(&self) {
-        let upto = self.core.ledger().flush();
+        let upto = self.core.accumulator().flush();
         self.core.wake.notify_one();
         loop {
             let resolved = self.core.resolved.notified();
             tokio::pin!(resolved);
             resolved.as_mut().enable();
-            if self.core.ledger().is_resolved(upto) {
+            if self.core.accumulator().is_resolved(upto) {
                 return;
             }
             resolved.await;
         }
     }
 
-    /// Takes no more records, flushes for at most `within`, gives up what is left, and reports the counts over the producer's life.
+    /// Stops accepting records, flushes for up to `within` and fails the rest. Returns the total counts.
     pub async fn close(self, within: Duration) -> CloseReport {
         self.core.closing.cancel();
-        // A time-out is no error: what is left is counted as given up.
+        // After a timeout, the remaining records are counted as given up.
         let _ = tokio::time::timeout(within, self.flush()).await;
-        let view = self.core.shared.keeper.view();
-        let mut ledger = self.core.ledger();
-        ledger.close(&view);
-        let report = ledger.report();
-        drop(ledger);
-        // Others that hold this producer hear of it.
+        let view = self.core.shared.metadata_cache.view();
+        let mut accumulator = self.core.accumulator();
+        accumulator.close(&view);
+        let report = accumulator.report();
+        drop(accumulator);
+        // Wake the clones that are waiting.
         self.core.memory.close();
         self.core.resolved.notify_waiters();
         report
     }
 
-    /// Records without a verdict.
+    /// Returns the number of records that have neither been delivered nor failed.
     pub fn waiting(&self) -> u64 {
-        self.core.ledger().waiting()
+        self.core.accumulator().waiting()
     }
 
     fn check_size(&self, record: &Record) -> Result<usize, EnqueueError> {
@@ -267,47 +270,48 @@ impl Producer {
         view.topic(topic).is_some()
             && (config.acks != Acks::All
                 || config.require_min_insync_replicas.is_none()
-                || self.core.promises.get(topic).is_some())
+                || self.core.durability_cache.get(topic).is_some())
     }
 
-    /// Waits for metadata (and, where it is required, for the promise) of a topic.
-    async fn learn(&self, topic: &str) -> Result<(), EnqueueError> {
-        let Core { shared, promises, .. } = &*self.core;
+    /// Waits for a topic's metadata and, if required, its min ISR.
+    async fn await_metadata(&self, topic: &str) -> Result<(), EnqueueError> {
+        let ProducerState { shared, durability_cache, .. } = &*self.core;
         let config = &shared.config;
         let named = |error: Error| EnqueueError::Metadata { topic: topic.to_owned(), error };
-        shared.keeper.want(topic, Interest::Write);
+        shared.metadata_cache.track(topic, Interest::Write);
         let what = || format!("finding topic {topic}");
-        let known = shared.keeper.find(what, config.max_block, |view| known_topic(view, topic).map(|_| ()));
+        let known =
+            shared.metadata_cache.find(what, config.max_block, |view| known_topic(view, topic).map(|_| ()));
         known.await.map_err(named)?;
         if config.acks == Acks::All
             && config.require_min_insync_replicas.is_some()
-            && promises.get(topic).is_none()
+            && durability_cache.get(topic).is_none()
         {
-            let asked = tokio::time::timeout(config.max_block, promises.ask(shared, topic)).await;
-            let promise = asked
+            let asked = tokio::time::timeout(config.max_block, durability_cache.fetch(shared, topic)).await;
+            let durability = asked
                 .map_err(|_| Error::TimedOut {
-                    what: format!("asking for min.insync.replicas of topic {topic}"),
+                    what: format!("fetching min.insync.replicas of topic {topic}"),
                     after: config.max_block,
                     last: None,
                 })
-                .and_then(|promise| promise)
+                .and_then(|durability| durability)
                 .map_err(named)?;
-            self.core.ledger().promise(topic, promise.effective());
+            self.core.accumulator().durability(topic, durability.effective());
         }
         Ok(())
     }
 
-    fn check_promise(&self, topic: &str) -> Result<(), EnqueueError> {
+    fn check_durability(&self, topic: &str) -> Result<(), EnqueueError> {
         let config = &self.core.shared.config;
         let Some(required) = config.require_min_insync_replicas else { return Ok(()) };
-        let Some(promise) = self.core.promises.get(topic) else {
+        let Some(durability) = self.core.durability_cache.get(topic) else {
             return Err(EnqueueError::NotKnownYet { topic: topic.to_owned() });
         };
-        if self.core.promises.is_due(topic, config.metadata_max_age) {
-            tokio::spawn(judge(self.core.clone(), topic.to_owned()));
+        if self.core.durability_cache.is_due(topic, config.metadata_max_age) {
+            tokio::spawn(refresh_durability(self.core.clone(), topic.to_owned()));
         }
-        let Promise { configured, replicas } = promise;
-        let effective = promise.effective();
+        let Durability { configured, replicas } = durability;
+        let effective = durability.effective();
         if effective >= required {
             return Ok(());
         }
@@ -320,7 +324,7 @@ impl Producer {
         })
     }
 
-    /// Takes buffer memory if there is some.
+    /// Reserves buffer memory without waiting.
     fn reserve_now(&self, size: usize) -> bool {
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
         self.core.memory.try_acquire_many(permits).map(SemaphorePermit::forget).is_ok()
@@ -328,10 +332,10 @@ impl Producer {
 
     /// Waits for buffer memory, until `deadline` or for `max.block.ms` from now.
     async fn reserve(&self, size: usize, deadline: Option<Instant>) -> Result<(), EnqueueError> {
-        let Core { memory, short, wake, shared, .. } = &*self.core;
+        let ProducerState { memory, short, wake, shared, .. } = &*self.core;
         let deadline = deadline.unwrap_or_else(|| Instant::now() + shared.config.max_block);
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
-        /// Counts a caller that waits, also when its future is dropped.
+        /// Decrements the waiter count even if the future is dropped.
         struct Short<'a>(&'a std::sync::atomic::AtomicUsize);
         impl Drop for Short<'_> {
             fn drop(&mut self) {
@@ -361,12 +365,13 @@ impl Producer {
         };
         let partition = partition.inspect_err(|_| self.core.release(size))?;
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
-        let (delivery, news) = self.core.ledger().append(record, partition, timestamp, size, Instant::now);
-        if news {
+        let (delivery, wake_sender) =
+            self.core.accumulator().append(record, partition, timestamp, size, Instant::now);
+        if wake_sender {
             self.core.wake.notify_one();
-            // Once a batch is often enough to look.
-            if self.core.rules.acks == Acks::All && self.core.promises.is_first_to_judge(&record.topic) {
-                tokio::spawn(judge(self.core.clone(), record.topic.to_string()));
+            // Check once per batch rather than per record.
+            if self.core.rules.acks == Acks::All && self.core.durability_cache.claim_check(&record.topic) {
+                tokio::spawn(refresh_durability(self.core.clone(), record.topic.to_string()));
             }
         }
         Ok(delivery)
@@ -397,22 +402,23 @@ impl Producer {
     }
 }
 
-/// Asks what a topic promises, for checks and error messages; tells where acks=all means no more than acks=1 would.
-async fn judge(core: Arc<Core>, topic: String) {
-    match core.promises.ask(&core.shared, &topic).await {
-        Ok(promise) => {
-            core.ledger().promise(&topic, promise.effective());
+/// Fetches a topic's min ISR, and warns if acks=all guarantees no more than acks=1.
+async fn refresh_durability(core: Arc<ProducerState>, topic: String) {
+    match core.durability_cache.fetch(&core.shared, &topic).await {
+        Ok(durability) => {
+            core.accumulator().durability(&topic, durability.effective());
             let is_asked_for = core.shared.config.require_min_insync_replicas.is_some();
-            if promise.effective() == 1 && promise.replicas > 1 && !is_asked_for {
+            if durability.effective() == 1 && durability.replicas > 1 && !is_asked_for {
                 tracing::warn!(
-                    "topic {topic} has min.insync.replicas=1: acks=all may be answered with the leader as the only copy"
+                    "topic {topic} has min.insync.replicas=1: acks=all may succeed with the leader as the \
+                     only copy"
                 );
             }
         }
         Err(error) => {
             tracing::debug!("min.insync.replicas of {topic} is not known: {error}");
             tokio::time::sleep(core.shared.config.retry_backoff_max).await;
-            core.promises.is_not_judged(&topic);
+            core.durability_cache.release_check(&topic);
         }
     }
 }

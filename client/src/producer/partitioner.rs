@@ -1,4 +1,4 @@
-//! Which partition a record goes to: by its key as the Java client does it, or by sticking to one partition for a batch.
+//! Chooses partitions: by key hash as the Java client does, or with the sticky partitioner.
 
 use std::collections::BTreeMap;
 
@@ -32,12 +32,12 @@ pub fn murmur2(data: &[u8]) -> i32 {
     hash.cast_signed()
 }
 
-/// The partition of a key among this many.
+/// Returns the partition for a key, given the number of partitions.
 pub fn partition_of_key(key: &[u8], partitions: i32) -> PartitionIndex {
     PartitionIndex((murmur2(key) & i32::MAX) % partitions.max(1))
 }
 
-/// For records without a key: one partition of each topic is kept until about a batch of bytes has gone there (KIP-794).
+/// Sends keyless records to one partition until it has received about one batch (KIP-794).
 #[derive(Debug, Default)]
 pub(crate) struct Sticky {
     chosen: BTreeMap<String, Chosen>,
@@ -50,7 +50,7 @@ struct Chosen {
 }
 
 impl Sticky {
-    /// The partition for a record of this size. `draw` gives a number below its argument.
+    /// Chooses the partition for a record. `draw` returns a random number below its argument.
     pub(crate) fn choose(
         &mut self,
         topic: &TopicView,

@@ -1,4 +1,4 @@
-//! A record on its way to a topic.
+//! Producer records.
 
 use std::sync::Arc;
 
@@ -17,17 +17,17 @@ use minikafka_model::{PartitionIndex, WallMs};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct Record {
-    /// The topic. Whoever sends very many records keeps one `Arc<str>` and clones it.
+    /// The topic. Clone one `Arc<str>` to avoid an allocation per record.
     pub topic: Arc<str>,
-    /// The partition; without one the partitioner chooses.
+    /// The partition, or `None` to let the partitioner choose.
     pub partition: Option<PartitionIndex>,
     /// The key: records of one key go to one partition.
     pub key: Option<Bytes>,
-    /// The value; without one the record is a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
     /// Headers in order; keys may repeat.
     pub headers: Vec<Header>,
-    /// When it happened; without it, the moment of `send`.
+    /// The timestamp, or `None` for the time of `send`.
     pub timestamp: Option<WallMs>,
 }
 
@@ -44,37 +44,37 @@ impl Record {
         }
     }
 
-    /// With this key.
+    /// Sets the key.
     pub fn key(mut self, key: impl Into<Bytes>) -> Record {
         self.key = Some(key.into());
         self
     }
 
-    /// With this value.
+    /// Sets the value.
     pub fn value(mut self, value: impl Into<Bytes>) -> Record {
         self.value = Some(value.into());
         self
     }
 
-    /// For this partition, whatever the key.
+    /// Sets the partition, overriding the partitioner.
     pub fn partition(mut self, partition: i32) -> Record {
         self.partition = Some(PartitionIndex(partition));
         self
     }
 
-    /// With one more header.
+    /// Adds a header.
     pub fn header(mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Record {
         self.headers.push(Header { key: key.into(), value: Some(value.into()) });
         self
     }
 
-    /// With this timestamp, in milliseconds since 1970.
+    /// Sets the timestamp, in milliseconds since 1970.
     pub fn timestamp(mut self, millis: i64) -> Record {
         self.timestamp = Some(WallMs(millis));
         self
     }
 
-    /// An upper bound of its bytes in a batch.
+    /// An upper bound on the encoded size in bytes.
     pub(crate) fn size(&self) -> usize {
         BatchBuilder::size_of_record(self.key.as_deref(), self.value.as_deref(), &self.headers)
     }

@@ -1,11 +1,11 @@
-//! The part of the configuration that decides about batches.
+//! The settings that control batching and retries.
 
 use std::time::Duration;
 
 use crate::backoff::Backoff;
 use crate::config::{Acks, ClientConfig, Compression};
 
-/// Copied out of the configuration once.
+/// A copy of the producer's settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
     pub(crate) acks: Acks,
@@ -38,8 +38,8 @@ impl Rules {
         }
     }
 
-    /// Whether several batches of one partition may be under way together without losing their order, given whether the leader knows
-    /// this producer.
+    /// Whether several batches of a partition can be in flight without reordering. `established` means that
+    /// the leader has state for this producer.
     pub(crate) fn pipelines(&self, established: bool) -> bool {
         (self.idempotent && established) || self.acks == Acks::None
     }

@@ -1,4 +1,5 @@
-//! The task behind a producer: lets the ledger decide, hands requests to one worker per broker, and carries back what became of them.
+//! The producer's background task. It passes the accumulator's requests to one worker per broker and feeds
+//! the results back.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -11,20 +12,20 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::ledger::{Identity, Job, Plan};
-use super::state::Core;
+use super::accumulator::{Identity, Job, Plan};
+use super::state::ProducerState;
 use super::worker::{self, Report};
 use crate::connection::OwnLane;
 use crate::error::{BrokerError, Error};
 
-/// Ended requests that wait to be looked at.
+/// The capacity of the queue of completed requests.
 const MAX_REPORTS: usize = 1024;
 
 type Identifying = Pin<Box<dyn Future<Output = Result<Identity, Error>> + Send>>;
 
 /// The task's own state.
 pub(super) struct Sender {
-    core: Arc<Core>,
+    core: Arc<ProducerState>,
     workers: BTreeMap<BrokerId, mpsc::Sender<Job>>,
     lane: Arc<OwnLane>,
     reports: mpsc::Receiver<Report>,
@@ -34,7 +35,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(core: Arc<Core>) -> Sender {
+    pub(super) fn new(core: Arc<ProducerState>) -> Sender {
         let (reports_to, reports) = mpsc::channel(MAX_REPORTS);
         Sender {
             lane: core.shared.pool.own_lane(),
@@ -47,13 +48,13 @@ impl Sender {
         }
     }
 
-    /// Runs until the producer is dropped and everything that it took has its verdict.
+    /// Runs until the producer is dropped and all its records have completed.
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut known = self.core.shared.keeper.subscribe();
+        let mut known = self.core.shared.metadata_cache.subscribe();
         let mut last = None;
         loop {
             let wake_at = self.send();
-            if last.is_some_and(|last| self.core.ledger().is_resolved(last)) {
+            if last.is_some_and(|last| self.core.accumulator().is_resolved(last)) {
                 break;
             }
             let timer = async {
@@ -70,7 +71,7 @@ impl Sender {
             };
             tokio::select! {
                 biased;
-                () = stop.cancelled(), if last.is_none() => last = Some(self.core.ledger().flush()),
+                () = stop.cancelled(), if last.is_none() => last = Some(self.core.accumulator().flush()),
                 Some(report) = self.reports.recv() => self.take(report),
                 result = identified => self.identified(result),
                 () = self.core.wake.notified() => {}
@@ -80,13 +81,13 @@ impl Sender {
         }
     }
 
-    /// Sends what can be sent; when to look again.
+    /// Sends all requests that are ready and returns the next wake-up time.
     fn send(&mut self) -> Option<Instant> {
-        let view = self.core.shared.keeper.view();
+        let view = self.core.shared.metadata_cache.view();
         let mut needs_leader = false;
         loop {
             let short = self.core.is_short_of_memory();
-            let plan = self.core.ledger().plan(&view, Instant::now(), short);
+            let plan = self.core.accumulator().plan(&view, Instant::now(), short);
             let Plan { jobs, wake_at, released, expired, .. } = plan;
             needs_leader |= plan.needs_leader;
             self.core.release(released);
@@ -98,7 +99,7 @@ impl Sender {
             }
             if jobs.is_empty() {
                 if needs_leader {
-                    self.core.shared.keeper.refresh();
+                    self.core.shared.metadata_cache.refresh();
                 }
                 return wake_at;
             }
@@ -109,16 +110,16 @@ impl Sender {
     }
 
     fn dispatch(&mut self, job: Job) {
-        let Core { shared, rules, .. } = &*self.core;
+        let ProducerState { shared, rules, .. } = &*self.core;
         let worker = self.workers.entry(job.broker).or_insert_with(|| {
-            // The ledger never has more than this many requests to one broker under way.
+            // The accumulator limits the in-flight requests per broker to this capacity.
             let (sender, receiver) = mpsc::channel(rules.max_in_flight);
             let (lane, reports) = (self.lane.clone(), self.reports_to.clone());
             tokio::spawn(worker::serve(shared.clone(), *rules, lane, receiver, reports));
             sender
         });
         if worker.try_send(job).is_err() {
-            unreachable!("a worker lives as long as its sender and has room for every request in flight");
+            unreachable!("the worker is running and has capacity for every in-flight request");
         }
     }
 
@@ -128,9 +129,9 @@ impl Sender {
         let mut released = 0;
         let mut next = Some(first);
         while let Some((done, hints)) = next {
-            self.core.shared.keeper.hint(&hints);
-            let view = self.core.shared.keeper.view();
-            let settled = self.core.ledger().settle(done, &view, now);
+            self.core.shared.metadata_cache.hint(&hints);
+            let view = self.core.shared.metadata_cache.view();
+            let settled = self.core.accumulator().complete(done, &view, now);
             refresh |= settled.refresh;
             released += settled.released;
             next = self.reports.try_recv().ok();
@@ -138,7 +139,7 @@ impl Sender {
         self.core.release(released);
         self.core.resolved.notify_waiters();
         if refresh {
-            self.core.shared.keeper.refresh();
+            self.core.shared.metadata_cache.refresh();
         }
     }
 
@@ -148,26 +149,26 @@ impl Sender {
         if let Err(error) = &result {
             tracing::debug!("no producer id yet: {error}");
         }
-        self.core.ledger().identify(result);
+        self.core.accumulator().identify(result);
     }
 }
 
-/// Asks any broker for a producer id, after a pause that grows with the failures so far.
-async fn identify(core: Arc<Core>, failures: u32) -> Result<Identity, Error> {
+/// Requests a producer id from any broker, after the retry backoff.
+async fn identify(core: Arc<ProducerState>, failures: u32) -> Result<Identity, Error> {
     if failures > 0 {
         tokio::time::sleep(core.rules.backoff.pause(failures - 1)).await;
     }
     let request = InitProducerIdRequest {
         transactional_id: None,
-        // Java's value where there is no transaction.
+        // The value that the Java client sends without transactions.
         transaction_timeout_ms: i32::MAX,
         producer_id: -1,
         producer_epoch: -1,
         ..InitProducerIdRequest::default()
     };
-    let connection = core.shared.keeper.any().await?;
-    let answer = connection.call(&request, core.rules.request_timeout).await?;
-    BrokerError::check(answer.error_code, None)
+    let connection = core.shared.metadata_cache.any().await?;
+    let response = connection.call(&request, core.rules.request_timeout).await?;
+    BrokerError::check(response.error_code, None)
         .map_err(|error| Error::broker("getting a producer id", error))?;
-    Ok((ProducerId(answer.producer_id), ProducerEpoch(answer.producer_epoch)))
+    Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
 }

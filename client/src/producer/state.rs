@@ -5,31 +5,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use super::ledger::Ledger;
-use super::promise::Promises;
+use super::accumulator::Accumulator;
+use super::durability::DurabilityCache;
 use super::rules::Rules;
 use crate::shared::Shared;
 
-/// What the handles and the sender share.
-pub(crate) struct Core {
+/// The shared state of a producer.
+pub(crate) struct ProducerState {
     pub(super) shared: Arc<Shared>,
     pub(super) rules: Rules,
-    pub(super) ledger: Mutex<Ledger>,
+    pub(super) accumulator: Mutex<Accumulator>,
     /// One permit for each free byte of `buffer.memory`.
     pub(super) memory: Semaphore,
-    /// Something new for the sender.
+    /// Wakes the sender.
     pub(super) wake: Notify,
-    /// A batch has its verdict.
+    /// Signals that a batch has completed.
     pub(super) resolved: Notify,
-    /// Callers that wait for memory.
+    /// The number of callers waiting for buffer memory.
     pub(super) short: std::sync::atomic::AtomicUsize,
-    pub(super) promises: Promises,
+    pub(super) durability_cache: DurabilityCache,
     pub(super) closing: CancellationToken,
 }
 
-impl Core {
-    pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+impl ProducerState {
+    pub(super) fn accumulator(&self) -> MutexGuard<'_, Accumulator> {
+        self.accumulator.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn release(&self, bytes: usize) {

@@ -1,4 +1,4 @@
-//! The producer against a scripted broker: what is stored, in which order, and what the application hears.
+//! Tests the producer's ordering, deduplication and errors against a scripted broker.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::scripted::{Action, Scripted, TOPIC, eventually};
 
 fn client(broker: &Scripted, settings: &[(&str, &str)]) -> Client {
     let mut builder = Client::builder().bootstrap(broker.address());
-    // Short pauses: nothing here waits for luck.
+    // Short backoffs keep the tests fast.
     let quick = [("retry.backoff.ms", "2"), ("reconnect.backoff.ms", "1"), ("linger.ms", "0")];
     for (key, value) in quick.iter().chain(settings) {
         builder = builder.set(key, value).expect("a good setting");
@@ -22,7 +22,7 @@ fn client(broker: &Scripted, settings: &[(&str, &str)]) -> Client {
 
 async fn send(producer: &Producer, value: &str) -> Delivery {
     let record = Record::to(TOPIC).partition(0).value(value.to_owned());
-    producer.send(record).await.expect("taken")
+    producer.send(record).await.expect("queued")
 }
 
 async fn send_all(producer: &Producer, values: std::ops::Range<usize>) -> Vec<Result<Stored, ProduceError>> {
@@ -40,7 +40,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn records_are_stored_in_order_and_hear_their_offsets() {
+async fn records_are_stored_in_order_and_get_their_offsets() {
     let broker = Scripted::start(1).await;
     let producer = client(&broker, &[]).producer();
     let stored = send_all(&producer, 0..50).await;
@@ -80,10 +80,10 @@ async fn without_idempotence_order_survives_refusals() {
 }
 
 #[tokio::test]
-async fn a_deadline_keeps_the_brokers_last_words() {
+async fn a_timeout_reports_the_last_broker_error() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, 1..1000, Action::Refuse(19));
-    // The deadline comes in the pause after the first try: an attempt under way would make it a "maybe".
+    // Expire during the first backoff. An in-flight attempt would make the result `Maybe`.
     let settings =
         [("delivery.timeout.ms", "1500"), ("retry.backoff.ms", "60000"), ("retry.backoff.max.ms", "60000")];
     let producer = client(&broker, &settings).producer();
@@ -98,7 +98,7 @@ async fn a_deadline_keeps_the_brokers_last_words() {
 }
 
 #[tokio::test]
-async fn after_a_deadline_the_next_record_finds_its_way_under_a_raised_epoch() {
+async fn the_epoch_is_bumped_after_a_delivery_timeout() {
     let broker = Scripted::start(1).await;
     // The first record is stored; the second never reaches the log, and its producer cannot know.
     broker.script(ApiKey::Produce, [2], Action::Refuse(7));
@@ -115,9 +115,9 @@ async fn after_a_deadline_the_next_record_finds_its_way_under_a_raised_epoch() {
 }
 
 #[tokio::test]
-async fn a_record_that_was_stored_in_silence_is_not_stored_twice() {
+async fn a_lost_response_causes_no_duplicate() {
     let broker = Scripted::start(1).await;
-    broker.script(ApiKey::Produce, [1], Action::ServeInSilence);
+    broker.script(ApiKey::Produce, [1], Action::ServeWithoutResponse);
     let settings = [("request.timeout.ms", "100"), ("delivery.timeout.ms", "5000")];
     let producer = client(&broker, &settings).producer();
     let stored = send(&producer, "once").await.await.expect("stored");
@@ -127,7 +127,7 @@ async fn a_record_that_was_stored_in_silence_is_not_stored_twice() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_no_retry_changes_is_told_at_once() {
+async fn a_non_retriable_error_fails_immediately() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [2], Action::Refuse(87));
     let producer = client(&broker, &[]).producer();
@@ -136,19 +136,19 @@ async fn a_refusal_that_no_retry_changes_is_told_at_once() {
     assert_eq!((error.gave_up(), error.kafka_code()), (&GaveUp::Refused, Some(ErrorCode::InvalidRecord)));
     assert_eq!(error.persisted(), Persisted::No);
     assert_eq!(error.attempts().len(), 1);
-    // Its sequence was given back: the next record leaves no gap.
+    // The sequence was reclaimed, so the next record leaves no gap.
     send(&producer, "good").await.await.expect("stored");
     assert_eq!(broker.calls(ApiKey::Produce), 3);
 }
 
 #[tokio::test]
-async fn what_was_given_up_does_not_leave_afterwards() {
+async fn an_expired_batch_is_never_sent() {
     let broker = Scripted::start(1).await;
     let client = client(&broker, &[("delivery.timeout.ms", "300"), ("request.timeout.ms", "200")]);
     send(&client.producer(), "zero").await.await.expect("stored");
-    // The connection of the next producer comes about when the deadline has passed.
+    // The next producer's connection completes only after the deadline.
     let before = broker.calls(ApiKey::ApiVersions);
-    broker.script(ApiKey::ApiVersions, [before + 1], Action::ServeInSilence);
+    broker.script(ApiKey::ApiVersions, [before + 1], Action::ServeWithoutResponse);
     broker.script(ApiKey::ApiVersions, [before + 2], Action::ServeLate(150));
     let producer = client.producer();
     let error = send(&producer, "one").await.await.expect_err("too late");
@@ -158,7 +158,7 @@ async fn what_was_given_up_does_not_leave_afterwards() {
 }
 
 #[tokio::test]
-async fn without_answers_a_closed_connection_says_that_the_leader_moved() {
+async fn a_disconnect_refreshes_metadata_with_acks_0() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Close);
     let producer = client(&broker, &[("acks", "0")]).producer();
@@ -180,12 +180,12 @@ async fn a_batch_that_is_too_large_is_sent_in_parts() {
     assert_eq!(offsets, (0..20).map(|n| Some(Offset(n))).collect::<Vec<_>>());
     assert!(broker.model().logs[0].batches.len() > 1);
     let record = Record::to(TOPIC).partition(0).value(vec![0_u8; 300]);
-    let error = producer.send(record).await.expect("taken").await.expect_err("one record is too large");
+    let error = producer.send(record).await.expect("queued").await.expect_err("one record is too large");
     assert_eq!(error.kafka_code(), Some(ErrorCode::MessageTooLarge));
 }
 
 #[tokio::test]
-async fn nobody_answers_acks_0() {
+async fn acks_0_expects_no_response() {
     let broker = Scripted::start(1).await;
     let producer = client(&broker, &[("acks", "0")]).producer();
     let stored = send(&producer, "x").await.await.expect("sent");
@@ -194,12 +194,13 @@ async fn nobody_answers_acks_0() {
 }
 
 #[tokio::test]
-async fn a_weak_promise_is_refused_before_anything_is_sent() {
+async fn a_low_min_isr_is_rejected_before_sending() {
     let broker = Scripted::start(1).await;
     let producer = client(&broker, &[("require.min.insync.replicas", "3")]).producer();
     let error = producer.send(Record::to(TOPIC).value("x")).await.expect_err("too weak");
     assert!(
-        matches!(&error, EnqueueError::PromiseTooWeak { topic, effective: 2, required: 3, .. } if topic == TOPIC),
+        matches!(&error, EnqueueError::PromiseTooWeak { topic, effective: 2, required: 3, .. }
+            if topic == TOPIC),
         "{error}"
     );
     assert_eq!(broker.calls(ApiKey::Produce), 0);
@@ -208,7 +209,7 @@ async fn a_weak_promise_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn a_promise_of_one_copy_is_warned_of_once() {
+async fn a_min_isr_of_one_warns_once() {
     let broker = Scripted::start(1).await;
     broker.model().min_insync_replicas = 1;
     let warnings = crate::scripted::Warnings::default();
@@ -228,7 +229,7 @@ async fn a_promise_of_one_copy_is_warned_of_once() {
 #[tokio::test]
 async fn a_full_buffer_makes_send_wait_and_try_send_refuse() {
     let broker = Scripted::start(1).await;
-    broker.script(ApiKey::Produce, [1], Action::ServeInSilence);
+    broker.script(ApiKey::Produce, [1], Action::ServeWithoutResponse);
     let settings = [("buffer.memory", "1000"), ("max.block.ms", "60"), ("max.request.size", "900")];
     let producer = client(&broker, &settings).producer();
     let record = || Record::to(TOPIC).partition(0).value(vec![0_u8; 800]);
@@ -237,7 +238,7 @@ async fn a_full_buffer_makes_send_wait_and_try_send_refuse() {
         tokio::time::sleep(Duration::from_millis(2)).await;
         first = producer.try_send(&record());
     }
-    let first = first.expect("taken");
+    let first = first.expect("queued");
     let error = producer.try_send(&record()).expect_err("full");
     assert!(matches!(error, EnqueueError::BufferFull { limit: 1000, .. }), "{error}");
     let error = producer.send(record()).await.expect_err("full for 60 ms");
@@ -258,7 +259,7 @@ async fn flush_does_not_linger() {
 }
 
 #[tokio::test]
-async fn what_was_taken_is_sent_though_the_producer_is_dropped() {
+async fn a_dropped_producer_sends_its_buffered_records() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Refuse(19));
     let settings = [("linger.ms", "60000"), ("delivery.timeout.ms", "120000")];
@@ -286,7 +287,7 @@ async fn a_partition_without_a_leader_is_waited_for() {
     let producer = client(&broker, &[("delivery.timeout.ms", "800")]).producer();
     send(&producer, "one").await.await.expect("stored");
     broker.model().has_leader = false;
-    let error = send(&producer, "two").await.await.expect_err("nobody leads");
+    let error = send(&producer, "two").await.await.expect_err("no leader");
     assert_eq!(error.kafka_code(), Some(ErrorCode::NotLeaderOrFollower));
     assert!(error.to_string().contains("no leader"), "{error}");
     broker.model().has_leader = true;
@@ -295,26 +296,25 @@ async fn a_partition_without_a_leader_is_waited_for() {
 }
 
 #[tokio::test]
-async fn what_never_left_is_certainly_not_stored() {
+async fn an_unsent_record_is_reported_as_not_stored() {
     let broker = Scripted::start(1).await;
-    // The connection for writes is taken and nothing is heard on it. As the batch lingers first, its deadline comes before the connection
-    // is given up.
-    broker.script(ApiKey::ApiVersions, 2..1000, Action::ServeInSilence);
+    // The produce connection stalls. The batch lingers first, so it expires before the connection times out.
+    broker.script(ApiKey::ApiVersions, 2..1000, Action::ServeWithoutResponse);
     let settings = [("delivery.timeout.ms", "800"), ("linger.ms", "300"), ("enable.idempotence", "false")];
     let producer = client(&broker, &settings).producer();
-    let error = send(&producer, "x").await.await.expect_err("nobody hears it");
+    let error = send(&producer, "x").await.await.expect_err("not sent");
     assert!(!error.attempts().is_empty(), "{error}");
     assert_eq!(error.persisted(), Persisted::No, "{error}");
     assert!(broker.values(0).is_empty());
 }
 
 #[tokio::test]
-async fn an_older_broker_is_spoken_to_in_its_versions() {
+async fn versions_are_negotiated_with_an_older_broker() {
     let broker = Scripted::start(2).await;
     broker.model().newest.extend([(0, 7), (3, 5), (22, 1)]);
     let producer = client(&broker, &[]).producer();
     let stored =
-        producer.send(Record::to(TOPIC).key("21").value("x")).await.expect("taken").await.expect("stored");
+        producer.send(Record::to(TOPIC).key("21").value("x")).await.expect("queued").await.expect("stored");
     assert_eq!(stored.partition, super::partition_of_key(b"21", 2));
 }
 
@@ -325,7 +325,7 @@ async fn unknown_partitions_and_topics_are_refused_before_sending() {
     let error =
         producer.send(Record::to(TOPIC).partition(9).value("x")).await.expect_err("no such partition");
     assert!(error.to_string().contains("no partition 9"), "{error}");
-    // Long enough to hear that it is not there.
+    // Long enough to learn that the topic does not exist.
     let producer = client(&broker, &[("max.block.ms", "1000")]).producer();
     let error = producer.send(Record::to("elsewhere").value("x")).await.expect_err("no such topic");
     assert!(matches!(error, EnqueueError::Metadata { .. }) && error.is_retriable(), "{error}");
@@ -333,12 +333,12 @@ async fn unknown_partitions_and_topics_are_refused_before_sending() {
 }
 
 #[tokio::test]
-async fn a_name_that_no_topic_can_have_is_not_waited_for() {
+async fn an_invalid_topic_name_fails_immediately() {
     let broker = Scripted::start(1).await;
     let producer = client(&broker, &[("max.block.ms", "3600000")]).producer();
     for _ in 0..2 {
         let sending = producer.send(Record::to("a name").value("x"));
-        let error = tokio::time::timeout(Duration::from_secs(60), sending).await.expect("told long before");
+        let error = tokio::time::timeout(Duration::from_secs(60), sending).await.expect("fails early");
         let error = error.expect_err("no topic");
         assert!(!error.is_retriable(), "{error}");
         assert_eq!(error.kafka_code(), Some(ErrorCode::InvalidTopicException), "{error}");
@@ -346,7 +346,7 @@ async fn a_name_that_no_topic_can_have_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn a_bootstrap_server_that_answers_is_asked_again_before_others() {
+async fn a_responsive_bootstrap_server_is_preferred() {
     let broker = Scripted::start(1).await;
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let servers = format!("{},{}", silent.local_addr().expect("an address"), broker.address());
@@ -366,57 +366,57 @@ async fn a_bootstrap_server_that_answers_is_asked_again_before_others() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_told_with_the_address() {
+async fn a_connection_error_names_the_address() {
     let port = {
         let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         free.local_addr().expect("an address").port()
     };
     let client = Client::builder().bootstrap(format!("127.0.0.1:{port}")).build().expect("good");
-    let error = client.connect().await.expect_err("nobody there").to_string();
+    let error = client.connect().await.expect_err("unreachable").to_string();
     assert_eq!(error, format!("cannot connect to 127.0.0.1:{port} (connection refused)"));
 }
 
-mod ledger {
+mod accumulator {
     //! The same rules step by step, without a socket.
 
     use minikafka_model::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, WallMs};
     use tokio::time::Instant;
 
-    use super::super::ledger::{Job, Ledger};
+    use super::super::accumulator::{Accumulator, Job};
+    use super::super::completion::{BatchResponse, Done};
     use super::super::rules::Rules;
-    use super::super::settle::{Done, Told};
     use super::*;
     use crate::error::BrokerError;
     use crate::metadata::{ClusterView, test_view};
 
-    struct Desk {
-        ledger: Ledger,
+    struct Fixture {
+        accumulator: Accumulator,
         view: ClusterView,
         now: Instant,
     }
 
-    impl Desk {
-        fn new() -> Desk {
+    impl Fixture {
+        fn new() -> Fixture {
             let mut settings = crate::config::Settings::default();
             for (key, value) in [("bootstrap.servers", "h:1"), ("batch.size", "1"), ("linger.ms", "0")] {
                 settings.set(key, value).expect("a good setting");
             }
-            let mut ledger = Ledger::new(Rules::of(&settings.finish().expect("good")));
-            ledger.identify(Ok((ProducerId(4), ProducerEpoch(0))));
-            Desk { ledger, view: test_view(&[(1, 0)]), now: Instant::now() }
+            let mut accumulator = Accumulator::new(Rules::of(&settings.finish().expect("good")));
+            accumulator.identify(Ok((ProducerId(4), ProducerEpoch(0))));
+            Fixture { accumulator, view: test_view(&[(1, 0)]), now: Instant::now() }
         }
 
         /// One record, one batch.
         fn append(&mut self) {
             let record = Record::to("t").value("x");
-            let taken = self.ledger.append(&record, PartitionIndex(0), WallMs(0), 80, || self.now);
+            let taken = self.accumulator.append(&record, PartitionIndex(0), WallMs(0), 80, || self.now);
             drop(taken);
         }
 
         fn jobs(&mut self) -> Vec<Job> {
             let mut jobs = Vec::new();
             loop {
-                let plan = self.ledger.plan(&self.view, self.now, false);
+                let plan = self.accumulator.plan(&self.view, self.now, false);
                 if plan.jobs.is_empty() {
                     return jobs;
                 }
@@ -424,20 +424,20 @@ mod ledger {
             }
         }
 
-        fn settle(&mut self, job: Job, told: &Told) {
-            let batches = job.batches.into_iter().map(|batch| (batch, told.clone())).collect();
-            self.ledger.settle(Done { broker: BrokerId(1), batches }, &self.view, self.now);
-            // Every pause is over.
+        fn complete(&mut self, job: Job, reported: &BatchResponse) {
+            let batches = job.batches.into_iter().map(|batch| (batch, reported.clone())).collect();
+            self.accumulator.complete(Done { broker: BrokerId(1), batches }, &self.view, self.now);
+            // Skip past every backoff.
             self.now += Duration::from_secs(2);
         }
     }
 
-    fn stored() -> Told {
-        Told::Stored { base: Some(Offset(0)), append_time: None }
+    fn stored() -> BatchResponse {
+        BatchResponse::Stored { base: Some(Offset(0)), append_time: None }
     }
 
-    fn refused(code: i16) -> Told {
-        Told::Refused { error: BrokerError::from_wire(code, None).expect("an error"), base: None }
+    fn refused(code: i16) -> BatchResponse {
+        BatchResponse::Refused { error: BrokerError::from_wire(code, None).expect("an error"), base: None }
     }
 
     fn sequences(jobs: &[Job]) -> Vec<(i16, i32)> {
@@ -447,68 +447,68 @@ mod ledger {
 
     #[tokio::test]
     async fn batches_are_pipelined_once_the_leader_knows_the_producer() {
-        let mut desk = Desk::new();
-        (0..8).for_each(|_| desk.append());
-        let mut jobs = desk.jobs();
+        let mut fixture = Fixture::new();
+        (0..8).for_each(|_| fixture.append());
+        let mut jobs = fixture.jobs();
         assert_eq!(sequences(&jobs), [(0, 0)], "first one alone");
-        desk.settle(jobs.remove(0), &stored());
-        assert_eq!(sequences(&desk.jobs()), [(0, 1), (0, 2), (0, 3), (0, 4), (0, 5)], "five in flight");
+        fixture.complete(jobs.remove(0), &stored());
+        assert_eq!(sequences(&fixture.jobs()), [(0, 1), (0, 2), (0, 3), (0, 4), (0, 5)], "five in flight");
     }
 
     #[tokio::test]
     async fn failed_batches_are_sent_again_lowest_first_and_alone() {
-        let mut desk = Desk::new();
-        (0..5).for_each(|_| desk.append());
-        let first = desk.jobs().remove(0);
-        desk.settle(first, &stored());
-        let jobs = desk.jobs();
+        let mut fixture = Fixture::new();
+        (0..5).for_each(|_| fixture.append());
+        let first = fixture.jobs().remove(0);
+        fixture.complete(first, &stored());
+        let jobs = fixture.jobs();
         assert_eq!(sequences(&jobs), [(0, 1), (0, 2), (0, 3), (0, 4)]);
         for (job, code) in jobs.into_iter().zip([19, 45, 45, 45]) {
-            desk.settle(job, &refused(code));
+            fixture.complete(job, &refused(code));
         }
         for _ in 0..2 {
-            let mut jobs = desk.jobs();
+            let mut jobs = fixture.jobs();
             assert_eq!(sequences(&jobs), [(0, 1)]);
-            desk.settle(jobs.remove(0), &refused(19));
+            fixture.complete(jobs.remove(0), &refused(19));
         }
         for sequence in 1..5 {
-            let mut jobs = desk.jobs();
+            let mut jobs = fixture.jobs();
             assert_eq!(sequences(&jobs), [(0, sequence)]);
-            desk.settle(jobs.remove(0), &stored());
+            fixture.complete(jobs.remove(0), &stored());
         }
-        assert!(desk.jobs().is_empty());
-        assert_eq!(desk.ledger.report().delivered, 5);
+        assert!(fixture.jobs().is_empty());
+        assert_eq!(fixture.accumulator.report().delivered, 5);
     }
 
     #[tokio::test]
-    async fn a_certain_gap_begins_sequences_anew_and_forgets_none() {
-        let mut desk = Desk::new();
-        (0..3).for_each(|_| desk.append());
-        let first = desk.jobs().remove(0);
-        desk.settle(first, &stored());
-        let jobs = desk.jobs();
+    async fn a_sequence_gap_bumps_the_epoch_without_losing_batches() {
+        let mut fixture = Fixture::new();
+        (0..3).for_each(|_| fixture.append());
+        let first = fixture.jobs().remove(0);
+        fixture.complete(first, &stored());
+        let jobs = fixture.jobs();
         for job in jobs {
-            desk.settle(job, &refused(45));
+            fixture.complete(job, &refused(45));
         }
-        let mut jobs = desk.jobs();
+        let mut jobs = fixture.jobs();
         assert_eq!(sequences(&jobs), [(1, 0)], "the next epoch, from 0");
-        desk.settle(jobs.remove(0), &stored());
-        assert_eq!(sequences(&desk.jobs()), [(1, 1)]);
+        fixture.complete(jobs.remove(0), &stored());
+        assert_eq!(sequences(&fixture.jobs()), [(1, 1)]);
     }
 
     #[tokio::test]
-    async fn what_is_late_has_its_verdict_even_while_under_way() {
-        let mut desk = Desk::new();
-        desk.append();
-        let job = desk.jobs().remove(0);
-        desk.now += Duration::from_secs(121);
-        assert!(desk.jobs().is_empty());
-        assert_eq!(desk.ledger.report().failed, 1);
-        assert_eq!(desk.ledger.waiting(), 0);
-        // Its answer comes after all; it is not counted twice, and the sequences go on behind it.
-        desk.settle(job, &stored());
-        assert_eq!(desk.ledger.report().delivered, 0);
-        desk.append();
-        assert_eq!(sequences(&desk.jobs()), [(0, 1)]);
+    async fn an_in_flight_batch_can_expire() {
+        let mut fixture = Fixture::new();
+        fixture.append();
+        let job = fixture.jobs().remove(0);
+        fixture.now += Duration::from_secs(121);
+        assert!(fixture.jobs().is_empty());
+        assert_eq!(fixture.accumulator.report().failed, 1);
+        assert_eq!(fixture.accumulator.waiting(), 0);
+        // The late response is not counted twice, and the sequences continue after it.
+        fixture.complete(job, &stored());
+        assert_eq!(fixture.accumulator.report().delivered, 0);
+        fixture.append();
+        assert_eq!(sequences(&fixture.jobs()), [(0, 1)]);
     }
 }

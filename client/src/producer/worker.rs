@@ -1,4 +1,4 @@
-//! One task per broker: puts writes on their way in the order they were decided, and brings back what became of them.
+//! The per-broker task that sends Produce requests in order and reports their results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use minikafka_wire::produce::{PartitionData, PartitionResponse, ProduceRequest, 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::accumulator::Job;
 use super::batch::Batch;
-use super::ledger::Job;
+use super::completion::{BatchResponse, Done};
 use super::rules::Rules;
-use super::settle::{Done, Told};
 use crate::config::Acks;
 use crate::connection::{Connection, OwnLane};
 use crate::error::{BrokerError, Error};
@@ -21,11 +21,12 @@ use crate::shared::Shared;
 
 /// First version of Produce that names topics by id.
 const FIRST_WITH_IDS: i16 = 13;
-/// The broker gets this part of the request timeout less, so that its own verdict (7) arrives before our timer ends.
+/// The broker's timeout is shorter by this fraction, so that `REQUEST_TIMED_OUT` arrives before the client
+/// times out.
 const MARGIN_PART: u32 = 10;
-const MOST_MARGIN: Duration = Duration::from_secs(1);
+const MAX_MARGIN: Duration = Duration::from_secs(1);
 
-/// A job that has ended, and the leaders its answer named.
+/// A completed request and the leader hints in its response.
 pub(crate) type Report = (Done, Vec<LeaderHint>);
 
 /// Serves one broker until the sender is gone.
@@ -40,12 +41,12 @@ pub(crate) async fn serve(
     while let Some(job) = jobs.recv().await {
         let broker = job.broker;
         if last.as_ref().is_some_and(|connection| connection.is_closed()) {
-            // A broker that no longer leads can tell a writer with acks=0 in this way alone.
-            shared.keeper.refresh();
+            // With acks=0, a closed connection is the only sign of a leader change.
+            shared.metadata_cache.refresh();
         }
         match start(&shared, &rules, &lane, job, &mut last).await {
             Ok(begun) => {
-                // Answers are awaited beside the next question.
+                // Await the response concurrently with the next request.
                 tokio::spawn(finish(begun, rules, reports.clone()));
             }
             Err(batches) => {
@@ -58,24 +59,24 @@ pub(crate) async fn serve(
 }
 
 enum Waiting {
-    Answer(crate::connection::Begun<ProduceRequest>),
-    /// acks=0: it is written, and that is all there is to know.
+    ResponseSlot(crate::connection::Begun<ProduceRequest>),
+    /// With acks=0 there is no response.
     Nothing,
 }
 
 struct Begun {
     broker: BrokerId,
     batches: Vec<Batch>,
-    /// Given up before they could leave.
-    late: Vec<(Batch, Told)>,
+    /// Batches abandoned before they were sent.
+    late: Vec<(Batch, BatchResponse)>,
     waiting: Waiting,
     names: BTreeMap<Uuid, String>,
 }
 
-type NotBegun = Vec<(Batch, Told)>;
+type NotBegun = Vec<(Batch, BatchResponse)>;
 
-fn all(batches: Vec<Batch>, told: &Told) -> NotBegun {
-    batches.into_iter().map(|batch| (batch, told.clone())).collect()
+fn all(batches: Vec<Batch>, reported: &BatchResponse) -> NotBegun {
+    batches.into_iter().map(|batch| (batch, reported.clone())).collect()
 }
 
 async fn start(
@@ -89,18 +90,18 @@ async fn start(
     let connecting = tokio::time::timeout(rules.request_timeout, shared.broker(broker, lane.lane()));
     let connection = match connecting.await {
         Ok(Ok(connection)) => connection,
-        Ok(Err(error)) => return Err(all(batches, &Told::NotSent(error))),
+        Ok(Err(error)) => return Err(all(batches, &BatchResponse::NotSent(error))),
         Err(_) => {
             let what = format!("connecting to broker {broker}");
             let error = Error::TimedOut { what, after: rules.request_timeout, last: None };
-            return Err(all(batches, &Told::NotSent(error)));
+            return Err(all(batches, &BatchResponse::NotSent(error)));
         }
     };
     *last = Some(Arc::clone(&connection));
-    // From here on nobody can be sure that it was not stored; what was given up meanwhile stays here.
+    // From here on the batches may be stored. Hold back those that were abandoned in the meantime.
     let (mut batches, late): (Vec<Batch>, Vec<Batch>) =
-        batches.into_iter().partition(|batch| batch.outcome.leaves());
-    let mut late = all(late, &Told::NotSent(Error::Closed));
+        batches.into_iter().partition(|batch| batch.outcome.mark_sent());
+    let mut late = all(late, &BatchResponse::NotSent(Error::Closed));
     if batches.is_empty() {
         return Err(late);
     }
@@ -108,7 +109,7 @@ async fn start(
     let version = match version(&connection, ids.is_some()) {
         Ok(version) => version,
         Err(error) => {
-            late.extend(all(batches, &Told::NotSent(error)));
+            late.extend(all(batches, &BatchResponse::NotSent(error)));
             return Err(late);
         }
     };
@@ -116,23 +117,23 @@ async fn start(
     let request = match request(rules, &mut batches, &ids, deadline) {
         Ok(request) => request,
         Err(reason) => {
-            late.extend(all(batches, &Told::Unsendable(reason)));
+            late.extend(all(batches, &BatchResponse::Unsendable(reason)));
             return Err(late);
         }
     };
     let begun = if rules.acks == Acks::None {
-        let told = connection.tell(version, &request, rules.request_timeout).await;
-        told.map(|()| Waiting::Nothing).map_err(Told::NoAnswer)
+        let reported = connection.send_without_response(version, &request, rules.request_timeout).await;
+        reported.map(|()| Waiting::Nothing).map_err(BatchResponse::NoAnswer)
     } else {
-        connection.begin(version, &request).await.map(Waiting::Answer).map_err(Told::NotSent)
+        connection.begin(version, &request).await.map(Waiting::ResponseSlot).map_err(BatchResponse::NotSent)
     };
     match begun {
         Ok(waiting) => {
             let names = ids.into_iter().map(|(name, id)| (id, name)).collect();
             Ok(Begun { broker, batches, late, waiting, names })
         }
-        Err(told) => {
-            late.extend(all(batches, &told));
+        Err(reported) => {
+            late.extend(all(batches, &reported));
             Err(late)
         }
     }
@@ -140,7 +141,7 @@ async fn start(
 
 /// The id of every topic, or `None` if one is not known.
 fn topic_ids(shared: &Shared, batches: &[Batch]) -> Option<BTreeMap<String, Uuid>> {
-    let view = shared.keeper.view();
+    let view = shared.metadata_cache.view();
     let id = |batch: &Batch| {
         let TopicId(id) = view.topic(&batch.topic)?.id?;
         Some((batch.topic.to_string(), id))
@@ -182,10 +183,10 @@ fn request(
 }
 
 fn margin(rules: &Rules) -> Duration {
-    (rules.request_timeout / MARGIN_PART).min(MOST_MARGIN)
+    (rules.request_timeout / MARGIN_PART).min(MAX_MARGIN)
 }
 
-/// How long the broker may wait for the in-sync replicas: its verdict should come before the request and the delivery time out.
+/// How long the broker may wait for the ISR. It should respond before the request or delivery times out.
 fn broker_timeout(rules: &Rules, deadline: Instant, now: Instant) -> Duration {
     let left = rules.request_timeout.min(deadline.saturating_duration_since(now));
     left.saturating_sub(margin(rules)).max(Duration::from_millis(1))
@@ -195,14 +196,16 @@ async fn finish(begun: Begun, rules: Rules, reports: mpsc::Sender<Report>) {
     let Begun { broker, batches, late, waiting, names } = begun;
     let (mut done, hints) = match waiting {
         Waiting::Nothing => {
-            let stored = Told::Stored { base: None, append_time: None };
+            let stored = BatchResponse::Stored { base: None, append_time: None };
             (Done { broker, batches: all(batches, &stored) }, Vec::new())
         }
-        Waiting::Answer(answer) => {
-            // Past the delivery deadline the answer still settles the sequences.
-            match answer.finish(rules.request_timeout + margin(&rules)).await {
-                Ok(answer) => understand(broker, batches, answer, &names),
-                Err(error) => (Done { broker, batches: all(batches, &Told::NoAnswer(error)) }, Vec::new()),
+        Waiting::ResponseSlot(response) => {
+            // Even after the delivery deadline, the response is needed to update the sequences.
+            match response.finish(rules.request_timeout + margin(&rules)).await {
+                Ok(response) => interpret_response(broker, batches, response, &names),
+                Err(error) => {
+                    (Done { broker, batches: all(batches, &BatchResponse::NoAnswer(error)) }, Vec::new())
+                }
             }
         }
     };
@@ -211,20 +214,20 @@ async fn finish(begun: Begun, rules: Rules, reports: mpsc::Sender<Report>) {
     let _ = reports.send((done, hints)).await;
 }
 
-fn understand(
+fn interpret_response(
     broker: BrokerId,
     batches: Vec<Batch>,
-    answer: ProduceResponse,
+    response: ProduceResponse,
     names: &BTreeMap<Uuid, String>,
 ) -> Report {
-    let brokers: Vec<_> = answer
+    let brokers: Vec<_> = response
         .node_endpoints
         .iter()
         .filter_map(|node| broker_from_wire(node.node_id, &node.host, node.port, node.rack.as_deref()))
         .collect();
-    let mut told: BTreeMap<(String, PartitionIndex), PartitionResponse> = BTreeMap::new();
+    let mut reported: BTreeMap<(String, PartitionIndex), PartitionResponse> = BTreeMap::new();
     let mut hints = Vec::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         let name = names.get(&topic.topic_id).cloned().unwrap_or(topic.name);
         for partition in topic.partition_responses {
             let index = PartitionIndex(partition.index);
@@ -240,26 +243,26 @@ fn understand(
                     broker: brokers.iter().find(|known| known.id == leader).cloned(),
                 });
             }
-            told.insert((name.clone(), index), partition);
+            reported.insert((name.clone(), index), partition);
         }
     }
     let batches = batches.into_iter().map(|batch| {
-        let answer = told.remove(&(batch.topic.to_string(), batch.partition));
-        let told = answer.map_or_else(|| Told::NoAnswer(left_out(broker)), verdict);
-        (batch, told)
+        let response = reported.remove(&(batch.topic.to_string(), batch.partition));
+        let reported = response.map_or_else(|| BatchResponse::NoAnswer(left_out(broker)), verdict);
+        (batch, reported)
     });
     (Done { broker, batches: batches.collect() }, hints)
 }
 
 fn left_out(broker: BrokerId) -> Error {
-    let message = Some(format!("broker {broker} answered, but not about this partition"));
+    let message = Some(format!("the response from broker {broker} omits this partition"));
     let error = BrokerError::from_wire(ErrorCode::UnknownServerError.code(), message);
     Error::broker("a write", error.expect("not zero"))
 }
 
-fn verdict(answer: PartitionResponse) -> Told {
-    let base = (answer.base_offset >= 0).then_some(Offset(answer.base_offset));
-    let records: Vec<String> = answer
+fn verdict(response: PartitionResponse) -> BatchResponse {
+    let base = (response.base_offset >= 0).then_some(Offset(response.base_offset));
+    let records: Vec<String> = response
         .record_errors
         .iter()
         .filter_map(|record| {
@@ -267,17 +270,18 @@ fn verdict(answer: PartitionResponse) -> Told {
             Some(format!("record {}: {message}", record.batch_index))
         })
         .collect();
-    let message = match (answer.error_message, records.is_empty()) {
+    let message = match (response.error_message, records.is_empty()) {
         (message, true) => message,
         (None, false) => Some(records.join("; ")),
         (Some(message), false) => Some(format!("{message} ({})", records.join("; "))),
     };
-    match BrokerError::from_wire(answer.error_code, message) {
+    match BrokerError::from_wire(response.error_code, message) {
         None => {
-            let append_time = (answer.log_append_time_ms >= 0).then_some(WallMs(answer.log_append_time_ms));
-            Told::Stored { base, append_time }
+            let append_time =
+                (response.log_append_time_ms >= 0).then_some(WallMs(response.log_append_time_ms));
+            BatchResponse::Stored { base, append_time }
         }
-        Some(error) => Told::Refused { error, base },
+        Some(error) => BatchResponse::Refused { error, base },
     }
 }
 

@@ -1,4 +1,5 @@
-//! Kafka's error codes: numbers and names are the interface (Errors of Apache Kafka 4.4.0, see `tests/oracle/probe/layouts.json`).
+//! Kafka's error codes: numbers and names are the interface (Errors of Apache Kafka 4.4.0, see
+//! `tests/oracle/probe/layouts.json`).
 
 macro_rules! error_codes {
     ($($variant:ident = $code:literal $name:literal,)*) => {

@@ -1,5 +1,5 @@
-//! Newtypes for every id, offset and epoch. There are no conversions between kinds, and no sentinels: "none" is `Option`,
-//! the -1 and -2 of the protocol live in the codecs.
+//! Newtypes for every id, offset and epoch. There are no conversions between kinds, and no sentinels: "none"
+//! is `Option`, the -1 and -2 of the protocol live in the codecs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -40,15 +40,16 @@ number!(
     Offset(i64)
 );
 number!(
-    /// Per partition, raised by the controller at every change of leader (Kafka semantics 6.5).
+    /// Incremented by the controller whenever a partition's leader changes (KIP-101).
     LeaderEpoch(i32)
 );
 number!(
-    /// Per partition, raised by the controller at every accepted change of that partition.
+    /// Incremented by the controller on every change to a partition.
     PartitionEpoch(i32)
 );
 number!(
-    /// Names one life of a broker process: the metadata offset at which its registration was decided. Strictly rising per broker.
+    /// Identifies a broker incarnation by the metadata offset of its registration. Strictly increasing per
+    /// broker.
     BrokerEpoch(i64)
 );
 number!(
@@ -72,7 +73,7 @@ number!(
     Sequence(i32)
 );
 number!(
-    /// Names a caller that waits for an answer. The shell that issued it knows whom it means.
+    /// Identifies a pending request. The runtime maps it to the waiting caller.
     Ticket(u64)
 );
 
@@ -90,20 +91,20 @@ macro_rules! counts_up {
 counts_up!(Offset, LeaderEpoch, PartitionEpoch, Term, MetadataOffset, Ticket, PartitionIndex);
 
 impl Offset {
-    /// This offset moved on by `count` records.
+    /// Advances the offset by `count` records.
     #[must_use]
     pub const fn plus(self, count: i64) -> Offset {
         Offset(self.0 + count)
     }
 
-    /// How many records lie from `earlier` up to here; negative when `earlier` is later.
+    /// The number of records since `earlier`, negative if `earlier` is greater.
     pub const fn since(self, earlier: Offset) -> i64 {
         self.0 - earlier.0
     }
 }
 
 impl Sequence {
-    /// This sequence moved on by `count` records, wrapping from `i32::MAX` to 0 as Kafka does.
+    /// Advances the sequence by `count`, wrapping from `i32::MAX` to 0 as Kafka does.
     #[must_use]
     pub const fn plus(self, count: i32) -> Sequence {
         Sequence(self.0.wrapping_add(count) & i32::MAX)
@@ -117,7 +118,7 @@ pub struct Uuid(pub u128);
 
 /// A text that is not a Kafka UUID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a UUID: 22 characters of URL-safe base64 are wanted")]
+#[error("'{0}' is not a UUID: expected 22 characters of URL-safe base64")]
 pub struct ParseUuidError(pub String);
 
 impl Uuid {
@@ -134,8 +135,8 @@ impl Uuid {
         Uuid(u128::from_be_bytes(bytes))
     }
 
-    /// A version 4 UUID from random bits. Kafka never hands out an id whose text starts with a dash; the caller draws again
-    /// while this is `None`.
+    /// Builds a version 4 UUID from random bits. Returns `None` if its text starts with a dash, which Kafka
+    /// avoids; the caller then retries.
     pub fn from_random(bits: u128) -> Option<Uuid> {
         let uuid = Uuid((bits & !(0xf << 76) & !(0x3 << 62)) | (0x4 << 76) | (0x2 << 62));
         if uuid.to_string().starts_with('-') { None } else { Some(uuid) }
@@ -180,7 +181,7 @@ macro_rules! uuid {
 }
 
 uuid!(
-    /// Id of a topic: a topic created anew under an old name has another id.
+    /// Id of a topic. A recreated topic gets a new id.
     TopicId
 );
 uuid!(
@@ -188,7 +189,7 @@ uuid!(
     DirectoryId
 );
 uuid!(
-    /// Drawn at each start of a broker process.
+    /// A random id generated at each broker start.
     IncarnationId
 );
 

@@ -1,4 +1,5 @@
-//! The words of minikafka: ids, offsets, epochs, time, error codes, record batches, typed configuration and the list of metrics.
+//! Types shared by all minikafka crates: ids, offsets, epochs, time, error codes, record batches,
+//! configuration and metric definitions.
 
 pub mod batch;
 pub mod config;

@@ -1,6 +1,6 @@
-//! Reasons: one word for programs, a few for people, and no others than those in the list.
+//! Reason codes with a machine-readable name and a human-readable description.
 
-/// Declares a closed list of reasons. Serialized as its name in snake case, displayed in its words.
+/// Declares an enum of reasons that serializes in snake case and displays its description.
 #[macro_export]
 macro_rules! reasons {
     ($(#[$about:meta])* $name:ident { $($variant:ident = $words:literal,)* }) => {

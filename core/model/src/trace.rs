@@ -1,4 +1,4 @@
-//! The name of a request that is followed across processes (W3C Trace Context).
+//! Ids for tracing a request across processes (W3C Trace Context).
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,10 +8,10 @@ use std::str::FromStr;
 pub struct TraceId(pub u128);
 
 impl TraceId {
-    /// The record header that asks for a write to be followed.
+    /// The record header that enables tracing of a write.
     pub const HEADER: &'static str = "traceparent";
 
-    /// The id in the value of such a header, if its sender wants the request to be followed (the flag `sampled`).
+    /// Returns the trace id of a `traceparent` value if its `sampled` flag is set.
     pub fn sampled(parent: &[u8]) -> Option<TraceId> {
         let mut parts = std::str::from_utf8(parent).ok()?.split('-');
         let (version, id, _span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
@@ -22,7 +22,7 @@ impl TraceId {
         id.parse().ok()
     }
 
-    /// The value of such a header, from a sender whose own step is `span`.
+    /// Formats a `traceparent` value with the given span id.
     pub fn parent(self, span: u64) -> String {
         format!("00-{self}-{span:016x}-01")
     }
@@ -36,7 +36,7 @@ impl fmt::Display for TraceId {
 
 /// Not 32 hexadecimal digits, or all of them zero.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is no trace id: 32 hexadecimal digits are wanted")]
+#[error("'{0}' is not a trace id: expected 32 hexadecimal digits")]
 pub struct ParseTraceIdError(String);
 
 impl FromStr for TraceId {
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_sampled_requests_are_followed() {
+    fn only_sampled_requests_are_traced() {
         let id = TraceId(0xab);
         let parent = id.parent(7);
         assert_eq!(parent, "00-000000000000000000000000000000ab-0000000000000007-01");

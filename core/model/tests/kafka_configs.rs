@@ -1,4 +1,4 @@
-//! The table of keys and the words of refusals, compared with what Kafka 4.4 answered (`tests/oracle/probe`).
+//! Compares config keys and error messages with recorded Kafka 4.4 responses (`tests/oracle/probe`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -99,7 +99,7 @@ fn synonyms_come_in_kafkas_order() {
 }
 
 #[test]
-fn refusals_have_kafkas_words() {
+fn error_messages_match_kafka() {
     let refusals = [
         ("retention.ms", "soon"),
         ("min.insync.replicas", "0"),
@@ -132,6 +132,7 @@ fn the_page_of_keys_is_fresh() {
     let page = include_str!("../../../docs/configuration.md");
     assert!(
         page == minikafka_model::config::reference(),
-        "docs/configuration.md is stale: cargo run -p minikafka-model --example configuration > docs/configuration.md"
+        "docs/configuration.md is stale: cargo run -p minikafka-model --example configuration > \
+         docs/configuration.md"
     );
 }

@@ -1,4 +1,4 @@
-//! The list of metrics is sound, and the page made from it is fresh.
+//! Checks the metric names and that the generated page is up to date.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Building a batch: what a producer does.
+//! Builds record batches for producers.
 
 use bytes::Bytes;
 
@@ -11,18 +11,18 @@ use super::records::{Header, put_varint};
 /// Id, epoch and first sequence of an idempotent producer's batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// The id.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// Sequence of the first record.
     pub sequence: Sequence,
 }
 
-/// Collects records and makes one batch of them, as a client sends it: base offset 0, no leader epoch.
+/// Builds a batch as a client sends it, with base offset 0 and no leader epoch.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
-    /// Room for the header, then the records.
+    /// Space for the header, followed by the records.
     bytes: Vec<u8>,
     count: i32,
     base_timestamp: i64,
@@ -36,12 +36,12 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// Empty.
+    /// Creates an empty builder.
     pub fn new() -> BatchBuilder {
         BatchBuilder::with_capacity(0)
     }
 
-    /// Empty, with room for a batch of this size.
+    /// Creates an empty builder with a capacity in bytes.
     pub fn with_capacity(bytes: usize) -> BatchBuilder {
         let mut room = Vec::with_capacity(bytes.max(HEADER_BYTES));
         room.resize(HEADER_BYTES, 0);
@@ -67,7 +67,7 @@ impl BatchBuilder {
             + headers.iter().map(header_bytes).sum::<usize>();
         let out = &mut self.bytes;
         put_varint(out, length as i64);
-        // The attributes of a record have no meaning yet.
+        // Record attributes are unused.
         out.push(0);
         put_varint(out, timestamp_delta);
         put_varint(out, offset_delta);
@@ -81,17 +81,17 @@ impl BatchBuilder {
         self.count += 1;
     }
 
-    /// Records so far.
+    /// The number of records.
     pub fn count(&self) -> i32 {
         self.count
     }
 
-    /// Bytes of the batch if it is not compressed.
+    /// The uncompressed size in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// An upper bound of what one more record would add.
+    /// An upper bound on the encoded size of a record.
     pub fn size_of_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
         const NUMBERS: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
         let header = |h: &Header| 10 + h.key.len() + h.value.as_ref().map_or(0, Bytes::len);
@@ -101,10 +101,10 @@ impl BatchBuilder {
             + headers.iter().map(header).sum::<usize>()
     }
 
-    /// The finished batch.
+    /// Encodes the batch.
     ///
     /// # Errors
-    /// The codec's.
+    /// Compression fails.
     pub fn build(&self, codec: CompressionType, producer: Option<ProducerStamp>) -> std::io::Result<Bytes> {
         match codec {
             CompressionType::None => self.clone().finish(codec, producer),
@@ -112,10 +112,10 @@ impl BatchBuilder {
         }
     }
 
-    /// As [`BatchBuilder::build`], without a copy where nothing is compressed.
+    /// Like [`BatchBuilder::build`], but avoids a copy for uncompressed batches.
     ///
     /// # Errors
-    /// The codec's.
+    /// Compression fails.
     pub fn finish(
         mut self,
         codec: CompressionType,
@@ -156,10 +156,10 @@ impl BatchBuilder {
     }
 }
 
-/// The same batch with another stamp: only header fields and the checksum change.
+/// Copies a batch with a new producer id, epoch and sequence, and updates the checksum.
 ///
 /// # Panics
-/// On bytes that are not a whole batch.
+/// If the bytes are not a complete batch.
 pub fn restamp(batch: &Bytes, producer: Option<ProducerStamp>) -> Bytes {
     let mut header = BatchHeader::parse(batch).expect("a batch that was built before");
     header.producer_id = producer.map(|p| p.id);

@@ -1,4 +1,4 @@
-//! The checks of a client's batch, in Kafka's order (Kafka semantics 1.2, rows 12 to 17), and the only conversions a broker makes.
+//! Validates client batches in the same order as Kafka, and recompresses them if the topic requires it.
 
 use bytes::{Bytes, BytesMut};
 
@@ -12,12 +12,12 @@ use super::{
     Batch, BatchError, BatchHeader, Checked, CompressionType, MAX_DECOMPRESSED_BYTES, Received, TimestampType,
 };
 
-/// What a topic asks of the batches that clients send.
+/// The topic settings that apply to produced batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckRules {
     /// `max.message.bytes`: the largest batch, header included.
     pub max_message_bytes: usize,
-    /// `cleanup.policy` holds `compact`: every record needs a key.
+    /// `cleanup.policy` includes `compact`, so every record needs a key.
     pub compacted: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -25,7 +25,7 @@ pub struct CheckRules {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`: how far ahead of the broker's clock it may be.
     pub timestamp_after_max_ms: i64,
-    /// `compression.type`: none where it is `producer`, which keeps what the producer chose.
+    /// `compression.type`, or `None` for `producer`, which keeps the batch's codec.
     pub compression: Option<Compression>,
 }
 
@@ -43,20 +43,21 @@ impl Default for CheckRules {
     }
 }
 
-/// A codec and how hard it tries.
+/// A codec and its compression level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Compression {
     /// The codec.
     pub codec: CompressionType,
-    /// Its level (`compression.gzip.level`, `compression.zstd.level`); none for its own default. The others have none here.
+    /// `compression.gzip.level` or `compression.zstd.level`, or `None` for the default. Other codecs ignore
+    /// it.
     pub level: Option<i32>,
 }
 
 impl Batch<Received> {
-    /// Takes exactly one batch that a client sent.
+    /// Parses exactly one batch from a client.
     ///
     /// # Errors
-    /// The bytes are not one batch of format 2 (Kafka semantics 1.2, row 5).
+    /// The bytes are not exactly one version 2 batch.
     pub fn from_client(bytes: Bytes) -> Result<Batch<Received>, BatchRefusal> {
         match BatchHeader::parse(&bytes) {
             Ok(header) if header.size == bytes.len() => Ok(Batch::at(bytes, header)),
@@ -67,12 +68,11 @@ impl Batch<Received> {
         }
     }
 
-    /// Checks the batch against the rules of its topic; `now` is the broker's clock. What comes out is what will be stored, but for
-    /// offset, epoch and the broker's own timestamp: compressed anew where the topic wants another codec, with the largest timestamp
-    /// that its records really have.
+    /// Validates the batch at broker time `now`, corrects its maximum timestamp and recompresses it if the
+    /// topic requires another codec. Only the offset, epoch and log append time remain to be assigned.
     ///
     /// # Errors
-    /// The first check that fails, in the order of Kafka semantics 1.2.
+    /// The first failing check, in Kafka's order.
     pub fn check(self, rules: &CheckRules, now: WallMs) -> Result<Batch<Checked>, BatchRefusal> {
         let Batch { bytes, header, .. } = self;
         if header.base_offset.0 != 0 {
@@ -107,7 +107,7 @@ fn too_large(size: usize, rules: &CheckRules, recompressed: bool) -> BatchRefusa
     BatchRefusal::TooLarge { size, limit: rules.max_message_bytes, recompressed }
 }
 
-/// Row 15, what the header alone shows.
+/// Runs the checks that need only the header.
 fn check_header(header: &BatchHeader) -> Result<(), BatchRefusal> {
     let offsets = i64::from(header.last_offset_delta) + 1;
     if header.count <= 0 || offsets != i64::from(header.count) {
@@ -122,7 +122,7 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchRefusal> {
     Ok(())
 }
 
-/// Rows 15 and 16: every record. Returns the largest timestamp, -1 where no record has one, and the request that is followed.
+/// Checks every record. Returns the maximum timestamp (-1 if there is none) and the trace id.
 fn check_records(
     header: &BatchHeader,
     plain: &[u8],
@@ -150,7 +150,7 @@ fn check_records(
     if faults.total > 0 {
         return Err(BatchRefusal::Records(faults));
     }
-    // Kafka stores such offsets as they are and serves them; here nothing is stored that its readers would take amiss.
+    // Kafka accepts non-consecutive offsets. They are rejected here because they would mislead consumers.
     misplaced.map_or(Ok((largest, trace)), Err)
 }
 
@@ -184,7 +184,7 @@ fn fault_of(
     })
 }
 
-/// Kafka corrects a header whose largest timestamp (or kind of timestamp) is not that of its records.
+/// Corrects the header's maximum timestamp and timestamp type, as Kafka does.
 fn with_max_timestamp(bytes: Bytes, header: BatchHeader, largest: i64, rules: &CheckRules) -> Batch<Checked> {
     let kind = rules.timestamp_type;
     if kind == TimestampType::LogAppendTime
@@ -198,7 +198,7 @@ fn with_max_timestamp(bytes: Bytes, header: BatchHeader, largest: i64, rules: &C
     Batch::at(bytes.freeze(), header)
 }
 
-/// Row 17: the records with the topic's codec.
+/// Recompresses the records with the topic's codec.
 fn recompressed(
     header: &BatchHeader,
     plain: &[u8],

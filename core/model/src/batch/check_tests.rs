@@ -26,7 +26,7 @@ fn built(records: i32, codec: CompressionType) -> Vec<u8> {
     builder.build(codec, None).expect("built").to_vec()
 }
 
-/// A batch with some header bytes changed and the checksum put right again.
+/// Overwrites header bytes and recomputes the checksum.
 fn with(mut bytes: Vec<u8>, at: usize, field: &[u8]) -> Vec<u8> {
     bytes[at..at + field.len()].copy_from_slice(field);
     set_crc(&mut bytes);
@@ -51,7 +51,7 @@ fn every_codec_is_accepted_as_it_came() {
 }
 
 #[test]
-fn refusals_have_the_codes_that_kafka_answered() {
+fn error_codes_match_kafka() {
     let rules = CheckRules::default();
     let good = || built(2, CompressionType::None);
     let mut crc = good();
@@ -106,7 +106,7 @@ fn what_kafka_accepts_is_accepted() {
 
 #[test]
 fn the_first_failing_check_decides() {
-    // Base offset before size before checksum before count.
+    // The order is base offset, size, checksum, count.
     let mut bytes = with(built(2, CompressionType::None), 26, &[4]);
     let small = CheckRules { max_message_bytes: 70, ..CheckRules::default() };
     bytes[7] = 5;
@@ -142,7 +142,7 @@ fn inner_offsets_must_count_up() {
 }
 
 #[test]
-fn keys_are_wanted_on_a_compacted_topic() {
+fn compacted_topics_require_keys() {
     let mut builder = BatchBuilder::new();
     for key in [None, Some(&b"k"[..]), None] {
         builder.push(NOW.0, key, Some(b"v"), &[]);
@@ -153,9 +153,12 @@ fn keys_are_wanted_on_a_compacted_topic() {
     assert_eq!((refusal.code(), refusal.shows_log_start()), (ErrorCode::InvalidRecord, true));
     let words = "Compacted topic cannot accept message without key in topic partition t-1";
     assert_eq!(refusal.record_errors(&"t-1"), [(0, words.to_owned()), (2, words.to_owned())]);
-    let message = "One or more records have been rejected due to 2 record errors in total, and only showing the first three errors \
-                   at most: [RecordError(batchIndex=0, message='Compacted topic cannot accept message without key in topic \
-                   partition t-1'), RecordError(batchIndex=2, message='Compacted topic cannot accept message without key in \
+    let message = "One or more records have been rejected due to 2 record errors in total, \
+        and only showing the first three errors \
+                   at most: [RecordError(batchIndex=0, message='Compacted topic cannot accept message \
+                   without key in topic \
+                   partition t-1'), RecordError(batchIndex=2, message='Compacted topic cannot accept \
+                   message without key in \
                    topic partition t-1')]";
     assert_eq!(refusal.error_message(&"t-1").as_deref(), Some(message));
     assert_eq!(code(bytes, &CheckRules::default()), ErrorCode::None);
@@ -187,7 +190,8 @@ fn producers_timestamps_are_bounded() {
         refusal.record_errors(&"t-0"),
         [(
             0,
-            "Timestamp 1700000000501 of message with offset 0 is out of range. The timestamp should be within \
+            "Timestamp 1700000000501 of message with offset 0 is out of range. The timestamp should be \
+             within \
              [1699999999000, 1700000000500]"
                 .to_owned()
         )]
@@ -202,13 +206,12 @@ fn producers_timestamps_are_bounded() {
     let claims = with(stamped(-1), 22, &[8]);
     let refusal = check(claims, &append).expect_err("claims the broker's stamp");
     assert_eq!(refusal.code(), ErrorCode::InvalidTimestamp);
-    assert!(
-        matches!(&refusal, BatchRefusal::Records(faults) if matches!(faults.first[..], [(0, RecordFault::StampedAsBroker { .. })]))
-    );
+    assert!(matches!(&refusal, BatchRefusal::Records(faults)
+            if matches!(faults.first[..], [(0, RecordFault::StampedAsBroker { .. })])));
 }
 
 #[test]
-fn the_largest_timestamp_is_put_right() {
+fn the_maximum_timestamp_is_corrected() {
     let bytes = with(built(2, CompressionType::None), 35, &5_i64.to_be_bytes());
     let checked = check(bytes, &CheckRules::default()).expect("accepted");
     assert_eq!(checked.bytes(), &built(2, CompressionType::None));
@@ -268,12 +271,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn any_bytes_get_a_verdict(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(check(bytes, &CheckRules::default()).is_err());
     }
 
     #[test]
-    fn any_records_in_a_sound_frame_get_a_verdict(
+    fn arbitrary_records_in_a_valid_frame_do_not_panic(
         payload in prop::collection::vec(any::<u8>(), 0..120), codec in 0..8_u8, count in 1..5_i32,
     ) {
         let mut bytes = built(count, CompressionType::None);
@@ -281,16 +284,19 @@ proptest! {
         bytes.extend(&payload);
         bytes[8..12].copy_from_slice(&((49 + payload.len()) as i32).to_be_bytes());
         let bytes: Bytes = with(bytes, 22, &[codec]).into();
-        let verdict = check(bytes.to_vec(), &CheckRules { timestamp_after_max_ms: i64::MAX, ..CheckRules::default() });
-        // The walk that hands out records agrees with the one that checks them.
+        let verdict =
+            check(bytes.to_vec(), &CheckRules { timestamp_after_max_ms: i64::MAX, ..CheckRules::default() });
+        // The decoder must agree with the validator.
         if verdict.is_ok() {
-            prop_assert_eq!(Records::of(&bytes).expect("decompressed").filter(Result::is_ok).count(), count as usize);
+            prop_assert_eq!(Records::of(&bytes).expect("decompressed").filter(Result::is_ok).count(),
+                count as usize);
         }
     }
 
     #[test]
     fn what_a_producer_builds_is_accepted_and_a_flipped_bit_is_seen(
-        values in prop::collection::vec((prop::option::of(prop::collection::vec(any::<u8>(), 0..40)), 0..2000_i64), 1..20),
+        values in prop::collection::vec(
+            (prop::option::of(prop::collection::vec(any::<u8>(), 0..40)), 0..2000_i64), 1..20),
         codec in 0..5_usize, bit in any::<usize>(),
     ) {
         let mut builder = BatchBuilder::new();

@@ -1,4 +1,4 @@
-//! The four codecs of record batches, each by a kept crate and a feature of its name, with the output capped.
+//! The four compression codecs, each behind a Cargo feature. Decompressed output is bounded.
 
 use std::fmt;
 #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
@@ -10,12 +10,12 @@ use std::str::FromStr;
 /// How the records of a batch are compressed (attribute bits 0-2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum CompressionType {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// gzip.
     Gzip,
-    /// snappy, read raw and in the xerial framing, written in the latter as Java does.
+    /// Snappy. Reads raw and xerial-framed data, and writes the latter as Java does.
     Snappy,
     /// lz4 frames.
     Lz4,
@@ -26,15 +26,15 @@ pub enum CompressionType {
 /// A payload does not decompress.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
-    /// The codec refuses it.
+    /// The data is invalid for the codec.
     #[error("records do not decompress as {codec}: {why}")]
     Damaged {
         /// The codec.
         codec: CompressionType,
-        /// Its words.
+        /// The codec's error message.
         why: String,
     },
-    /// It grows beyond the limit.
+    /// The output exceeds the limit.
     #[error("records decompress to more than {0} bytes")]
     TooLarge(usize),
     /// This program was built without the codec.
@@ -42,9 +42,9 @@ pub enum DecompressError {
     LeftOut(CompressionType),
 }
 
-/// A word that names no codec.
+/// An unknown codec name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is no compression type: none, gzip, snappy, lz4 or zstd is wanted")]
+#[error("unknown compression type '{0}': expected none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression(pub String);
 
 #[cfg(feature = "snappy")]
@@ -55,10 +55,10 @@ const XERIAL_HEADER: usize = 16;
 const XERIAL_BLOCK: usize = 32 << 10;
 
 impl CompressionType {
-    /// The codec in the attribute bits, or the number where there is no such codec.
+    /// Reads the codec from the attribute bits.
     ///
     /// # Errors
-    /// 5, 6 or 7.
+    /// The unknown codec id (5 to 7).
     pub const fn from_attributes(attributes: i16) -> Result<CompressionType, u8> {
         match attributes & 7 {
             0 => Ok(CompressionType::None),
@@ -75,7 +75,7 @@ impl CompressionType {
         self as i16
     }
 
-    /// Kafka's word for it.
+    /// The codec's name in Kafka's configuration.
     pub const fn name(self) -> &'static str {
         match self {
             CompressionType::None => "none",
@@ -97,18 +97,18 @@ impl CompressionType {
         }
     }
 
-    /// Compresses at the codec's own level.
+    /// Compresses at the default level.
     ///
     /// # Errors
-    /// The codec's, which memory alone can cause; a codec that was left out of the build.
+    /// The codec runs out of memory or is not built in.
     pub fn compress(self, plain: &[u8]) -> std::io::Result<Vec<u8>> {
         self.compress_at(None, plain)
     }
 
-    /// Compresses at a level of the codec (gzip 1 to 9, zstd -7 to 22); snappy and lz4 have none here.
+    /// Compresses at the given level (gzip 1 to 9, zstd -7 to 22). Snappy and lz4 ignore it.
     ///
     /// # Errors
-    /// The codec's: a level it does not have. A codec that was left out of the build.
+    /// The level is invalid or the codec is not built in.
     #[cfg_attr(not(any(feature = "gzip", feature = "zstd")), allow(unused_variables))]
     pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> std::io::Result<Vec<u8>> {
         match self {
@@ -143,7 +143,7 @@ impl CompressionType {
     /// Decompresses to at most `limit` bytes.
     ///
     /// # Errors
-    /// The payload is damaged or grows beyond the limit, or the codec was left out of the build.
+    /// The payload is corrupt or exceeds the limit, or the codec is not built in.
     #[cfg_attr(
         not(any(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")),
         allow(unused_variables)
@@ -185,9 +185,9 @@ impl CompressionType {
         if out.len() + length > limit {
             return Err(DecompressError::TooLarge(limit));
         }
-        // A block cannot hold more than about 22 times its own length; what announces more is damaged, and gets no memory.
+        // A block expands at most about 22 times. Reject larger declared sizes before allocating.
         if length > packed.len().saturating_mul(64) + 64 {
-            return Err(self.damaged(&"a block announces more than it can hold"));
+            return Err(self.damaged(&"a block declares an impossible size"));
         }
         let at = out.len();
         out.resize(at + length, 0);
@@ -249,7 +249,7 @@ impl FromStr for CompressionType {
 mod tests {
     use super::*;
 
-    /// Those this build has.
+    /// The codecs in this build.
     fn codecs() -> impl Iterator<Item = CompressionType> {
         use CompressionType::{Gzip, Lz4, Snappy, Zstd};
         [Gzip, Snappy, Lz4, Zstd].into_iter().filter(|codec| codec.is_built_in())
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_out_says_so() {
+    fn a_disabled_codec_is_reported() {
         use CompressionType::{Gzip, Lz4, Snappy, Zstd};
         for codec in [Gzip, Snappy, Lz4, Zstd].into_iter().filter(|codec| !codec.is_built_in()) {
             let refusal = codec.decompress(b"x", 100).expect_err("left out");

@@ -1,4 +1,4 @@
-//! The 61 bytes in front of the records.
+//! The 61-byte record batch header.
 
 use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
@@ -6,7 +6,7 @@ use super::CompressionType;
 
 /// Bytes of a version 2 batch before its records.
 pub const HEADER_BYTES: usize = 61;
-/// Base offset and length: what the length field does not count.
+/// The size of the base offset and length fields, which the length excludes.
 pub const PREFIX_BYTES: usize = 12;
 
 /// The CRC-32C (Castagnoli) of a batch covers everything from here.
@@ -15,7 +15,7 @@ const TIMESTAMP_TYPE_BIT: i16 = 0x08;
 const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
 
-/// Who stamped the records.
+/// The source of the record timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer.
@@ -27,30 +27,31 @@ pub enum TimestampType {
 /// Bytes that are not a version 2 batch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// Fewer bytes than the length field announces, or than a header needs.
+    /// The data is shorter than a header or than the declared length.
     #[error("a record batch is cut short: {have} bytes of {want}")]
     CutShort {
-        /// Bytes there.
+        /// The bytes available.
         have: usize,
-        /// Bytes wanted.
+        /// The bytes required.
         want: usize,
     },
-    /// The length field cannot be right.
-    #[error("a record batch announces a length of {0} bytes, which no batch has")]
+    /// The length field is invalid.
+    #[error("a record batch has an invalid length of {0} bytes")]
     BadLength(i32),
-    /// Another format.
-    #[error("a record batch has magic {0}; only 2 is read")]
+    /// An unsupported format version.
+    #[error("a record batch has magic {0}; only 2 is supported")]
     BadMagic(i8),
-    /// The checksum does not fit the bytes.
+    /// The checksum does not match.
     #[error(
-        "a record batch at offset {base_offset} is damaged: CRC-32C {stored:08x} is stored, {computed:08x} computed"
+        "a record batch at offset {base_offset} is damaged: CRC-32C {stored:08x} is stored, {computed:08x} \
+         computed"
     )]
     BadCrc {
         /// Its base offset.
         base_offset: i64,
-        /// As stored.
+        /// The checksum in the header.
         stored: u32,
-        /// As computed.
+        /// The checksum of the data.
         computed: u32,
     },
 }
@@ -60,21 +61,21 @@ pub enum BatchError {
 pub struct BatchHeader {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// Bytes of the whole batch.
+    /// The total size in bytes.
     pub size: usize,
-    /// Epoch of the leader that appended it; none yet in what a client sends.
+    /// The epoch of the leader that appended it, or `None` in a batch from a client.
     pub leader_epoch: Option<LeaderEpoch>,
     /// CRC-32C as stored.
     pub crc: u32,
     /// All attribute bits.
     pub attributes: i16,
-    /// Offset of the last record, less the base offset.
+    /// The last record's offset relative to the base offset.
     pub last_offset_delta: i32,
     /// Timestamp of the first record, in milliseconds.
     pub base_timestamp: i64,
     /// Largest timestamp, in milliseconds; -1 stands for none.
     pub max_timestamp: i64,
-    /// Id of the idempotent producer, if one.
+    /// The producer id, if the producer is idempotent.
     pub producer_id: Option<ProducerId>,
     /// Epoch of that producer as stored (-1 without one).
     pub producer_epoch: ProducerEpoch,
@@ -90,16 +91,16 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     out
 }
 
-/// The CRC-32C of a whole batch, as its field 17..21 should hold it.
+/// Computes the CRC-32C that belongs in bytes 17..21 of a batch.
 pub fn crc_of(batch: &[u8]) -> u32 {
     crc32c::crc32c(&batch[CRC_FROM..])
 }
 
 impl BatchHeader {
-    /// Bytes of the batch that begins here, from its length field; `None` while fewer than twelve bytes are there.
+    /// Reads the batch size from the length field. Returns `None` for fewer than twelve bytes.
     ///
     /// # Errors
-    /// The length cannot be right.
+    /// The length field is invalid.
     pub fn size_of(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
         if bytes.len() < PREFIX_BYTES {
             return Ok(None);
@@ -114,7 +115,7 @@ impl BatchHeader {
     /// Reads the header of the batch that begins at the first byte. More bytes may follow it.
     ///
     /// # Errors
-    /// The bytes do not begin with a whole version 2 batch. The checksum is not looked at.
+    /// The bytes do not start with a complete version 2 batch. The checksum is not verified.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let header = BatchHeader::parse_prefix(bytes)?;
         if bytes.len() < header.size {
@@ -123,7 +124,7 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// Reads the header alone: the records need not be there.
+    /// Parses the header without requiring the records.
     ///
     /// # Errors
     /// The bytes do not begin with the header of a version 2 batch.
@@ -167,7 +168,7 @@ impl BatchHeader {
         Err(BatchError::BadCrc { base_offset: self.base_offset.0, stored: self.crc, computed })
     }
 
-    /// Offset of the last record (inclusive). Stays at the end of the number line where the header is nonsense.
+    /// The offset of the last record (inclusive). Saturates if the header is corrupt.
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0.saturating_add(i64::from(self.last_offset_delta)))
     }
@@ -182,15 +183,15 @@ impl BatchHeader {
         self.base_sequence.plus(self.last_offset_delta)
     }
 
-    /// The codec of the records, or its number where there is no such codec.
+    /// Returns the compression codec.
     ///
     /// # Errors
-    /// The number, 5 to 7.
+    /// The unknown codec id (5 to 7).
     pub fn compression(&self) -> Result<CompressionType, u8> {
         CompressionType::from_attributes(self.attributes)
     }
 
-    /// Who stamped the records.
+    /// The source of the record timestamps.
     pub const fn timestamp_type(&self) -> TimestampType {
         if self.attributes & TIMESTAMP_TYPE_BIT == 0 {
             TimestampType::CreateTime
@@ -199,12 +200,12 @@ impl BatchHeader {
         }
     }
 
-    /// Part of a transaction?
+    /// Whether the batch is part of a transaction.
     pub const fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Holds control records (transaction markers)?
+    /// Whether the batch contains control records (transaction markers).
     pub const fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
@@ -231,7 +232,7 @@ pub(super) fn set_crc(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Writes a whole header over the first [`HEADER_BYTES`] bytes of a batch whose records are in place; the checksum included.
+/// Writes the header and checksum into the first [`HEADER_BYTES`] bytes. The records must be in place.
 pub(super) fn write_header(header: &BatchHeader, batch: &mut [u8]) {
     let length = (batch.len() - PREFIX_BYTES) as i32;
     batch[0..8].copy_from_slice(&header.base_offset.0.to_be_bytes());

@@ -1,8 +1,9 @@
-//! Record batches, format version 2 (Kafka semantics 10.1): header, records, checks, building.
+//! Parses, validates and builds record batches of format version 2 (KIP-98).
 //!
-//! A batch goes through typed stages. A leader takes `Batch<Received>` from a client, checks it once ([`Batch::check`]), and assigns
-//! offsets and its epoch: `Batch<Received> -> Batch<Checked> -> Batch<Assigned>`. A follower takes `Batch<Replicated>` from its leader.
-//! Only the last two can be appended to a log.
+//! A batch goes through typed stages. A leader takes `Batch<Received>` from a client, checks it once
+//! ([`Batch::check`]), and assigns offsets and its epoch: `Batch<Received> -> Batch<Checked> ->
+//! Batch<Assigned>`. A follower takes `Batch<Replicated>` from its leader. Only the last two can be appended
+//! to a log.
 
 mod build;
 mod check;
@@ -23,5 +24,6 @@ pub use records::{Header, Record, RecordError as RecordFormatError, Records, spl
 pub use refusal::{BatchRefusal, FaultyRecords, RecordFault};
 pub use stage::{Assigned, Batch, Checked, Received, Replicated, Stored};
 
-/// Most bytes that the records of one batch may decompress to: more than any request may hold, so that only a bomb is refused.
+/// The maximum decompressed size of a batch. It exceeds the request size limit, so it rejects only
+/// decompression bombs.
 pub const MAX_DECOMPRESSED_BYTES: usize = 128 << 20;

@@ -1,4 +1,4 @@
-//! Walking the records of a batch, bounded by what the bytes can hold.
+//! Decodes the records of a batch. Allocations are bounded by the input size.
 
 use bytes::Bytes;
 
@@ -12,37 +12,37 @@ use super::{
 /// The records of a batch cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The header is not one.
+    /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// A codec that does not exist.
+    /// An unknown codec.
     #[error("records are compressed by the unknown codec {0}")]
     UnknownCodec(u8),
     /// The payload does not decompress.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// Fewer records than announced.
+    /// There are fewer records than the header declares.
     #[error("the batch announces {announced} records and ends after {found}")]
     Fewer {
-        /// By the header.
+        /// The record count in the header.
         announced: i32,
-        /// Whole records found.
+        /// The number of complete records.
         found: i32,
     },
-    /// Bytes are left over after the announced records.
+    /// Bytes remain after the last declared record.
     #[error("{left} bytes are left over after the {announced} announced records")]
     More {
-        /// By the header.
+        /// The record count in the header.
         announced: i32,
         /// Bytes left.
         left: usize,
     },
-    /// A record is not one.
+    /// A record is malformed.
     #[error("record {index} of the batch is malformed: {what}")]
     Malformed {
-        /// Its place in the batch, from 0.
+        /// The record's index in the batch.
         index: i32,
-        /// What does not fit.
+        /// What is wrong with the record.
         what: &'static str,
     },
 }
@@ -71,7 +71,7 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
-/// The decompressed records of one batch, to be walked once.
+/// An iterator over the decompressed records of a batch.
 #[derive(Debug, Clone)]
 pub struct Records {
     header: BatchHeader,
@@ -82,10 +82,11 @@ pub struct Records {
 }
 
 impl Records {
-    /// The records of the batch that begins at the first byte of `batch`, decompressed to at most [`MAX_DECOMPRESSED_BYTES`].
+    /// The records of the batch that begins at the first byte of `batch`, decompressed to at most
+    /// [`MAX_DECOMPRESSED_BYTES`].
     ///
     /// # Errors
-    /// The batch is cut short, or its payload does not decompress.
+    /// The batch is truncated or cannot be decompressed.
     pub fn of(batch: &Bytes) -> Result<Records, RecordError> {
         let header = BatchHeader::parse(batch)?;
         let codec = header.compression().map_err(RecordError::UnknownCodec)?;
@@ -115,7 +116,7 @@ impl Records {
         }
         let malformed = |what| RecordError::Malformed { index, what };
         let mut outer = Cursor { bytes: &self.plain, at: self.at };
-        let length = outer.varint().ok_or(malformed("its length is no number"))?;
+        let length = outer.varint().ok_or(malformed("its length is not a valid varint"))?;
         let length = usize::try_from(length).map_err(|_| malformed("its length is negative"))?;
         let end = outer.at.checked_add(length).filter(|end| *end <= self.plain.len()).ok_or_else(fewer)?;
         let mut cursor = Cursor { bytes: &self.plain[..end], at: outer.at };
@@ -130,16 +131,16 @@ impl Records {
 
     fn body(&self, cursor: &mut Cursor<'_>) -> Result<Record, &'static str> {
         cursor.byte().ok_or("it has no attributes")?;
-        let timestamp_delta = cursor.varint().ok_or("its timestamp is no number")?;
-        let offset_delta = cursor.varint().ok_or("its offset is no number")?;
+        let timestamp_delta = cursor.varint().ok_or("its timestamp is not a valid varint")?;
+        let offset_delta = cursor.varint().ok_or("its offset is not a valid varint")?;
         let offset_delta = i32::try_from(offset_delta).map_err(|_| "its offset is out of range")?;
         let key = self.nullable(cursor, "its key is cut short")?;
         let value = self.nullable(cursor, "its value is cut short")?;
-        let count = cursor.varint().ok_or("its number of headers is no number")?;
+        let count = cursor.varint().ok_or("its header count is not a valid varint")?;
         // A header takes two bytes at least.
         let room = ((cursor.bytes.len() - cursor.at) / 2) as i64;
         if !(0..=room).contains(&count) {
-            return Err("its number of headers cannot be right");
+            return Err("its header count is out of range");
         }
         let mut headers = Vec::with_capacity(count as usize);
         for _ in 0..count {
@@ -220,8 +221,8 @@ pub(super) fn put_varint(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// Cuts a record set into its batches. A part of a batch at the end is left out, as consumers must expect one; a length that cannot be
-/// right ends the walk with an error.
+/// Splits a record set into batches. A partial batch at the end, which is normal in a fetch response, is
+/// skipped. An invalid length ends the iteration with an error.
 pub fn split_batches(mut set: Bytes) -> impl Iterator<Item = Result<Bytes, BatchError>> {
     std::iter::from_fn(move || match BatchHeader::size_of(&set) {
         Ok(Some(size)) if size <= set.len() => Some(Ok(set.split_to(size))),

@@ -1,4 +1,4 @@
-//! Why a client's batch is refused: one closed list, with Kafka's code and words for each.
+//! The reasons for rejecting a client's batch, with Kafka's error codes and messages.
 
 use std::fmt;
 
@@ -7,55 +7,56 @@ use crate::{ErrorCode, Offset, Sequence};
 use super::DecompressError;
 use super::records::RecordError;
 
-/// A client's batch is not taken.
+/// Why a client's batch was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchRefusal {
-    /// Not exactly one whole batch.
+    /// The data is not exactly one complete batch.
     #[error("{bytes} bytes are not exactly one record batch (the first takes {first})")]
     NotOneBatch {
         /// Bytes sent.
         bytes: usize,
-        /// Bytes of the first batch in it; 0 where not even that is whole.
+        /// The size of the first batch, or 0 if it is incomplete.
         first: usize,
     },
     /// A message format that Kafka has dropped.
-    #[error("message format {magic} is no longer taken; only 2 is")]
+    #[error("message format {magic} is no longer supported; use format 2")]
     OldFormat {
         /// 0 or 1.
         magic: i8,
     },
-    /// A format that never was.
+    /// An unknown message format.
     #[error("Invalid magic found in record: {magic}")]
     UnknownFormat {
-        /// The byte.
+        /// The magic byte.
         magic: i8,
     },
-    /// A client's batch begins at offset 0.
+    /// The base offset is not 0.
     #[error("the batch was sent with base offset {sent}; clients send 0")]
     BaseOffset {
-        /// As sent.
+        /// The value that the client sent.
         sent: Offset,
     },
     /// Larger than `max.message.bytes`.
-    #[error("the batch takes {size} bytes{}, more than max.message.bytes={limit}", if *recompressed { " after it was compressed anew" } else { "" })]
+    #[error("the batch takes {size} bytes{}, more than max.message.bytes={limit}",
+        if *recompressed { " after recompression" } else { "" })]
     TooLarge {
         /// Its size, header included.
         size: usize,
         /// The limit.
         limit: usize,
-        /// Only with the topic's own codec.
+        /// Whether the limit was exceeded only after recompression.
         recompressed: bool,
     },
-    /// The CRC-32C does not fit the bytes.
-    #[error("the checksum of the batch does not fit its bytes")]
+    /// The checksum does not match.
+    #[error("the checksum of the batch does not match its contents")]
     BadChecksum,
-    /// A codec number without a codec.
+    /// An unknown codec.
     #[error("the batch is compressed by the unknown codec {number}")]
     UnknownCodec {
-        /// 5 to 7.
+        /// The unknown codec id (5 to 7).
         number: u8,
     },
-    /// The payload does not decompress, or to too much.
+    /// The payload cannot be decompressed within the size limit.
     #[error(transparent)]
     Undecompressable(DecompressError),
     /// A record is malformed.
@@ -64,50 +65,50 @@ pub enum BatchRefusal {
     /// The header's count and offsets do not agree, or there is no record.
     #[error("the batch announces {announced} records and takes {offsets} offsets")]
     Count {
-        /// Records announced.
+        /// The record count in the header.
         announced: i32,
-        /// Offsets by the last offset delta.
+        /// The number of offsets implied by the last offset delta.
         offsets: i64,
     },
-    /// More or fewer records than announced.
+    /// The number of records differs from the header's count.
     #[error(transparent)]
     CountOfRecords(RecordError),
-    /// Control records are the brokers' own.
-    #[error("clients do not write control records")]
+    /// Only brokers may write control records.
+    #[error("clients may not write control records")]
     ControlRecords,
-    /// An idempotent producer's sequence begins at 0.
+    /// An idempotent producer sent a negative sequence.
     #[error("an idempotent producer sent the sequence {sequence}")]
     NegativeSequence {
-        /// As sent.
+        /// The value that the client sent.
         sequence: Sequence,
     },
     /// Offsets within the batch are not 0, 1, 2, ...
     #[error("record {index} of the batch has the offset {found} within it")]
     InnerOffset {
-        /// Its place, from 0.
+        /// The record's index in the batch.
         index: i32,
-        /// Its offset, less the base offset.
+        /// The record's offset delta.
         found: i64,
     },
     /// Some records break the topic's rules.
     #[error("{} records of the batch are refused", .0.total)]
     Records(FaultyRecords),
     /// The topic's codec could not compress the records.
-    #[error("the records could not be compressed anew: {0}")]
+    #[error("the records could not be recompressed: {0}")]
     NotCompressed(String),
 }
 
 /// The records of a batch that break their topic's rules.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FaultyRecords {
-    /// The first of them, by their place in the batch.
+    /// The first invalid records, with their indexes in the batch.
     pub first: Vec<(i32, RecordFault)>,
-    /// How many there are.
+    /// The total number of invalid records.
     pub total: usize,
     bad_timestamp: bool,
 }
 
-/// Faulty records that an answer names: an answer must not grow to many times its request.
+/// The maximum number of record errors in a response, which bounds its size.
 const MOST_NAMED: usize = 1000;
 
 impl FaultyRecords {
@@ -131,12 +132,12 @@ pub enum RecordFault {
         offset: i64,
         /// Its timestamp in milliseconds.
         timestamp: i64,
-        /// The earliest that would do.
+        /// The earliest allowed timestamp.
         earliest: i64,
-        /// The latest that would do.
+        /// The latest allowed timestamp.
         latest: i64,
     },
-    /// A client claims that a broker stamped the record.
+    /// The client set the timestamp type to `LogAppendTime`.
     StampedAsBroker {
         /// The record's offset as the client wrote it.
         offset: i64,
@@ -150,7 +151,7 @@ pub enum RecordFault {
 }
 
 impl RecordFault {
-    /// Kafka's words; `partition` is `topic-index`.
+    /// Returns Kafka's message. `partition` is `topic-index`.
     pub fn message(&self, partition: &dyn fmt::Display) -> String {
         match self {
             RecordFault::NoKey => {
@@ -161,7 +162,8 @@ impl RecordFault {
                  The timestamp should be within [{earliest}, {latest}]"
             ),
             RecordFault::StampedAsBroker { offset, timestamp, key, value } => format!(
-                "Invalid timestamp type in message DefaultRecord(offset={offset}, timestamp={timestamp}, key={key} bytes, \
+                "Invalid timestamp type in message DefaultRecord(offset={offset}, timestamp={timestamp}, \
+                 key={key} bytes, \
                  value={value} bytes). Producer should not set timestamp type to LogAppendTime."
             ),
         }
@@ -169,7 +171,7 @@ impl RecordFault {
 }
 
 impl BatchRefusal {
-    /// Kafka's error code (Kafka semantics 1.2 and the recorded answers).
+    /// The error code that Kafka returns in this case.
     pub const fn code(&self) -> ErrorCode {
         match self {
             BatchRefusal::NotOneBatch { .. }
@@ -191,8 +193,8 @@ impl BatchRefusal {
         }
     }
 
-    /// Does the answer show the log start offset? Kafka leaves it at -1 for what it finds before it looks into the batch, and for
-    /// its size and checksum.
+    /// Whether the response includes the log start offset. Kafka returns -1 for framing, size and checksum
+    /// errors.
     pub const fn shows_log_start(&self) -> bool {
         match self {
             BatchRefusal::NotOneBatch { .. }
@@ -214,13 +216,13 @@ impl BatchRefusal {
         }
     }
 
-    /// The answer's `RecordErrors`: place in the batch and Kafka's words; `partition` is `topic-index`.
+    /// The response's `RecordErrors` as index and message. `partition` is `topic-index`.
     pub fn record_errors(&self, partition: &dyn fmt::Display) -> Vec<(i32, String)> {
         let BatchRefusal::Records(faults) = self else { return Vec::new() };
         faults.first.iter().map(|(index, fault)| (*index, fault.message(partition))).collect()
     }
 
-    /// The answer's `ErrorMessage`: Kafka has one for faulty records and for an unknown format only.
+    /// The response's `ErrorMessage`, which Kafka sets only for invalid records and unknown formats.
     pub fn error_message(&self, partition: &dyn fmt::Display) -> Option<String> {
         match self {
             BatchRefusal::UnknownFormat { .. } => Some(self.to_string()),
@@ -237,7 +239,8 @@ impl BatchRefusal {
                     })
                     .collect();
                 Some(format!(
-                    "One or more records have been rejected due to {} record errors in total, and only showing the first three errors at most: [{}]",
+                    "One or more records have been rejected due to {} record errors in total, and only \
+                     showing the first three errors at most: [{}]",
                     faults.total,
                     shown.join(", ")
                 ))

@@ -1,28 +1,28 @@
-//! The one walk over a client's records before they are appended: numbers and lengths only, no bytes are taken out.
+//! Scans a client's records for validation in one pass, without copying keys or values.
 
 use super::records::{Cursor, RecordError};
 use super::{BatchHeader, TimestampType};
 use crate::TraceId;
 
-/// What the checks want to know of a record.
+/// The record fields that validation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RecordFacts {
-    /// Offset less the base offset, as the client wrote it.
+    /// The record's offset delta.
     pub(super) offset_delta: i64,
-    /// Milliseconds.
+    /// The timestamp in milliseconds.
     pub(super) timestamp: i64,
-    /// Length of the key; none where it is null.
+    /// The key length, or `None` for null.
     pub(super) key: Option<usize>,
-    /// Length of the value; none where it is null.
+    /// The value length, or `None` for null.
     pub(super) value: Option<usize>,
-    /// The request it belongs to, where that is followed.
+    /// The trace id, if the record is sampled.
     pub(super) trace: Option<TraceId>,
 }
 
-/// Shows each of the announced records to `visit`, in order, with its place in the batch.
+/// Calls `visit` with each record and its index, in order.
 ///
 /// # Errors
-/// A record is malformed, or there are more or fewer of them than announced. The records before it were shown.
+/// A record is malformed or the count is wrong. Earlier records have already been visited.
 pub(super) fn scan(
     header: &BatchHeader,
     plain: &[u8],
@@ -36,7 +36,7 @@ pub(super) fn scan(
             return Err(fewer);
         }
         let malformed = |what| RecordError::Malformed { index, what };
-        let length = cursor.varint().ok_or(malformed("its length is no number"))?;
+        let length = cursor.varint().ok_or(malformed("its length is not a valid varint"))?;
         let length = usize::try_from(length).map_err(|_| malformed("its length is negative"))?;
         let Some(end) = cursor.at.checked_add(length).filter(|end| *end <= plain.len()) else {
             return Err(fewer);
@@ -57,15 +57,15 @@ pub(super) fn scan(
 
 fn facts(header: &BatchHeader, cursor: &mut Cursor<'_>) -> Result<RecordFacts, &'static str> {
     cursor.byte().ok_or("it has no attributes")?;
-    let timestamp_delta = cursor.varint().ok_or("its timestamp is no number")?;
-    let offset_delta = cursor.varint().ok_or("its offset is no number")?;
+    let timestamp_delta = cursor.varint().ok_or("its timestamp is not a valid varint")?;
+    let offset_delta = cursor.varint().ok_or("its offset is not a valid varint")?;
     let key = skip(cursor, "its key is cut short")?;
     let value = skip(cursor, "its value is cut short")?;
-    let headers = cursor.varint().ok_or("its number of headers is no number")?;
+    let headers = cursor.varint().ok_or("its header count is not a valid varint")?;
     if headers < 0 {
-        return Err("its number of headers cannot be right");
+        return Err("its header count is out of range");
     }
-    // Each turn takes at least two bytes or ends the walk, whatever number was announced.
+    // Each iteration consumes at least two bytes or fails, so a huge count is harmless.
     let mut trace = None;
     for _ in 0..headers {
         let key = skip(cursor, "a header's key is cut short")?.ok_or("a header has no key")?;

@@ -1,4 +1,4 @@
-//! The stages of a batch as types: what has not been checked cannot be appended.
+//! Batch typestates, which prevent an unvalidated batch from being appended.
 
 use std::marker::PhantomData;
 
@@ -9,10 +9,10 @@ use crate::{LeaderEpoch, Offset, TraceId, WallMs};
 use super::BatchError;
 use super::header::{BatchHeader, TimestampType, set_max_timestamp, set_offset_and_epoch};
 
-/// As a client sent it: exactly one batch of format 2, nothing more is known.
+/// Exactly one version 2 batch from a client, not yet validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Received {}
-/// Checked and in its final form but for offset and epoch.
+/// Validated, but without an offset and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Checked {}
 /// With its offset and the leader's epoch: ready for the leader's log.
@@ -53,7 +53,7 @@ impl<Stage> Batch<Stage> {
         &self.bytes
     }
 
-    /// Its bytes, for good.
+    /// Consumes the batch and returns its bytes.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
@@ -64,13 +64,13 @@ impl<Stage> Batch<Stage> {
 }
 
 impl Batch<Checked> {
-    /// The request that wrote it, where that is followed: the first that its records name.
+    /// The first sampled trace id among the records, if any.
     pub fn trace(&self) -> Option<TraceId> {
         self.trace
     }
 
-    /// Gives the batch its offset and epoch, in place where nobody else holds the bytes. With `log_append_time` the broker's stamp
-    /// replaces the producer's (`message.timestamp.type=LogAppendTime`).
+    /// Assigns the offset and epoch, in place if the bytes are not shared. `log_append_time` replaces the
+    /// producer's timestamp (`message.timestamp.type=LogAppendTime`).
     pub fn assign(
         self,
         base: Offset,
@@ -90,10 +90,10 @@ impl Batch<Checked> {
 }
 
 impl Batch<Replicated> {
-    /// Takes exactly one batch that a leader sent: shape, checksum and the presence of a leader epoch are checked.
+    /// Parses exactly one batch from a leader.
     ///
     /// # Errors
-    /// What does not fit.
+    /// The framing or checksum is invalid, or the leader epoch is missing.
     pub fn from_leader(bytes: Bytes) -> Result<Batch<Replicated>, BatchError> {
         let header = BatchHeader::parse(&bytes)?;
         if header.size != bytes.len() {

@@ -237,7 +237,7 @@ minikafka uses Kafka's keys. Each of these sources overrides the ones before it:
 4. The command line: `-X key=value`.
 5. Dynamic values (`minikafka configs set`): for all brokers, then for one broker, then for a topic.
 
-A key unknown to Kafka 4.4 is an error in a file or on the command line, and a warning in the environment.
+A misspelled key is an error in a file or on the command line. Any other unknown key causes a warning.
 All problems are reported at once, with file and line. `/v1/config` shows each static value with its source.
 A node ignores the keys of a role that it does not have, so brokers and controllers can share settings.
 

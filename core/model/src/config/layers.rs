@@ -266,8 +266,10 @@ mod tests {
             texts,
             [
                 "b.properties:4: unknown key min.insync.replica; did you mean min.insync.replicas?",
-                "b.properties:5: Invalid value many for configuration num.partitions: Not a number of type INT",
-                "command line: unknown key retention.ms; it is a topic key; set its default with log.retention.ms",
+                "b.properties:5: Invalid value many for configuration num.partitions: Not a number of type \
+                 INT",
+                "command line: unknown key retention.ms; it is a topic key; set its default with \
+                 log.retention.ms",
             ]
         );
     }

@@ -141,9 +141,9 @@ impl Resolved {
         servers.into_iter().map(address).collect::<Result<_, _>>().map_err(named)
     }
 
-    /// Returns this controller as the sole voter if no voters are set and the only bootstrap server is its own
-    /// listener, as in Kafka 4's sample configuration. A controller that points at another node must not form
-    /// a quorum of its own.
+    /// Returns this controller as the sole voter if no voters are set and the only bootstrap server is its
+    /// own listener, as in Kafka 4's sample configuration. A controller that points at another node must not
+    /// form a quorum of its own.
     pub(super) fn implied_sole_voter(&self) -> Option<Voter> {
         if !self.roles().controller || !self.voters().ok()?.is_empty() {
             return None;
@@ -302,7 +302,8 @@ impl Resolved {
         let inter_broker = self.inter_broker_listener();
         if controllers.contains(&inter_broker) {
             found.push(format!(
-                "inter.broker.listener.name: {inter_broker} is a controller listener (controller.listener.names)"
+                "inter.broker.listener.name: {inter_broker} is a controller listener \
+                 (controller.listener.names)"
             ));
         } else if !names.contains(inter_broker.as_str()) {
             found.push(format!("inter.broker.listener.name: listeners has no listener named {inter_broker}"));

@@ -1,21 +1,21 @@
-//! The one list of metrics: their names, labels and meanings. `/metrics` can say nothing that is not in it, `docs/metrics.md` is made from
-//! it, and the board and the alert rules under `docs/grafana` are checked against it.
+//! The names, labels and help texts of all metrics. `/metrics` exports only these, `docs/metrics.md` is
+//! generated from them, and the dashboard and alerts in `docs/grafana` are checked against them.
 //!
-//! Where Kafka has the metric the name is Kafka's, flattened as the JMX exporter's rules do it (`kafka.server:type=ReplicaManager,
-//! name=LeaderCount` is `kafka_server_replicamanager_leadercount`), and the meaning is exactly Kafka's. Ours begin with `minikafka_`.
+//! Metrics that Kafka also has keep their meaning and their JMX exporter name, for example
+//! `kafka_server_replicamanager_leadercount`. The others start with `minikafka_`.
 
 pub mod broker;
 pub mod controller;
 pub mod node;
 
-/// What kind of number a metric is.
+/// The type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Goes up and down.
     Gauge,
-    /// Only rises while the process lives. Its name ends in `_total`.
+    /// Increases until the process restarts. Its name ends in `_total`.
     Counter,
-    /// How long something took: a histogram, with `_bucket`, `_sum` and `_count`.
+    /// A histogram of durations, with `_bucket`, `_sum` and `_count` series.
     Times(TimeUnit),
 }
 
@@ -37,12 +37,12 @@ pub struct Metric {
     pub kind: Kind,
     /// The names of its labels.
     pub labels: &'static [&'static str],
-    /// What it counts, in one sentence.
+    /// The help text.
     pub meaning: &'static str,
 }
 
 impl Metric {
-    /// The names of its series, as a query has to write them.
+    /// Returns the series names as used in queries.
     pub fn series(&self) -> Vec<String> {
         let with = |suffix: &str| format!("{}{suffix}", self.name);
         match self.kind {
@@ -65,28 +65,31 @@ macro_rules! metrics {
                 meaning: $meaning,
             };
         )*
-        /// All of them.
+        /// All metrics of this module.
         pub const ALL: &[$crate::metric::Metric] = &[$($constant),*];
     };
 }
 pub(crate) use metrics;
 
-/// Every metric, with who shows it.
+/// Iterates over all metrics with the role that exports them.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static Metric)> {
     let of = |who, list: &'static [Metric]| list.iter().map(move |metric| (who, metric));
     of("every node", node::ALL).chain(of("brokers", broker::ALL)).chain(of("controllers", controller::ALL))
 }
 
-/// The page `docs/metrics.md`.
+/// Generates `docs/metrics.md`.
 pub fn reference() -> String {
     use std::fmt::Write;
     let mut page = String::from(
         "# Metrics\n\n\
-         Generated from the lists in `core/model/src/metric`: `cargo run -p minikafka-model --example metrics > docs/metrics.md`.\n\n\
-         `GET /metrics` of every node, in Prometheus' text format. A combined node shows those of both roles. Names and meanings are Kafka's, \
-         flattened as the JMX exporter does it; what begins with `minikafka_` is ours. Numbers about the state of partitions are told by \
-         their leaders: a partition without a leader is reported by no broker, so `UnderReplicatedPartitions` *falls* when one loses its \
-         leader, and only the controllers' `OfflinePartitionsCount` shows it. A board and alert rules stand in [grafana/](grafana/).\n",
+         Generated from the lists in `core/model/src/metric`: `cargo run -p minikafka-model --example \
+         metrics > docs/metrics.md`.\n\n\
+         Every node serves `GET /metrics` in the Prometheus text format. A combined node exports the \
+         metrics of both roles. Names and meanings follow Kafka's JMX exporter, except for those that \
+         start with `minikafka_`.\n\n\
+         Partition state is reported by the leader. When a partition loses its leader, \
+         `UnderReplicatedPartitions` therefore *falls*, and only the controllers' \
+         `OfflinePartitionsCount` shows it. See [grafana/](grafana/) for a dashboard and alert rules.\n",
     );
     let mut last = "";
     for (who, metric) in all() {

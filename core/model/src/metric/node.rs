@@ -4,7 +4,10 @@ use super::Kind::Gauge;
 use super::metrics;
 
 metrics! {
-    BUILD = Gauge, "minikafka_build_info" ["version"] "Always 1; the label says which version runs.";
-    UPTIME = Gauge, "minikafka_uptime_seconds" [] "How long the process has served HTTP.";
-    FAULTS = Gauge, "minikafka_fault_active" ["kind"] "Faults of the lab in force (`/v1/faults`).";
+    BUILD = Gauge, "minikafka_build_info" ["version"]
+        "Always 1. The label is the running version.";
+    UPTIME = Gauge, "minikafka_uptime_seconds" []
+        "How long the process has served HTTP.";
+    FAULTS = Gauge, "minikafka_fault_active" ["kind"]
+        "Active injected faults (`/v1/faults`).";
 }

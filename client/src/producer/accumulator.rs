@@ -1,9 +1,9 @@
-//! The producer's mind: what waits in each partition, what is under way, sequence numbers, deadlines. It owns no socket and no clock;
-//! the sender carries inputs in and requests out.
+//! The record accumulator: queued and in-flight batches, sequence numbers and deadlines. It is a state
+//! machine without I/O or a clock, driven by the sender task.
 //!
-//! Order within a partition is kept through every retry. With idempotence up to `max.in.flight` batches of a partition are under way
-//! together, once the first of them is stored; after a failure the failed ones are sent again one by one, lowest first. Without idempotence only one batch of a partition
-//! is under way (acks=0 aside, which is never sent again).
+//! Retries preserve the order within a partition. With idempotence, up to `max.in.flight` batches are in
+//! flight once the first has been stored, and failed batches are resent one at a time, oldest first. Without
+//! idempotence one batch per partition is in flight, except with acks=0, which never resends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use minikafka_model::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Seque
 use tokio::time::Instant;
 
 use super::batch::{Batch, Order};
-use super::delivery::{Delivery, Outcome, Verdict};
+use super::delivery::{BatchResult, Delivery, Outcome};
 use super::failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
 use super::record::Record;
 use super::rules::Rules;
@@ -31,34 +31,34 @@ pub struct CloseReport {
     pub delivered: u64,
     /// Records whose delivery failed.
     pub failed: u64,
-    /// Records that were given up because the time to close was over. Some may be stored: their deliveries tell which.
+    /// Records abandoned when the close timeout expired. Their errors report whether they may be stored.
     pub given_up: u64,
 }
 
-/// One partition.
+/// The batches of one partition.
 #[derive(Debug)]
 pub(super) struct Queue {
-    /// Takes records.
+    /// The batch that accepts new records.
     pub(super) open: Option<Batch>,
-    /// Full, never sent.
+    /// Closed batches that have not been sent.
     pub(super) full: VecDeque<Batch>,
-    /// Sent at least once and to be sent again, lowest order first.
+    /// Batches awaiting a retry, oldest first.
     pub(super) again: VecDeque<Batch>,
-    /// Under way.
+    /// Batches awaiting a response.
     pub(super) in_flight: Vec<InFlight>,
-    /// Identity under which this partition's sequences run.
+    /// The producer id and epoch of this partition's sequences.
     pub(super) identity: Option<Identity>,
     pub(super) next_sequence: Sequence,
-    /// A batch was stored under this identity. Before that a leader that has never heard of the producer takes any first sequence
-    /// (Kafka semantics 9.3), so that of several batches under way a later one could be stored first.
+    /// Whether a batch was stored under this identity. Until then the leader accepts any first sequence, so
+    /// pipelined batches could be reordered.
     pub(super) established: bool,
-    /// Bytes of its last batch: the next one gets as much room at once.
+    /// The size of the last batch, used to preallocate the next.
     usual_size: usize,
-    /// A gap is certain: once nothing is under way, sequences begin anew under a raised epoch.
+    /// The sequences have a gap. They restart in a new epoch once nothing is in flight.
     pub(super) raise_epoch: bool,
 }
 
-/// A batch under way, as the partition remembers it.
+/// The record of an in-flight batch.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) order: Order,
@@ -72,27 +72,27 @@ pub(super) struct InFlight {
 pub(crate) struct Job {
     pub(crate) broker: BrokerId,
     pub(crate) batches: Vec<Batch>,
-    /// The first of the batches' deadlines: the broker should answer before.
+    /// The earliest delivery deadline of the batches.
     pub(crate) deadline: Instant,
 }
 
-/// What is to be done now.
+/// The actions for the sender to perform.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) jobs: Vec<Job>,
-    /// When to look again, if nothing happens before.
+    /// The next wake-up time.
     pub(crate) wake_at: Option<Instant>,
-    /// Something waits for a leader.
+    /// A batch is waiting for a leader.
     pub(crate) needs_leader: bool,
-    /// Something waits for a producer id.
+    /// A batch is waiting for a producer id.
     pub(crate) needs_identity: bool,
     /// Bytes of buffer memory that became free.
     pub(crate) released: usize,
-    /// Batches had their verdict.
+    /// Whether any batch expired.
     pub(crate) expired: bool,
 }
 
-/// What a queue could send.
+/// Which batch of a queue is ready to send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
     Again,
@@ -100,17 +100,17 @@ enum Next {
     Open,
 }
 
-/// A batch that could be sent: its place in the order, its queue, and which of the queue's batches it is.
+/// A ready batch: its order, its partition and its location in the queue.
 type Candidate = (Order, (Arc<str>, PartitionIndex), Next);
 
-/// Everything that waits or is under way.
+/// All queued and in-flight batches.
 #[derive(Debug)]
-pub(crate) struct Ledger {
+pub(crate) struct Accumulator {
     pub(super) rules: Rules,
     pub(super) queues: BTreeMap<(Arc<str>, PartitionIndex), Queue>,
     pub(super) identity: Option<Identity>,
-    /// Why there is no identity yet.
-    pub(super) identity_trouble: Option<Error>,
+    /// The last InitProducerId error.
+    pub(super) identity_error: Option<Error>,
     next_order: u64,
     /// Batches up to this order do not linger.
     flush_upto: Option<u64>,
@@ -120,13 +120,13 @@ pub(crate) struct Ledger {
     pub(super) min_isr: BTreeMap<Arc<str>, u16>,
 }
 
-impl Ledger {
-    pub(crate) fn new(rules: Rules) -> Ledger {
-        Ledger {
+impl Accumulator {
+    pub(crate) fn new(rules: Rules) -> Accumulator {
+        Accumulator {
             rules,
             queues: BTreeMap::new(),
             identity: None,
-            identity_trouble: None,
+            identity_error: None,
             next_order: 1,
             flush_upto: None,
             in_flight: BTreeMap::new(),
@@ -136,7 +136,8 @@ impl Ledger {
         }
     }
 
-    /// Takes a record. True beside the delivery: the sender has something new to look at. The clock is read for a new batch only.
+    /// Appends a record. Returns its delivery and whether to wake the sender. Calls `now` only for a new
+    /// batch.
     pub(crate) fn append(
         &mut self,
         record: &Record,
@@ -147,42 +148,42 @@ impl Ledger {
     ) -> (Delivery, bool) {
         let batch_size = self.rules.batch_size;
         let queue = self.queues.entry((record.topic.clone(), partition)).or_insert_with(Queue::new);
-        let mut news = false;
+        let mut wake_sender = false;
         if let Some(open) = queue.open.take_if(|open| open.size() + size > batch_size) {
-            queue.is_full(open);
-            news = true;
+            queue.close_batch(open);
+            wake_sender = true;
         }
         let open = queue.open.get_or_insert_with(|| {
             let order = (self.next_order, 0);
             self.next_order += 1;
             self.unresolved.insert(order);
-            news = true;
-            let room = (queue.usual_size + queue.usual_size / 8).min(batch_size);
-            Batch::new(record.topic.clone(), partition, order, now(), room)
+            wake_sender = true;
+            let capacity = (queue.usual_size + queue.usual_size / 8).min(batch_size);
+            Batch::new(record.topic.clone(), partition, order, now(), capacity)
         });
         let delivery = open.push(record, timestamp, size);
         if open.size() >= batch_size
             && let Some(open) = queue.open.take()
         {
-            queue.is_full(open);
-            news = true;
+            queue.close_batch(open);
+            wake_sender = true;
         }
-        (delivery, news)
+        (delivery, wake_sender)
     }
 
-    /// Everything taken so far is sent without lingering. The order to wait for.
+    /// Makes all queued batches ready and returns the order to wait for.
     pub(crate) fn flush(&mut self) -> Order {
         let upto = self.next_order - 1;
         self.flush_upto = Some(upto);
         (upto, u32::MAX)
     }
 
-    /// Whether everything up to this order has its verdict.
+    /// Whether all batches up to this order have completed.
     pub(crate) fn is_resolved(&self, upto: Order) -> bool {
         self.unresolved.first().is_none_or(|first| *first > upto)
     }
 
-    /// Records without a verdict.
+    /// Returns the number of records that have neither been delivered nor failed.
     pub(crate) fn waiting(&self) -> u64 {
         let count = |batch: &Batch| u64::from(batch.count());
         let queues = self.queues.values().map(|queue| {
@@ -193,28 +194,28 @@ impl Ledger {
         queues.sum()
     }
 
-    /// Counts so far.
+    /// Returns the delivery counts.
     pub(crate) fn report(&self) -> CloseReport {
         self.report
     }
 
-    /// Remembers what a topic promises, for error messages.
-    pub(crate) fn promise(&mut self, topic: &str, min_isr: u16) {
+    /// Stores a topic's effective min ISR for error messages.
+    pub(crate) fn durability(&mut self, topic: &str, min_isr: u16) {
         self.min_isr.insert(topic.into(), min_isr);
     }
 
-    /// An answer to InitProducerId.
+    /// Applies the result of InitProducerId.
     pub(crate) fn identify(&mut self, result: Result<Identity, Error>) {
         match result {
             Ok(identity) => {
                 self.identity = Some(identity);
-                self.identity_trouble = None;
+                self.identity_error = None;
             }
-            Err(error) => self.identity_trouble = Some(error),
+            Err(error) => self.identity_error = Some(error),
         }
     }
 
-    /// What to send now: at most one request per broker; call again until there are no jobs.
+    /// Plans at most one request per broker. Call it repeatedly until it returns no jobs.
     pub(crate) fn plan(&mut self, view: &ClusterView, now: Instant, short_of_memory: bool) -> Plan {
         let mut plan = Plan::default();
         let waiting = self.unresolved.len();
@@ -253,7 +254,7 @@ impl Ledger {
         plan
     }
 
-    /// One request to one broker: the oldest batches first, as many as fit.
+    /// Fills a request for one broker, oldest batches first.
     fn fill(&mut self, broker: BrokerId, mut candidates: Vec<Candidate>) -> Option<Job> {
         candidates.sort_by_key(|(order, ..)| *order);
         let mut batches: Vec<Batch> = Vec::with_capacity(candidates.len());
@@ -279,48 +280,47 @@ impl Ledger {
         Some(Job { broker, batches, deadline })
     }
 
-    /// Fails what has waited longer than `delivery.timeout.ms`; bytes of buffer memory that become free.
+    /// Fails batches older than `delivery.timeout.ms` and returns the bytes of buffer memory freed.
     fn expire(&mut self, view: &ClusterView, now: Instant) -> usize {
         let Some(limit) = now.checked_sub(self.rules.delivery_timeout) else { return 0 };
         let why = GaveUp::Deadline { limit: self.rules.delivery_timeout };
         let is_late = |batch: &Batch| batch.created <= limit;
         let mut late: Vec<Batch> = Vec::new();
-        let mut under_way: Vec<Doomed> = Vec::new();
+        let mut under_way: Vec<FailedBatch> = Vec::new();
         for ((topic, partition), queue) in &mut self.queues {
             for batches in [&mut queue.again, &mut queue.full] {
                 let count = batches.iter().take_while(|batch| is_late(batch)).count();
                 late.extend(batches.drain(..count));
             }
             late.extend(queue.open.take_if(|batch| is_late(batch)));
-            // What is under way has its verdict now; what the answer says when it comes is used for the sequences alone, and the
-            // memory is freed then.
+            // In-flight batches fail now. Their responses later update the sequences and free the memory.
             let flights = queue.in_flight.iter().filter(|flight| flight.created <= limit);
             under_way.extend(
                 flights
                     .filter(|flight| !flight.outcome.is_settled())
-                    .map(|flight| Doomed::in_flight(topic, *partition, flight)),
+                    .map(|flight| FailedBatch::in_flight(topic, *partition, flight)),
             );
         }
         for batch in &late {
             if batch.outcome.history().is_empty()
-                && let Some(error) = self.identity_trouble.clone()
+                && let Some(error) = self.identity_error.clone()
             {
                 let outcome = AttemptOutcome::NotSent(error);
                 batch.outcome.note(Attempt { at: SystemTime::now(), broker: None, outcome });
             }
             self.fail(batch, why.clone(), view);
         }
-        for doomed in &under_way {
-            let broker = view.partition(&doomed.topic, doomed.partition).and_then(|known| known.leader);
+        for failing in &under_way {
+            let broker = view.partition(&failing.topic, failing.partition).and_then(|known| known.leader);
             let after = self.rules.delivery_timeout;
             let waited = |what: &str| Error::TimedOut { what: what.to_owned(), after, last: None };
-            let outcome = if doomed.outcome.give_up() {
-                AttemptOutcome::NoAnswer(waited("the answer to a write"))
+            let outcome = if failing.outcome.give_up() {
+                AttemptOutcome::NoAnswer(waited("the Produce response"))
             } else {
                 AttemptOutcome::NotSent(waited("connecting to the leader"))
             };
-            doomed.outcome.note(Attempt { at: SystemTime::now(), broker, outcome });
-            self.doom(doomed, why.clone(), view);
+            failing.outcome.note(Attempt { at: SystemTime::now(), broker, outcome });
+            self.fail_batch(failing, why.clone(), view);
         }
         late.iter().map(|batch| batch.reserved).sum()
     }
@@ -334,36 +334,36 @@ impl Ledger {
         PartitionState::of(view, topic, partition, self.min_isr.get(topic).copied())
     }
 
-    /// Of a batch that is certainly not stored.
+    /// Reclaims the sequences of a batch that was definitely not stored.
     pub(super) fn take_back_sequences(&mut self, batch: &Batch) {
         if batch.outcome.history().persisted() == Persisted::No
             && let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition))
         {
-            give_back(queue, batch);
+            reclaim_sequences(queue, batch);
         }
     }
 
-    /// Gives a batch the verdict "failed". Its sequences are given back where that leaves no gap.
+    /// Fails a batch and reclaims its sequences if that leaves no gap.
     pub(super) fn fail(&mut self, batch: &Batch, why: GaveUp, view: &ClusterView) {
         self.take_back_sequences(batch);
-        self.doom(&Doomed::batch(batch), why, view);
+        self.fail_batch(&FailedBatch::batch(batch), why, view);
     }
 
-    fn doom(&mut self, doomed: &Doomed, why: GaveUp, view: &ClusterView) {
-        let Doomed { topic, partition, order, count, outcome } = doomed;
+    fn fail_batch(&mut self, failing: &FailedBatch, why: GaveUp, view: &ClusterView) {
+        let FailedBatch { topic, partition, order, count, outcome } = failing;
         let state = self.state_of(view, topic, *partition);
         let closed = why == GaveUp::Closed;
         let error = ProduceError::new(topic.clone(), *partition, why, outcome.history(), state);
-        if outcome.settle(Verdict::Failed(error)) {
+        if outcome.complete(BatchResult::Failed(error)) {
             let counter = if closed { &mut self.report.given_up } else { &mut self.report.failed };
             *counter += u64::from(*count);
         }
         self.unresolved.remove(order);
     }
 
-    /// Gives everything that has no verdict the verdict "closed".
+    /// Fails all incomplete batches because the producer is closed.
     pub(crate) fn close(&mut self, view: &ClusterView) {
-        let mut left: Vec<Doomed> = Vec::new();
+        let mut left: Vec<FailedBatch> = Vec::new();
         for ((topic, partition), queue) in &mut self.queues {
             for flight in queue.in_flight.drain(..) {
                 let is_sent = flight.outcome.give_up();
@@ -371,19 +371,19 @@ impl Ledger {
                 let outcome = why(Error::Closed);
                 let broker = view.partition(topic, *partition).and_then(|known| known.leader);
                 flight.outcome.note(Attempt { at: SystemTime::now(), broker, outcome });
-                left.push(Doomed::in_flight(topic, *partition, &flight));
+                left.push(FailedBatch::in_flight(topic, *partition, &flight));
             }
             let waiting = queue.again.drain(..).chain(queue.full.drain(..)).chain(queue.open.take());
-            left.extend(waiting.map(|batch| Doomed::batch(&batch)));
+            left.extend(waiting.map(|batch| FailedBatch::batch(&batch)));
         }
-        for doomed in &left {
-            self.doom(doomed, GaveUp::Closed, view);
+        for failing in &left {
+            self.fail_batch(failing, GaveUp::Closed, view);
         }
     }
 }
 
-/// What a verdict needs to know of a batch.
-struct Doomed {
+/// The details needed to fail a batch.
+struct FailedBatch {
     topic: Arc<str>,
     partition: PartitionIndex,
     order: Order,
@@ -391,10 +391,10 @@ struct Doomed {
     outcome: Arc<Outcome>,
 }
 
-impl Doomed {
-    fn batch(batch: &Batch) -> Doomed {
+impl FailedBatch {
+    fn batch(batch: &Batch) -> FailedBatch {
         let Batch { topic, partition, order, outcome, .. } = batch;
-        Doomed {
+        FailedBatch {
             topic: topic.clone(),
             partition: *partition,
             order: *order,
@@ -403,26 +403,32 @@ impl Doomed {
         }
     }
 
-    fn in_flight(topic: &Arc<str>, partition: PartitionIndex, flight: &InFlight) -> Doomed {
+    fn in_flight(topic: &Arc<str>, partition: PartitionIndex, flight: &InFlight) -> FailedBatch {
         let InFlight { order, count, outcome, .. } = flight;
-        Doomed { topic: topic.clone(), partition, order: *order, count: *count, outcome: outcome.clone() }
+        FailedBatch {
+            topic: topic.clone(),
+            partition,
+            order: *order,
+            count: *count,
+            outcome: outcome.clone(),
+        }
     }
 }
 
-/// Puts a batch under way: a stamp if it needs one, and an entry among those in flight.
+/// Marks a batch as in flight and assigns sequences if needed.
 fn begin(queue: &mut Queue, mut batch: Batch, broker: BrokerId, identity: Option<Identity>) -> Batch {
     if batch.stamp.is_none()
         && let Some(identity) = identity
     {
         let (id, epoch) = *queue.identity.get_or_insert(identity);
         batch.stamp = Some(ProducerStamp { id, epoch, sequence: queue.next_sequence });
-        // A batch never holds more records than an i32 counts.
+        // The record count always fits an `i32`.
         queue.next_sequence = queue.next_sequence.plus(batch.count().cast_signed());
     }
     batch.tries += 1;
     batch.tries_there = if batch.tried == Some(broker) { batch.tries_there + 1 } else { 1 };
     batch.tried = Some(broker);
-    batch.outcome.begins();
+    batch.outcome.begin_attempt();
     batch.not_before = None;
     queue.in_flight.push(InFlight {
         order: batch.order,
@@ -433,8 +439,8 @@ fn begin(queue: &mut Queue, mut batch: Batch, broker: BrokerId, identity: Option
     batch
 }
 
-/// Takes a failed batch's sequences back if no later ones were given out.
-pub(super) fn give_back(queue: &mut Queue, batch: &Batch) {
+/// Reclaims a failed batch's sequences if no later ones were assigned.
+pub(super) fn reclaim_sequences(queue: &mut Queue, batch: &Batch) {
     if let Some(stamp) = batch.stamp
         && queue.identity == Some((stamp.id, stamp.epoch))
         && stamp.sequence.plus(batch.count().cast_signed()) == queue.next_sequence
@@ -443,8 +449,8 @@ pub(super) fn give_back(queue: &mut Queue, batch: &Batch) {
     }
 }
 
-/// Begins sequences anew, once nothing is under way: the next epoch of the same id, as the protocol lets an idempotent producer choose
-/// by itself (Kafka semantics 9.5).
+/// Restarts the sequences in the next epoch once nothing is in flight. An idempotent producer may bump its
+/// epoch locally (KIP-360).
 fn raise_epoch(queue: &mut Queue, identity: &mut Option<Identity>) {
     if !queue.raise_epoch || !queue.in_flight.is_empty() {
         return;
@@ -454,7 +460,7 @@ fn raise_epoch(queue: &mut Queue, identity: &mut Option<Identity>) {
         *identity =
             identity.and_then(|(id, epoch)| epoch.0.checked_add(1).map(|next| (id, ProducerEpoch(next))));
         if let Some((id, epoch)) = identity {
-            tracing::info!("producer {id}: sequences begin anew under epoch {epoch}");
+            tracing::info!("producer {id}: resetting sequences in epoch {epoch}");
         }
     }
     queue.identity = *identity;
@@ -463,7 +469,7 @@ fn raise_epoch(queue: &mut Queue, identity: &mut Option<Identity>) {
     queue.again.iter_mut().for_each(|batch| batch.stamp = None);
 }
 
-/// Which batch of a queue may be sent now; notes in the plan when to look again.
+/// Returns the queue's ready batch, if any, and updates the plan's wake-up time.
 fn next_of(
     queue: &Queue,
     rules: &Rules,
@@ -485,10 +491,10 @@ fn next_of(
         if !queue.in_flight.is_empty() {
             return None;
         }
-        // The pause is for the broker that refused: a new leader is asked at once.
-        let is_led_anew = leader.is_some() && leader != first.tried;
+        // Skip the backoff if the leader has changed.
+        let leader_changed = leader.is_some() && leader != first.tried;
         return match first.not_before {
-            Some(moment) if moment > now && !is_led_anew => {
+            Some(moment) if moment > now && !leader_changed => {
                 wake(moment);
                 None
             }
@@ -534,13 +540,13 @@ impl Queue {
         }
     }
 
-    /// Takes no more records into this batch.
-    fn is_full(&mut self, batch: Batch) {
+    /// Closes a batch to further records.
+    fn close_batch(&mut self, batch: Batch) {
         self.usual_size = batch.size();
         self.full.push_back(batch);
     }
 
-    /// When the oldest batch under way that has no verdict was made.
+    /// The creation time of the oldest incomplete batch in flight.
     fn unsettled_since(&self) -> Option<Instant> {
         let unsettled = self.in_flight.iter().filter(|flight| !flight.outcome.is_settled());
         unsettled.map(|flight| flight.created).min()

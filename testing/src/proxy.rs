@@ -1,4 +1,4 @@
-//! The door in front of a broker: clients connect here, and each of their calls is done, lost, refused or delayed as the script has it.
+//! A proxy in front of each broker that forwards, drops, rejects or delays client requests as scripted.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,34 +18,34 @@ use tokio::sync::mpsc;
 use crate::refusal;
 use crate::script::{Script, Then};
 
-/// Calls of one connection that wait for their answers.
-const MOST_WAITING: usize = 256;
+/// The maximum number of in-flight requests per connection.
+const MAX_IN_FLIGHT: usize = 256;
 
-/// Where the broker behind a door listens now; `None` while it does not run.
-pub(crate) type Inside = Arc<Mutex<Option<SocketAddr>>>;
+/// The broker's current address, or `None` while it is stopped.
+pub(crate) type Upstream = Arc<Mutex<Option<SocketAddr>>>;
 
-/// A door that is bound and not open yet: clients wait. It stays where it is while its broker comes and goes.
+/// A bound proxy that is not serving yet. Its address is stable across broker restarts.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct Proxy {
     broker: i32,
     listener: std::net::TcpListener,
     address: SocketAddr,
-    inside: Inside,
+    upstream: Upstream,
 }
 
-/// What is expected next on a connection, in the order of the calls.
+/// The next response on a connection, in request order.
 enum Expected {
-    /// The broker's answer.
+    /// A response from the broker.
     Answer(Option<Then>),
-    /// An answer of the script's own.
+    /// A scripted response.
     Own(Bytes),
 }
 
-impl Door {
-    pub(crate) fn bind(broker: i32) -> io::Result<Door> {
+impl Proxy {
+    pub(crate) fn bind(broker: i32) -> io::Result<Proxy> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
-        Ok(Door { broker, listener, address, inside: Inside::default() })
+        Ok(Proxy { broker, listener, address, upstream: Upstream::default() })
     }
 
     /// Where clients connect.
@@ -53,30 +53,30 @@ impl Door {
         self.address
     }
 
-    /// Where to tell what is behind it.
-    pub(crate) fn inside(&self) -> Inside {
-        Arc::clone(&self.inside)
+    /// Returns the handle for updating the broker's address.
+    pub(crate) fn upstream(&self) -> Upstream {
+        Arc::clone(&self.upstream)
     }
 
-    /// Lets clients through until the stop.
+    /// Accepts connections until shutdown.
     pub(crate) async fn open(self, script: Arc<Script>, stop: Shutdown) {
-        let Door { broker, listener, inside, .. } = self;
+        let Proxy { broker, listener, upstream, .. } = self;
         let listener = match Listener::from_std(listener) {
             Ok(listener) => listener,
-            Err(error) => return tracing::error!("the door of broker {broker} cannot be used: {error}"),
+            Err(error) => return tracing::error!("the proxy of broker {broker} failed: {error}"),
         };
         loop {
             let (client, _) = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = stop.wait() => return,
             };
-            // Nobody at home: the client finds its connection closed.
-            let Some(inside) = *inside.lock() else { continue };
+            // The broker is stopped, so close the connection.
+            let Some(upstream) = *upstream.lock() else { continue };
             let (script, stop) = (Arc::clone(&script), stop.clone());
             tokio::spawn(async move {
                 tokio::select! {
-                    // However it ends, both sides are closed with it, which is what there is to tell.
-                    _ = serve(client, broker, inside, &script) => {}
+                    // Any error closes both connections, which is how the peers learn of it.
+                    _ = serve(client, broker, upstream, &script) => {}
                     () = stop.wait() => {}
                 }
             });
@@ -84,20 +84,20 @@ impl Door {
     }
 }
 
-async fn serve(client: TcpStream, broker: i32, inside: SocketAddr, script: &Script) -> io::Result<()> {
-    let server = TcpStream::connect(inside).await?;
+async fn serve(client: TcpStream, broker: i32, upstream: SocketAddr, script: &Script) -> io::Result<()> {
+    let server = TcpStream::connect(upstream).await?;
     server.set_nodelay(true)?;
     let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
-    let (expected, queue) = mpsc::channel(MOST_WAITING);
+    let (expected, queue) = mpsc::channel(MAX_IN_FLIGHT);
     tokio::try_join!(
-        ask(from_client, to_server, expected, broker, script),
+        forward_requests(from_client, to_server, expected, broker, script),
         answer(from_server, to_client, queue)
     )?;
     Ok(())
 }
 
-/// Carries calls in.
-async fn ask(
+/// Forwards requests to the broker.
+async fn forward_requests(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     expected: mpsc::Sender<Expected>,
@@ -107,21 +107,21 @@ async fn ask(
     let lost = || io::Error::from(io::ErrorKind::ConnectionAborted);
     loop {
         let frame = read_frame(&mut from).await?;
-        // What cannot be read is the broker's to judge.
+        // Malformed requests are left for the broker to reject.
         let request = RequestFrame::parse(frame.clone()).ok();
         let then = request.as_ref().and_then(|request| script.decide(request.key, broker));
         match (then, &request) {
             (Some(Then::LoseRequest), _) => return Err(lost()),
             (Some(Then::Refuse(error)), Some(request)) => {
                 let own = refusal::refuse(request, error).map_err(io::Error::other)?.ok_or_else(lost)?;
-                if wants_answer(request) {
+                if expects_response(request) {
                     expected.send(Expected::Own(own.to_bytes())).await.map_err(|_| lost())?;
                 }
                 continue;
             }
             _ => {}
         }
-        if request.as_ref().is_none_or(wants_answer) {
+        if request.as_ref().is_none_or(expects_response) {
             expected.send(Expected::Answer(then)).await.map_err(|_| lost())?;
         }
         to.write_u32(u32::try_from(frame.len()).map_err(io::Error::other)?).await?;
@@ -129,12 +129,12 @@ async fn ask(
     }
 }
 
-/// A write with acks=0 is never answered.
-fn wants_answer(request: &RequestFrame) -> bool {
+/// Whether a response is expected. Produce with acks=0 has none.
+fn expects_response(request: &RequestFrame) -> bool {
     request.key != ApiKey::Produce || request.decode::<ProduceRequest>().is_ok_and(|write| write.acks != 0)
 }
 
-/// Carries answers out, in the order of the calls.
+/// Forwards responses in request order.
 async fn answer(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
@@ -143,7 +143,7 @@ async fn answer(
     loop {
         let mut probe = [0];
         let expected = tokio::select! {
-            // What is expected is known before it can come.
+            // A request is registered before its response can arrive.
             biased;
             expected = queue.recv() => expected,
             idle = from.peek(&mut probe) => match idle? {
@@ -169,7 +169,7 @@ async fn answer(
     }
 }
 
-/// The bytes behind the four that tell their number. A frame belongs to a test: its length is believed.
+/// Reads a length-prefixed frame. The length is trusted, because only tests connect.
 async fn read_frame(from: &mut OwnedReadHalf) -> io::Result<Bytes> {
     let length = from.read_u32().await?;
     let mut frame = vec![0; length as usize];

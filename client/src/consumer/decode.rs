@@ -1,4 +1,4 @@
-//! From the bytes of an answer to records: batches one by one, only what the isolation level shows, only from the position on.
+//! Decodes fetched batches, skipping records before the position and those hidden by the isolation level.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, Header, Records, split_batches};
 use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMs};
 
-use super::positions::Place;
+use super::positions::PartitionKey;
 use crate::error::Error;
 
 /// A record that was read.
@@ -19,29 +19,29 @@ pub struct ConsumerRecord {
     pub partition: PartitionIndex,
     /// The offset.
     pub offset: Offset,
-    /// The timestamp, the producer's or the broker's as the topic is configured.
+    /// The create time or log append time, depending on the topic's configuration.
     pub timestamp: WallMs,
     /// Epoch of the leader that appended it.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The key.
     pub key: Option<Bytes>,
-    /// The value; none is a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
     /// Headers in order.
     pub headers: Vec<Header>,
 }
 
-/// A transaction that was aborted: its records from this offset on are not shown.
+/// An aborted transaction and its first offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Aborted {
     pub(super) producer: ProducerId,
     pub(super) first: Offset,
 }
 
-/// The records of one answer for one partition.
+/// The records of one partition in a fetch response.
 #[derive(Debug)]
 pub(super) struct Fetched {
-    pub(super) place: Place,
+    pub(super) place: PartitionKey,
     pub(super) generation: u64,
     batches: VecDeque<Bytes>,
     from: Offset,
@@ -50,32 +50,32 @@ pub(super) struct Fetched {
     aborted: VecDeque<Aborted>,
     aborting: BTreeSet<ProducerId>,
     current: Option<(Records, BatchHeader)>,
-    /// The offset behind a damaged batch that was told.
+    /// The offset after a corrupt batch that has been reported.
     skipped: Option<Offset>,
 }
 
-/// Where an answer ends: what to fetch next, and the epoch of the last batch.
+/// The next fetch offset and the epoch of the last batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reach {
     pub(super) next: Offset,
     pub(super) epoch: Option<LeaderEpoch>,
 }
 
-/// A step of the walk.
+/// The result of advancing through the fetched data.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// A record, and the offset behind it.
+    /// A record and the next offset.
     Record(ConsumerRecord, Offset),
-    /// A batch was walked to its end: the next offset.
+    /// The end of a batch, with the next offset.
     Passed(Offset),
     /// Nothing is left.
     End,
 }
 
 impl Fetched {
-    /// Cuts the bytes into batches; none if there is not one whole batch.
+    /// Splits the bytes into batches. Yields `None` if there is no complete batch.
     pub(super) fn new(
-        place: Place,
+        place: PartitionKey,
         generation: u64,
         bytes: Bytes,
         from: Offset,
@@ -88,7 +88,7 @@ impl Fetched {
         for batch in split_batches(bytes) {
             let batch = batch.map_err(|error| damaged(error.to_string()))?;
             let header = BatchHeader::parse(&batch).map_err(|error| damaged(error.to_string()))?;
-            // A log may give a batch that ends before the position where the one after it was compacted away.
+            // After compaction, a broker may return a batch that ends before the position.
             if header.last_offset() < from {
                 continue;
             }
@@ -113,7 +113,7 @@ impl Fetched {
         }))
     }
 
-    /// The next record, or the end of a batch. After an error it goes on behind the damaged batch.
+    /// Returns the next record or batch boundary. After an error, reading continues with the next batch.
     pub(super) fn step(&mut self) -> Result<Step, Error> {
         if let Some(next) = self.skipped.take() {
             return Ok(Step::Passed(next));
@@ -157,7 +157,7 @@ impl Fetched {
         }
     }
 
-    /// Checks a batch and begins to read it; no records if it is hidden.
+    /// Verifies and opens a batch. A hidden batch yields no records.
     fn open(&mut self, batch: &Bytes) -> Result<(BatchHeader, Option<Records>), Error> {
         let header =
             BatchHeader::parse(batch).map_err(|error| damaged(&self.place, self.from, error.to_string()))?;
@@ -172,7 +172,7 @@ impl Fetched {
         Ok((header, Some(records)))
     }
 
-    /// Control batches are never shown; batches of aborted transactions not to `read_committed`.
+    /// Control batches are always hidden, and aborted batches are hidden under `read_committed`.
     fn is_hidden(&mut self, header: &BatchHeader, batch: &Bytes) -> bool {
         while let Some(transaction) =
             self.aborted.pop_front_if(|transaction| transaction.first <= header.last_offset())
@@ -196,7 +196,7 @@ fn is_abort_marker(batch: &Bytes) -> bool {
     first.and_then(|record| record.key).is_some_and(|key| key.get(2..4) == Some(&[0, 0]))
 }
 
-fn damaged(place: &Place, offset: Offset, reason: String) -> Error {
+fn damaged(place: &PartitionKey, offset: Offset, reason: String) -> Error {
     Error::Corrupt { topic: place.0.to_string(), partition: place.1.0, offset: offset.0, reason }
 }
 
@@ -207,7 +207,7 @@ mod tests {
 
     use super::*;
 
-    /// A batch as a leader gives it.
+    /// Builds a batch as a leader would return it.
     fn batch(base: i64, epoch: i32, values: &[&str]) -> BytesMut {
         let mut builder = BatchBuilder::new();
         values.iter().for_each(|value| builder.push(1, None, Some(value.as_bytes()), &[]));
@@ -218,11 +218,11 @@ mod tests {
         bytes
     }
 
-    fn place() -> Place {
+    fn place() -> PartitionKey {
         (Arc::from("t"), PartitionIndex(0))
     }
 
-    fn walk(bytes: Bytes, from: i64) -> (Vec<(i64, String)>, Option<Reach>) {
+    fn decode(bytes: Bytes, from: i64) -> (Vec<(i64, String)>, Option<Reach>) {
         let fetched = Fetched::new(place(), 1, bytes, Offset(from), Vec::new(), true).expect("batches");
         let Some((mut fetched, reach)) = fetched else { return (Vec::new(), None) };
         let mut seen = Vec::new();
@@ -243,24 +243,24 @@ mod tests {
     fn only_records_from_the_position_on() {
         let mut bytes = batch(10, 2, &["a", "b", "c"]);
         bytes.extend_from_slice(&batch(13, 3, &["d"]));
-        let (seen, reach) = walk(bytes.freeze(), 11);
+        let (seen, reach) = decode(bytes.freeze(), 11);
         assert_eq!(seen, [(11, "b".to_owned()), (12, "c".to_owned()), (13, "d".to_owned())]);
         assert_eq!(reach, Some(Reach { next: Offset(14), epoch: Some(LeaderEpoch(3)) }));
     }
 
     #[test]
-    fn a_part_of_a_batch_at_the_end_waits_for_the_next_answer() {
+    fn a_trailing_partial_batch_is_refetched() {
         let mut bytes = batch(0, 0, &["a"]);
         let second = batch(1, 0, &["b"]);
         bytes.extend_from_slice(&second[..second.len() - 1]);
-        let (seen, reach) = walk(bytes.freeze(), 0);
+        let (seen, reach) = decode(bytes.freeze(), 0);
         assert_eq!(seen.len(), 1);
         assert_eq!(reach.map(|reach| reach.next), Some(Offset(1)));
-        assert_eq!(walk(second.freeze().slice(..20), 1).1, None);
+        assert_eq!(decode(second.freeze().slice(..20), 1).1, None);
     }
 
     #[test]
-    fn damage_is_told_with_its_place() {
+    fn corruption_is_reported_with_its_offset() {
         let mut bytes = batch(7, 0, &["abc"]);
         let last = bytes.len() - 2;
         bytes[last] ^= 1;

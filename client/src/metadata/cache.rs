@@ -1,4 +1,4 @@
-//! Keeps the picture of the cluster fresh: after an error, on demand, and when it has grown old.
+//! The metadata cache. It refreshes after errors, on demand and every `metadata.max.age.ms`.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,92 +17,93 @@ use crate::config::{Address, ClientConfig};
 use crate::connection::{Connection, Lane, Pool};
 use crate::error::{BrokerError, Error};
 
-/// How long one broker may take to answer while others could be asked: a paused process takes connections, but never answers.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long to wait for one broker before trying another. A paused broker accepts connections but never
+/// responds.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What is known, and how the last try to know more went.
+/// The cached metadata and the result of the last refresh.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Known {
-    /// The newest picture.
+pub(crate) struct CacheState {
+    /// The latest metadata.
     pub(crate) view: Arc<ClusterView>,
-    /// Tries so far.
+    /// The number of refresh attempts.
     pub(crate) tries: u64,
-    /// Why the last try failed, if it did.
+    /// The error of the last refresh, if it failed.
     pub(crate) error: Option<Error>,
 }
 
-/// Why a topic is asked for.
+/// How a topic is used, which determines auto-creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Interest {
-    /// Somebody wants to know about it; it is never created for that.
-    Look,
-    /// Somebody reads it; it is created if it was not there when he began (`allow.auto.create.topics`).
+    /// A lookup, which never creates the topic.
+    Lookup,
+    /// A consumer, which creates the topic only if it is missing at first (`allow.auto.create.topics`).
     Read,
-    /// Somebody writes to it: it is created whenever it is not there.
+    /// A producer, which creates the topic whenever it is missing.
     Write,
 }
 
 /// The handle shared by everything that reads metadata.
-pub(crate) struct Keeper {
+pub(crate) struct MetadataCache {
     config: Arc<ClientConfig>,
     pool: Arc<Pool>,
-    /// The topics to ask for; true: to be created if it does not exist.
+    /// The tracked topics, and whether to auto-create each.
     topics: Mutex<BTreeMap<String, bool>>,
     wanted: Notify,
-    known: watch::Sender<Known>,
+    known: watch::Sender<CacheState>,
 }
 
-impl Keeper {
-    pub(crate) fn new(config: Arc<ClientConfig>, pool: Arc<Pool>) -> Arc<Keeper> {
-        Arc::new(Keeper {
+impl MetadataCache {
+    pub(crate) fn new(config: Arc<ClientConfig>, pool: Arc<Pool>) -> Arc<MetadataCache> {
+        Arc::new(MetadataCache {
             config,
             pool,
             topics: Mutex::default(),
             wanted: Notify::new(),
-            known: watch::Sender::new(Known::default()),
+            known: watch::Sender::new(CacheState::default()),
         })
     }
 
-    /// The newest picture.
+    /// The latest metadata.
     pub(crate) fn view(&self) -> Arc<ClusterView> {
         self.known.borrow().view.clone()
     }
 
-    /// Hears of every new picture and every failed try.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Known> {
+    /// Subscribes to metadata updates and failed refreshes.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<CacheState> {
         self.known.subscribe()
     }
 
-    /// Asks for a fresh picture soon (no more often than the backoff allows).
+    /// Requests a refresh, subject to the retry backoff.
     pub(crate) fn refresh(&self) {
         self.wanted.notify_one();
     }
 
-    /// From now on this topic is asked for.
-    pub(crate) fn want(&self, topic: &str, interest: Interest) {
+    /// Includes a topic in future refreshes.
+    pub(crate) fn track(&self, topic: &str, interest: Interest) {
         let mut topics = self.topics();
         match topics.get_mut(topic) {
             Some(create) => *create |= interest == Interest::Write,
             None => {
-                topics.insert(topic.to_owned(), interest != Interest::Look);
+                topics.insert(topic.to_owned(), interest != Interest::Lookup);
                 drop(topics);
                 self.refresh();
             }
         }
     }
 
-    /// These topics are gone: asking for them could create them anew.
+    /// Stops tracking deleted topics, so that a refresh does not recreate them.
     pub(crate) fn forget<'a>(&self, gone: impl IntoIterator<Item = &'a str>) {
         let mut topics = self.topics();
         for topic in gone {
             topics.remove(topic);
         }
         drop(topics);
-        self.known.send_modify(|known| self.keep_wanted(Arc::make_mut(&mut known.view)));
+        self.known.send_modify(|known| self.evict_untracked(Arc::make_mut(&mut known.view)));
     }
 
-    /// What nobody asks for any more would stay as it was for ever, and a topic made anew has another id.
-    fn keep_wanted(&self, view: &mut ClusterView) {
+    /// Evicts untracked topics. They would never be refreshed, and a recreated topic has a different id.
+    fn evict_untracked(&self, view: &mut ClusterView) {
         let wanted = self.topics();
         view.topics.retain(|name, _| wanted.contains_key(name));
     }
@@ -111,7 +112,7 @@ impl Keeper {
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes leaders named in an answer.
+    /// Applies leader hints from a response.
     pub(crate) fn hint(&self, hints: &[LeaderHint]) {
         self.known.send_if_modified(|known| match known.view.hinted(hints) {
             Some(view) => {
@@ -122,7 +123,7 @@ impl Keeper {
         });
     }
 
-    /// Waits until `found` finds in the picture what it looks for, asking for fresh ones as long as it does not and may still do.
+    /// Refreshes the metadata until `found` succeeds, fails permanently or times out.
     pub(crate) async fn find<T>(
         &self,
         what: impl Fn() -> String,
@@ -155,8 +156,8 @@ impl Keeper {
         }
     }
 
-    /// The task: runs until the client is closed.
-    pub(crate) async fn keep(self: Arc<Keeper>, stop: CancellationToken) {
+    /// Runs the refresh loop until the client is closed.
+    pub(crate) async fn run(self: Arc<MetadataCache>, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => {}
             () = self.keep_for_ever() => {}
@@ -177,15 +178,15 @@ impl Keeper {
                 match result {
                     Ok(newer) => {
                         let mut view = known.view.updated_by(newer);
-                        // One may have been deleted while the question was under way.
-                        self.keep_wanted(&mut view);
+                        // A topic may have been deleted while the request was in flight.
+                        self.evict_untracked(&mut view);
                         known.view = Arc::new(view);
                         known.error = None;
                     }
                     Err(error) => {
                         tracing::debug!("metadata: {error}");
                         known.error = Some(error);
-                        // Whatever was asked for is still wanted.
+                        // Retry the failed refresh.
                         self.refresh();
                     }
                 }
@@ -196,8 +197,8 @@ impl Keeper {
 
     async fn ask(&self) -> Result<ClusterView, Error> {
         let topics: Vec<String> = self.topics().keys().cloned().collect();
-        let answer = self.metadata(Some(topics), false).await?;
-        let view = ClusterView::from_wire(&answer);
+        let response = self.metadata(Some(topics), false).await?;
+        let view = ClusterView::from_wire(&response);
         let missing = |name: &String| {
             view.topics.get(name).is_some_and(|it| it.error == Some(ErrorCode::UnknownTopicOrPartition))
         };
@@ -206,7 +207,7 @@ impl Keeper {
             if *create && missing(name) {
                 to_create.push(name.clone());
             } else if view.topic(name).is_some() {
-                // Whoever deletes it from now on wants it to be gone.
+                // The topic exists, so do not recreate it if it is deleted later.
                 *create = false;
             }
         }
@@ -217,7 +218,7 @@ impl Keeper {
         Ok(view.updated_by(ClusterView::from_wire(&created)))
     }
 
-    /// One Metadata request to whichever broker answers; `None` asks for all topics.
+    /// Sends a Metadata request to any available broker. `None` requests all topics.
     pub(crate) async fn metadata(
         &self,
         topics: Option<Vec<String>>,
@@ -232,19 +233,20 @@ impl Keeper {
         let request =
             MetadataRequest { topics, allow_auto_topic_creation: create, ..MetadataRequest::default() };
         let connection = self.any().await?;
-        let answer = connection.call(&request, self.config.request_timeout.min(PATIENCE)).await?;
-        BrokerError::check(answer.error_code, None).map_err(|error| Error::broker("metadata", error))?;
-        Ok(answer)
+        let response = connection.call(&request, self.config.request_timeout.min(ATTEMPT_TIMEOUT)).await?;
+        BrokerError::check(response.error_code, None).map_err(|error| Error::broker("metadata", error))?;
+        Ok(response)
     }
 
-    /// A connection to any broker: to a known one, else to a bootstrap server, and among either to one that is connected already.
+    /// Connects to any broker. Known brokers are preferred to bootstrap servers, and open connections to new
+    /// ones.
     pub(crate) async fn any(&self) -> Result<Arc<Connection>, Error> {
         let view = self.view();
         let (connected, others): (Vec<&Broker>, Vec<&Broker>) =
             view.brokers.values().partition(|broker| self.pool.has_broker(broker.id));
         let mut attempts = Vec::new();
         for broker in shuffled(connected).into_iter().chain(shuffled(others)) {
-            match patiently(self.pool.broker(broker.id, &broker.address, Lane::Control)).await {
+            match with_attempt_timeout(self.pool.broker(broker.id, &broker.address, Lane::Control)).await {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((broker.address.clone(), reason)),
             }
@@ -252,7 +254,7 @@ impl Keeper {
         let (connected, others): (Vec<&Address>, Vec<&Address>) =
             self.config.bootstrap_servers.iter().partition(|address| self.pool.has_bootstrap(address));
         for address in connected.into_iter().chain(others) {
-            match patiently(self.pool.bootstrap(address)).await {
+            match with_attempt_timeout(self.pool.bootstrap(address)).await {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((address.clone(), reason)),
             }
@@ -261,8 +263,8 @@ impl Keeper {
     }
 }
 
-/// Whether patience cannot help, as the Java client has it: no topic can have this name, or a fresh answer says that this client may not
-/// see it. All other trouble with a topic may pass.
+/// Whether a topic error is permanent. As in the Java client, only an invalid name or a fresh authorization
+/// failure is.
 fn is_final(why: &Error, is_fresh: bool) -> bool {
     match why.kafka_code() {
         Some(ErrorCode::InvalidTopicException) => true,
@@ -271,15 +273,15 @@ fn is_final(why: &Error, is_fresh: bool) -> bool {
     }
 }
 
-/// Waits no longer for one broker than another may be asked instead; the error is the reason alone.
-async fn patiently(
+/// Applies the per-broker timeout and reduces the error to its reason.
+async fn with_attempt_timeout(
     connecting: impl Future<Output = Result<Arc<Connection>, Error>>,
 ) -> Result<Arc<Connection>, String> {
-    match tokio::time::timeout(PATIENCE, connecting).await {
+    match tokio::time::timeout(ATTEMPT_TIMEOUT, connecting).await {
         Ok(Ok(connection)) => Ok(connection),
         Ok(Err(Error::Unreachable { mut attempts })) if attempts.len() == 1 => Err(attempts.remove(0).1),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} ms", PATIENCE.as_millis())),
+        Err(_) => Err(format!("no answer within {} ms", ATTEMPT_TIMEOUT.as_millis())),
     }
 }
 

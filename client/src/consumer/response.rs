@@ -1,4 +1,4 @@
-//! What the answer to a fetch means for each partition.
+//! Applies fetch responses to the consumer's positions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,26 +8,26 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, 
 use minikafka_wire::fetch::{FetchResponse, PartitionResponse};
 use tokio::time::Instant;
 
-use super::handler::{Handed, ResponseHandler};
-use super::positions::{Place, Position};
-use super::walk::{Aborted, Fetched};
+use super::decode::{Aborted, Fetched};
+use super::handler::{FetchEvent, ResponseHandler};
+use super::positions::{PartitionKey, Position};
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
 use crate::metadata::{LeaderHint, broker_from_wire, node};
 
-/// One partition in a request, as it was when it was asked for.
+/// The state of a partition when its fetch was sent.
 #[derive(Debug, Clone)]
-pub(super) struct Wanted {
-    pub(super) place: Place,
+pub(super) struct FetchTarget {
+    pub(super) place: PartitionKey,
     pub(super) generation: u64,
     pub(super) request: u64,
     pub(super) at: Offset,
     pub(super) leader_epoch: Option<LeaderEpoch>,
     pub(super) topic_id: Option<TopicId>,
-    /// A replica that is not the leader was asked.
+    /// Whether the fetch went to a follower.
     pub(super) near: bool,
 }
 
-/// One partition of an answer.
+/// One partition of a fetch response.
 #[derive(Debug)]
 struct Part {
     error: Option<BrokerError>,
@@ -39,11 +39,11 @@ struct Part {
     bytes: Bytes,
 }
 
-/// An answer, by partition.
+/// A fetch response, indexed by partition.
 #[derive(Debug)]
-pub(super) struct Answered {
+pub(super) struct FetchResult {
     error: Option<BrokerError>,
-    parts: BTreeMap<Place, Part>,
+    parts: BTreeMap<PartitionKey, Part>,
     hints: Vec<LeaderHint>,
 }
 
@@ -52,33 +52,33 @@ fn offset(number: i64) -> Option<Offset> {
 }
 
 impl Part {
-    fn from_wire(answer: PartitionResponse) -> Part {
-        let aborted = answer.aborted_transactions.unwrap_or_default();
+    fn from_wire(response: PartitionResponse) -> Part {
+        let aborted = response.aborted_transactions.unwrap_or_default();
         let aborted = aborted.into_iter().map(|transaction| Aborted {
             producer: ProducerId(transaction.producer_id),
             first: Offset(transaction.first_offset),
         });
         Part {
-            error: BrokerError::from_wire(answer.error_code, None),
-            high_watermark: offset(answer.high_watermark),
-            last_stable: offset(answer.last_stable_offset),
-            log_start: offset(answer.log_start_offset),
+            error: BrokerError::from_wire(response.error_code, None),
+            high_watermark: offset(response.high_watermark),
+            last_stable: offset(response.last_stable_offset),
+            log_start: offset(response.log_start_offset),
             aborted: aborted.collect(),
-            near: node(answer.preferred_read_replica),
-            bytes: answer.records.into_bytes(),
+            near: node(response.preferred_read_replica),
+            bytes: response.records.into_bytes(),
         }
     }
 }
 
-impl Answered {
-    pub(super) fn from_wire(answer: FetchResponse, wanted: &[Wanted]) -> Answered {
-        let brokers: Vec<_> = answer
+impl FetchResult {
+    pub(super) fn from_wire(response: FetchResponse, wanted: &[FetchTarget]) -> FetchResult {
+        let brokers: Vec<_> = response
             .node_endpoints
             .iter()
             .filter_map(|node| broker_from_wire(node.node_id, &node.host, node.port, node.rack.as_deref()))
             .collect();
         let (mut parts, mut hints) = (BTreeMap::new(), Vec::new());
-        for topic in answer.responses {
+        for topic in response.responses {
             let by_id = wanted.iter().find(|wanted| wanted.topic_id == Some(TopicId(topic.topic_id)));
             let name: Arc<str> =
                 by_id.map_or_else(|| topic.topic.as_str().into(), |wanted| wanted.place.0.clone());
@@ -99,30 +99,30 @@ impl Answered {
                 parts.insert((name.clone(), index), Part::from_wire(partition));
             }
         }
-        Answered { error: BrokerError::from_wire(answer.error_code, None), parts, hints }
+        FetchResult { error: BrokerError::from_wire(response.error_code, None), parts, hints }
     }
 }
 
 impl ResponseHandler {
-    /// Takes the end of a fetch; what the application is handed.
+    /// Handles a completed fetch and returns the items for the application.
     pub(super) fn fetched(
         &mut self,
         broker: BrokerId,
-        wanted: Vec<Wanted>,
-        answer: Result<Answered, Error>,
-    ) -> Vec<Handed> {
+        wanted: Vec<FetchTarget>,
+        response: Result<FetchResult, Error>,
+    ) -> Vec<FetchEvent> {
         let now = Instant::now();
         let pause = now + self.backoff.pause(0);
         let positions = self.positions.clone();
         let mut table = positions.table();
-        let mut answered = match answer {
-            Ok(Answered { error: None, parts, hints }) => {
-                self.shared.keeper.hint(&hints);
+        let mut answered = match response {
+            Ok(FetchResult { error: None, parts, hints }) => {
+                self.shared.metadata_cache.hint(&hints);
                 parts
             }
             other => {
                 let error = match other {
-                    Ok(Answered { error: Some(error), .. }) => {
+                    Ok(FetchResult { error: Some(error), .. }) => {
                         Error::broker(format!("fetching from {broker}"), error)
                     }
                     Ok(_) => return Vec::new(),
@@ -136,32 +136,32 @@ impl ResponseHandler {
                         position.not_before = Some(pause);
                     }
                 }
-                self.shared.keeper.refresh();
-                let told = !error.is_retriable();
-                return if told { vec![Handed::Trouble(error)] } else { Vec::new() };
+                self.shared.metadata_cache.refresh();
+                let reported = !error.is_retriable();
+                return if reported { vec![FetchEvent::Error(error)] } else { Vec::new() };
             }
         };
-        let mut handed = Vec::new();
+        let mut events = Vec::new();
         for wanted in wanted {
             let part = answered.remove(&wanted.place);
             let answered = table.answered(&wanted.place, wanted.generation, wanted.request);
             let Some(position) = answered else { continue };
             match part {
-                Some(part) => handed.extend(self.take_part(&wanted, position, part, pause)),
-                // It did not fit into the answer.
+                Some(part) => events.extend(self.take_part(&wanted, position, part, pause)),
+                // The partition did not fit into the response.
                 None => position.not_before = Some(pause),
             }
         }
-        handed
+        events
     }
 
     fn take_part(
         &self,
-        wanted: &Wanted,
+        wanted: &FetchTarget,
         position: &mut Position,
         part: Part,
         pause: Instant,
-    ) -> Option<Handed> {
+    ) -> Option<FetchEvent> {
         let Part { error, high_watermark, last_stable, log_start, aborted, near, bytes } = part;
         if let Some(error) = error {
             return self.take_error(wanted, position, error, log_start, pause);
@@ -181,27 +181,27 @@ impl ResponseHandler {
                 position.fetch_at = reach.next;
                 position.fetch_epoch = reach.epoch;
                 position.buffered += 1;
-                Some(Handed::Records(Box::new(fetched)))
+                Some(FetchEvent::Records(Box::new(fetched)))
             }
             Ok(None) => None,
             Err(error) => {
                 position.not_before = Some(pause);
-                Some(Handed::Trouble(error))
+                Some(FetchEvent::Error(error))
             }
         }
     }
 
     fn take_error(
         &self,
-        wanted: &Wanted,
+        wanted: &FetchTarget,
         position: &mut Position,
         error: BrokerError,
         log_start: Option<Offset>,
         pause: Instant,
-    ) -> Option<Handed> {
+    ) -> Option<FetchEvent> {
         position.near = None;
         if wanted.near && error.code == ErrorCode::OffsetOutOfRange {
-            // A replica may be behind: only the leader knows what exists (KIP-392).
+            // A follower may lag, so only the leader can declare an offset out of range (KIP-392).
             return None;
         }
         position.not_before = Some(pause);
@@ -210,16 +210,16 @@ impl ResponseHandler {
             return match self.reset() {
                 Some(start) => {
                     tracing::info!(
-                        "{topic}-{partition}: offset {} is out of range, going on at {start:?}",
+                        "{topic}-{partition}: offset {} is out of range, resetting to {start:?}",
                         wanted.at
                     );
                     position.start = Some(start);
                     None
                 }
                 None => {
-                    // It stands still until the application says where to go.
+                    // Stop fetching until the application seeks.
                     position.lost = true;
-                    Some(Handed::Trouble(Error::OffsetOutOfRange {
+                    Some(FetchEvent::Error(Error::OffsetOutOfRange {
                         topic,
                         partition,
                         offset: wanted.at.0,
@@ -229,12 +229,12 @@ impl ResponseHandler {
             };
         }
         if refreshes_metadata(error.code) || error.code == ErrorCode::UnknownLeaderEpoch {
-            self.shared.keeper.refresh();
+            self.shared.metadata_cache.refresh();
         }
         if is_retriable(error.code) {
             tracing::debug!("{topic}-{partition}: {error}");
             return None;
         }
-        Some(Handed::Trouble(Error::broker(format!("partition {topic}-{partition}"), error)))
+        Some(FetchEvent::Error(Error::broker(format!("partition {topic}-{partition}"), error)))
     }
 }

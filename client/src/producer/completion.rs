@@ -1,111 +1,111 @@
-//! What an answer means: delivered, try again (when, and with which sequences), or give up.
+//! Handles produce results: completes, retries or fails each batch.
 
 use std::time::{Duration, SystemTime};
 
 use minikafka_model::{BrokerId, ErrorCode, Offset, WallMs};
 use tokio::time::Instant;
 
+use super::accumulator::{Accumulator, Queue, reclaim_sequences};
 use super::batch::Batch;
-use super::delivery::Verdict;
+use super::delivery::BatchResult;
 use super::failure::{Attempt, AttemptOutcome, GaveUp};
-use super::ledger::{Ledger, Queue, give_back};
 use crate::config::Acks;
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
 use crate::metadata::ClusterView;
 
-/// After an election the pause is shorter by this.
+/// The backoff is divided by this after a leader change.
 const ELECTION_PART: u32 = 8;
 
-/// What a broker (or the lack of one) said about one batch.
+/// The result of sending one batch.
 #[derive(Debug, Clone)]
-pub(crate) enum Told {
-    /// It is stored.
+pub(crate) enum BatchResponse {
+    /// The batch was stored.
     Stored {
         /// Offset of its first record, unless acks=0.
         base: Option<Offset>,
-        /// The broker's stamp, with `LogAppendTime`.
+        /// The broker's timestamp, with `LogAppendTime`.
         append_time: Option<WallMs>,
     },
-    /// It is refused. A base offset beside an error means that it was appended before the broker gave up.
+    /// The batch was rejected. A base offset means that it was appended before the error.
     Refused {
         /// The error.
         error: BrokerError,
-        /// The base offset in the answer.
+        /// The base offset in the response.
         base: Option<Offset>,
     },
-    /// It was sent, and no answer came.
+    /// The request was sent, but no response arrived.
     NoAnswer(Error),
     /// It was not sent.
     NotSent(Error),
-    /// It cannot be sent at all.
+    /// The records could not be encoded.
     Unsendable(String),
 }
 
-/// A request that has ended.
+/// A completed request.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) broker: BrokerId,
-    pub(crate) batches: Vec<(Batch, Told)>,
+    pub(crate) batches: Vec<(Batch, BatchResponse)>,
 }
 
-/// What follows from it.
+/// The effects of a completed request.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Settled {
-    /// What is believed about leaders may be old.
+    /// The cached metadata may be stale.
     pub(crate) refresh: bool,
     /// Bytes of buffer memory that became free.
     pub(crate) released: usize,
 }
 
 /// What to do with a batch that was not stored.
-enum Fate {
+enum RetryDecision {
     Again { pause: bool },
     Split,
     GiveUp(GaveUp),
 }
 
-impl Ledger {
-    /// Takes the end of a request.
-    pub(crate) fn settle(&mut self, done: Done, view: &ClusterView, now: Instant) -> Settled {
+impl Accumulator {
+    /// Handles a completed request.
+    pub(crate) fn complete(&mut self, done: Done, view: &ClusterView, now: Instant) -> Settled {
         if let Some(count) = self.in_flight.get_mut(&done.broker) {
             *count = count.saturating_sub(1);
         }
         let mut settled = Settled::default();
-        // An answer names all its batches: none of them is under way any more, whatever is said about each.
+        // No batch of the request is in flight any more, whatever its result.
         for (batch, _) in &done.batches {
             if let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) {
                 queue.in_flight.retain(|flight| flight.order != batch.order);
             }
         }
-        for (batch, told) in done.batches {
-            self.settle_one(done.broker, batch, told, view, now, &mut settled);
+        for (batch, reported) in done.batches {
+            self.complete_batch(done.broker, batch, reported, view, now, &mut settled);
         }
         settled
     }
 
-    fn settle_one(
+    fn complete_batch(
         &mut self,
         broker: BrokerId,
         mut batch: Batch,
-        told: Told,
+        reported: BatchResponse,
         view: &ClusterView,
         now: Instant,
         settled: &mut Settled,
     ) {
-        let outcome = match told {
-            Told::Stored { base, append_time } => {
-                return self.stored(&batch, Verdict::Stored { base, append_time }, settled);
+        let outcome = match reported {
+            BatchResponse::Stored { base, append_time } => {
+                return self.stored(&batch, BatchResult::Stored { base, append_time }, settled);
             }
-            Told::Refused { error, .. } if error.code == ErrorCode::DuplicateSequenceNumber => {
-                return self.stored(&batch, Verdict::Stored { base: None, append_time: None }, settled);
+            BatchResponse::Refused { error, .. } if error.code == ErrorCode::DuplicateSequenceNumber => {
+                return self.stored(&batch, BatchResult::Stored { base: None, append_time: None }, settled);
             }
-            Told::Refused { error, base } => {
+            BatchResponse::Refused { error, base } => {
                 let may_be_stored = base.is_some() || appended_before(error.code);
                 AttemptOutcome::Refused { error, may_be_stored }
             }
-            Told::NoAnswer(error) => AttemptOutcome::NoAnswer(error),
-            Told::NotSent(error) => AttemptOutcome::NotSent(error),
-            Told::Unsendable(reason) => {
+            BatchResponse::NoAnswer(error) => AttemptOutcome::NoAnswer(error),
+            BatchResponse::NotSent(error) => AttemptOutcome::NotSent(error),
+            BatchResponse::Unsendable(reason) => {
                 settled.released += batch.reserved;
                 self.fail(&batch, GaveUp::Unsendable(reason), view);
                 return;
@@ -115,32 +115,32 @@ impl Ledger {
             AttemptOutcome::Refused { error, .. } => refreshes_metadata(error.code),
             _ => true,
         };
-        let fate = self.fate(&batch, &outcome);
+        let retry_decision = self.retry_decision(&batch, &outcome);
         let pause_for = self.pause_after(&batch, &outcome);
         batch.outcome.note(Attempt { at: SystemTime::now(), broker: Some(broker), outcome });
-        match fate {
-            // Its deadline has passed while it was under way; the verdict stands.
+        match retry_decision {
+            // The batch expired in flight and keeps that result.
             _ if batch.outcome.is_settled() => {
                 settled.released += batch.reserved;
                 self.take_back_sequences(&batch);
             }
-            Fate::Again { pause } => {
+            RetryDecision::Again { pause } => {
                 batch.not_before = pause.then(|| now + pause_for);
                 self.put_back(batch);
             }
-            Fate::Split => self.split(batch, view, settled),
-            Fate::GiveUp(why) => {
+            RetryDecision::Split => self.split(batch, view, settled),
+            RetryDecision::GiveUp(why) => {
                 settled.released += batch.reserved;
                 self.fail(&batch, why, view);
             }
         }
     }
 
-    /// Grows with the failures at the same broker.
+    /// The backoff, which grows with consecutive failures at the same broker.
     fn pause_after(&self, batch: &Batch, outcome: &AttemptOutcome) -> Duration {
         let pause = self.rules.backoff.pause(batch.tries_there.saturating_sub(1));
         match outcome {
-            // Brokers hear of an election within milliseconds of each other.
+            // An election reaches all brokers within milliseconds.
             AttemptOutcome::Refused { error, .. } if error.code == ErrorCode::NotLeaderOrFollower => {
                 pause / ELECTION_PART
             }
@@ -148,9 +148,9 @@ impl Ledger {
         }
     }
 
-    fn stored(&mut self, batch: &Batch, verdict: Verdict, settled: &mut Settled) {
+    fn stored(&mut self, batch: &Batch, verdict: BatchResult, settled: &mut Settled) {
         settled.released += batch.reserved;
-        if batch.outcome.settle(verdict) {
+        if batch.outcome.complete(verdict) {
             self.report.delivered += u64::from(batch.count());
         }
         self.unresolved.remove(&batch.order);
@@ -163,20 +163,26 @@ impl Ledger {
         }
     }
 
-    fn fate(&mut self, batch: &Batch, outcome: &AttemptOutcome) -> Fate {
+    fn retry_decision(&mut self, batch: &Batch, outcome: &AttemptOutcome) -> RetryDecision {
         let error = match outcome {
             AttemptOutcome::Refused { error, .. } => Some(error),
-            AttemptOutcome::NotSent(Error::Unsupported { .. }) => return Fate::GiveUp(GaveUp::Refused),
+            AttemptOutcome::NotSent(Error::Unsupported { .. }) => {
+                return RetryDecision::GiveUp(GaveUp::Refused);
+            }
             _ => None,
         };
         if self.rules.acks == Acks::None {
-            // Nobody would know what became of an earlier try.
-            return Fate::GiveUp(GaveUp::Retries);
+            // The outcome of the earlier attempt cannot be determined.
+            return RetryDecision::GiveUp(GaveUp::Retries);
         }
         if batch.tries > self.rules.retries {
-            return Fate::GiveUp(if self.rules.retries == 0 { GaveUp::Refused } else { GaveUp::Retries });
+            return RetryDecision::GiveUp(if self.rules.retries == 0 {
+                GaveUp::Refused
+            } else {
+                GaveUp::Retries
+            });
         }
-        let Some(error) = error else { return Fate::Again { pause: true } };
+        let Some(error) = error else { return RetryDecision::Again { pause: true } };
         match error.code {
             ErrorCode::OutOfOrderSequenceNumber
             | ErrorCode::InvalidProducerEpoch
@@ -184,16 +190,18 @@ impl Ledger {
                 if batch.stamp.is_some() =>
             {
                 self.out_of_order(batch);
-                Fate::Again { pause: false }
+                RetryDecision::Again { pause: false }
             }
-            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.count() > 1 => Fate::Split,
-            code if is_retriable(code) => Fate::Again { pause: true },
-            _ => Fate::GiveUp(GaveUp::Refused),
+            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.count() > 1 => {
+                RetryDecision::Split
+            }
+            code if is_retriable(code) => RetryDecision::Again { pause: true },
+            _ => RetryDecision::GiveUp(GaveUp::Refused),
         }
     }
 
-    /// A gap before this batch. If earlier batches are still to be sent again, it only came too early; else the gap is certain, and no
-    /// later batch of this epoch can be stored either: sequences begin anew.
+    /// Handles a sequence gap. If earlier batches await a retry, they will fill it. Otherwise no later batch
+    /// of this epoch can be stored, so the sequences must restart.
     fn out_of_order(&mut self, batch: &Batch) {
         let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return };
         let stamp = batch.stamp.map(|stamp| (stamp.id, stamp.epoch));
@@ -210,33 +218,33 @@ impl Ledger {
         }
     }
 
-    /// Sends a batch that was too large as two.
+    /// Splits an oversized batch and queues both halves.
     fn split(&mut self, mut batch: Batch, view: &ClusterView, settled: &mut Settled) {
         let Some(halves) = batch.split(self.rules.compression) else {
             settled.released += batch.reserved;
             self.fail(&batch, GaveUp::Refused, view);
             return;
         };
-        tracing::info!("{}-{}: a batch was too large and is sent as two", batch.topic, batch.partition);
+        tracing::info!("{}-{}: splitting a batch that was too large", batch.topic, batch.partition);
         let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return };
-        give_back(queue, &batch);
+        reclaim_sequences(queue, &batch);
         self.unresolved.remove(&batch.order);
         let outcomes = [halves[0].outcome.clone(), halves[1].outcome.clone()];
         for half in halves {
             self.unresolved.insert(half.order);
             insert(queue, half);
         }
-        batch.outcome.settle(Verdict::Split { at: batch.count() / 2, halves: outcomes });
+        batch.outcome.complete(BatchResult::Split { at: batch.count() / 2, halves: outcomes });
     }
 }
 
-/// Puts a batch among those to be sent again, in the order of sending.
+/// Inserts a batch into the retry queue in send order.
 fn insert(queue: &mut Queue, batch: Batch) {
     let at = queue.again.partition_point(|other| other.order < batch.order);
     queue.again.insert(at, batch);
 }
 
-/// Codes that a leader answers after it has appended (or may have).
+/// Whether a leader can return this code after appending the batch.
 fn appended_before(code: ErrorCode) -> bool {
     matches!(
         code,
