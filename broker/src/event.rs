@@ -1,4 +1,4 @@
-//! The typed events of a broker: what `/v1/events` shows and the log prints.
+//! The broker's events, which are logged and served at `/v1/events`.
 
 use std::fmt;
 
@@ -42,100 +42,100 @@ impl fmt::Display for Event {
     }
 }
 
-/// A turn in the life of a broker, with its numbers.
+/// A notable change or failure on a broker.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum BrokerEvent {
-    /// Something happened to a replica.
+    /// An event of one replica.
     Replica {
-        /// Its topic.
+        /// The topic name.
         topic: String,
-        /// Its partition.
+        /// The partition index.
         partition: i32,
-        /// What.
+        /// The replica's event.
         #[serde(flatten)]
         event: ReplicaEvent,
-        /// Nobody can change the ISR: told where that matters.
+        /// Set on ISR-related events while the controllers are unreachable.
         #[serde(flatten)]
         silent: Option<SilentControllers>,
     },
-    /// Something happened to the broker itself.
+    /// An event of the broker itself.
     Node(NodeEvent),
 }
 
-/// No controller is heard.
+/// The controllers are unreachable, so the ISR cannot change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct SilentControllers {
-    /// For so long.
+    /// Milliseconds since the last message from a controller.
     pub controllers_silent_ms: u64,
 }
 
 impl fmt::Display for SilentControllers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.controllers_silent_ms;
-        write!(f, "No controller has been heard for {ms} ms: the ISR cannot change.")
+        write!(f, "No controller has responded for {ms} ms: the ISR cannot change.")
     }
 }
 
-/// A turn in the life of the broker itself.
+/// An event of the broker itself rather than of a replica.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum NodeEvent {
-    /// The controllers took the registration.
+    /// The controller accepted the registration.
     Registration {
-        /// The epoch given.
+        /// The assigned broker epoch.
         broker_epoch: BrokerEpoch,
     },
-    /// They did not.
+    /// A registration attempt failed.
     RegistrationRefused {
-        /// The attempt.
+        /// The attempt number.
         attempt: u64,
-        /// Kafka's name of the error, or that nobody answered.
+        /// The Kafka error name, or a note that no controller responded.
         reason: String,
     },
-    /// A heartbeat was refused.
+    /// The controller rejected a heartbeat.
     HeartbeatRefused {
-        /// Kafka's name of the error.
+        /// The Kafka error name.
         reason: String,
     },
     /// The controllers fenced this broker.
     Fenced,
     /// The controllers unfenced this broker.
     Unfenced,
-    /// The metadata feed started anew, from a snapshot or from the log.
+    /// The metadata stream was opened or reopened.
     MetadataFeed {
-        /// From whom.
+        /// The controller's address.
         controller: String,
-        /// From which offset on.
+        /// The first requested offset.
         from: i64,
     },
-    /// A request was not served.
+    /// A request used an unsupported API or version.
     RequestRefused {
-        /// Who asked: address, software and version as far as they are known.
+        /// The client's address and, if known, its software name and version.
         client: String,
-        /// Which API, version and range.
+        /// The API, the requested version and the supported range.
         reason: String,
     },
-    /// Writes to a partition ended with an error. Too few in-sync replicas and time-outs are events of the replica.
+    /// Writes to a partition failed. NOT_ENOUGH_REPLICAS and timeouts are reported as replica events instead.
     WriteRefused {
         /// The topic.
         topic: String,
         /// The partition.
         partition: i32,
-        /// Kafka's number of the error.
+        /// The Kafka error code.
         code: i16,
-        /// Kafka's name of it.
+        /// The Kafka error name.
         reason: &'static str,
-        /// How many there were since the last such event.
+        /// The number of failures since the last such event.
         times: u64,
-        /// What did not fit, for the newest of them.
+        /// The cause of the latest failure.
         why: String,
     },
     /// A follower's stream was refused.
     StreamRefused {
-        /// Who asked.
+        /// The broker that opened the stream.
         peer: String,
-        /// Why, with both sides.
+        /// The mismatch, with the values of both brokers.
         reason: String,
     },
     /// A stream to a leader was opened, lost or could not be opened.
@@ -144,51 +144,51 @@ pub enum NodeEvent {
         source: BrokerId,
         /// The fetcher thread.
         fetcher: u32,
-        /// What happened.
+        /// A description of the change.
         reason: String,
     },
-    /// Logs were opened at the start.
+    /// Logs were opened at start-up.
     Recovery {
-        /// How many.
+        /// The number of logs.
         logs: usize,
-        /// How many had to be recovered.
+        /// The number of logs that needed recovery.
         recovered: usize,
-        /// Whether the last stop was a clean one.
+        /// Whether the last shutdown was clean.
         clean: bool,
-        /// Milliseconds it took.
+        /// The duration in milliseconds.
         took_ms: u64,
     },
     /// The log directory failed.
     LogDirectoryOffline {
-        /// What the disk said.
+        /// The I/O error.
         reason: String,
     },
-    /// The broker stops.
+    /// A controlled shutdown finished.
     Shutdown {
-        /// How it went.
+        /// Its result.
         reason: String,
     },
-    /// A request to the controllers was not answered in time; its outcome is unknown.
+    /// A forwarded request timed out. It may or may not have been applied.
     ForwardTimeout {
-        /// Which.
+        /// The name of the request.
         request: &'static str,
-        /// What the last attempt said.
+        /// The error of the last attempt.
         reason: String,
     },
-    /// How far the metadata was applied when the broker began to serve.
+    /// The broker caught up with the metadata and can start serving.
     CaughtUp {
-        /// The offset.
+        /// The last applied metadata offset.
         offset: MetadataOffset,
     },
 }
 
-/// Kafka's name of an error, or that nobody answered.
+/// Describes the error of a controller call. `None` means that there was no response.
 pub(crate) fn reason_of(code: Option<ErrorCode>) -> String {
-    code.map_or_else(|| "no active controller answered".to_owned(), |code| code.to_string())
+    code.map_or_else(|| "no active controller responded".to_owned(), |code| code.to_string())
 }
 
 impl BrokerEvent {
-    /// Whether it says why a write to this partition failed.
+    /// Whether the event reports a failed write to this partition.
     pub(crate) fn is_failed_write_to(&self, to: &str, number: i32) -> bool {
         match self {
             BrokerEvent::Replica { topic, partition, event, .. } => {
@@ -243,7 +243,7 @@ impl fmt::Display for NodeEvent {
             }
             NodeEvent::WriteRefused { topic, partition, reason, times, why, .. } => {
                 write!(f, "[Partition {topic}-{partition}] Refused a write with {reason}: {why}")?;
-                if *times > 1 { write!(f, " ({times} since this was last told)") } else { Ok(()) }
+                if *times > 1 { write!(f, " ({times} times since the last report)") } else { Ok(()) }
             }
             NodeEvent::StreamRefused { peer, reason } => {
                 write!(f, "Refused the fetch stream of {peer}: {reason}")
@@ -259,7 +259,7 @@ impl fmt::Display for NodeEvent {
             }
             NodeEvent::Shutdown { reason } => write!(f, "Controlled shutdown: {reason}"),
             NodeEvent::ForwardTimeout { request, reason } => {
-                write!(f, "{request} was not answered: {reason}; whether it was carried out is unknown")
+                write!(f, "{request} timed out: {reason}; it may or may not have been applied")
             }
             NodeEvent::CaughtUp { offset } => {
                 write!(f, "Finished catching up with the metadata at offset {offset}")

@@ -1,19 +1,34 @@
-//! The broker process: the door for Kafka clients, the door for followers, fetcher threads, the link to the controllers.
+//! The broker. Start one with [`Broker::start`], or run it as a process with [`run()`].
+//!
+//! The modules form layers, and each imports only from its own layer or those below:
+//!
+//! 1. `run`, `server`: assembly, start-up and shutdown.
+//! 2. `kafka`, `rpc`, `http`, `explain`: request handlers.
+//! 3. `controller_link`, `metadata_publisher`, `fetcher`, `log_maintenance`: background tasks.
+//! 4. `replica_manager`: appends, reads and replica timers.
+//! 5. `metadata_cache`, `diagnostics`, `partition`, `metrics`, `settings` and the other shared types.
 
 mod controller_link;
+mod diagnostics;
+mod error_code;
 mod event;
+mod explain;
 mod fetcher;
+mod grpc_limits;
+mod http;
 mod kafka;
 mod log_dir;
 mod log_maintenance;
+mod metadata_cache;
+mod metadata_publisher;
 mod metrics;
+mod partition;
+mod replica_manager;
 mod rpc;
 mod run;
 mod server;
-mod service;
 mod settings;
-mod surface;
-mod witness;
+mod status;
 
 pub use event::{BrokerEvent, NodeEvent};
 pub use run::{RunError, run};

@@ -35,7 +35,10 @@ pub enum StoreError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// It is new, and the configuration has no cluster id to format it with.
-    #[error("{} is new, and no cluster is named: set minikafka.cluster.id (or CLUSTER_ID)", path.display())]
+    #[error(
+        "{} is not formatted and no cluster id is configured: set minikafka.cluster.id (or CLUSTER_ID)",
+        path.display()
+    )]
     NoCluster {
         /// The directory.
         path: PathBuf,

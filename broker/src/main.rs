@@ -1,4 +1,4 @@
-//! The thin binary `minikafka-broker` over its library: `minikafka-broker --config FILE [-X key=value]...`.
+//! The standalone broker binary: `minikafka-broker --config FILE [-X key=value]...`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,13 +14,13 @@ struct Arguments {
     set: Vec<(String, String)>,
 }
 
-fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
+fn arguments(mut args: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let mut found = Arguments::default();
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--config" => found.config = Some(words.next().ok_or("--config wants a file")?.into()),
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
+            "--config" => found.config = Some(args.next().ok_or("--config requires a file")?.into()),
             "-X" => {
-                let setting = words.next().ok_or("-X wants KEY=VALUE")?;
+                let setting = args.next().ok_or("-X requires KEY=VALUE")?;
                 let (key, value) = setting.split_once('=').ok_or(format!("'{setting}' is not KEY=VALUE"))?;
                 found.set.push((key.to_owned(), value.to_owned()));
             }

@@ -1,4 +1,4 @@
-//! A broker as a process: starts, serves until it is told to end, stops in order.
+//! Runs a broker as a process until it receives a signal or fails.
 
 use std::sync::Arc;
 
@@ -8,28 +8,28 @@ use minikafka_node::Shutdown;
 use crate::server::{Broker, StartError};
 use crate::settings::{BrokerSettings, SettingsError};
 
-/// Why a broker's process ends with an error.
+/// Why a broker process exits with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// It did not start.
+    /// The broker did not start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The configuration fits no broker.
+    /// The configuration is not valid for a broker.
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    /// It could not go on.
+    /// The broker failed while running.
     #[error("{0}")]
     Failed(String),
-    /// The signals cannot be watched.
-    #[error("the signals cannot be watched: {0}")]
+    /// Signal handling could not be set up.
+    #[error("cannot set up signal handling: {0}")]
     Signals(std::io::Error),
 }
 
-/// Runs a broker until SIGTERM or SIGINT, which stop it in order; a second signal ends the process at once. Logging is the caller's to
-/// set up.
+/// Runs a broker until SIGTERM or SIGINT triggers a controlled shutdown. A second signal exits immediately.
+/// The caller sets up logging.
 ///
 /// # Errors
-/// Why it did not start, or could not go on.
+/// Returns an error if the broker cannot start or fails while running.
 pub fn run(config: Arc<Resolved>) -> Result<(), RunError> {
     let settings = BrokerSettings::from_config(config)?;
     let id = settings.id;
@@ -48,7 +48,7 @@ pub fn run(config: Arc<Resolved>) -> Result<(), RunError> {
     }
 }
 
-/// Serves until the stop; gives back why the broker could not go on, if that is how it ends.
+/// Waits for a shutdown request or a failure, and returns the reason of a failure.
 async fn serve(broker: &Broker, id: i32, shutdown: &Shutdown) -> Option<String> {
     let mut announced = false;
     let why = loop {
@@ -67,6 +67,6 @@ async fn serve(broker: &Broker, id: i32, shutdown: &Shutdown) -> Option<String> 
             }
         }
     };
-    tracing::error!("broker {id} cannot go on: {why}");
+    tracing::error!("broker {id} failed: {why}");
     Some(why)
 }

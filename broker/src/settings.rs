@@ -1,4 +1,4 @@
-//! What a broker is told by its configuration, as plain values: everything below `server` takes these and never a key.
+//! The broker's static configuration as typed values.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,25 +11,25 @@ use minikafka_node::{EventOrder, Faults};
 use minikafka_replication::RecentBudget;
 
 /// The longest that a controlled shutdown may take (a constant in Kafka too).
-const LONGEST_SHUTDOWN: Duration = Duration::from_secs(300);
-/// "No limit" as a span that no clock overflows on.
-const FOR_EVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
+/// Stands for "no limit" without overflowing any clock.
+const UNLIMITED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// One listener of the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListenerSettings {
-    /// Its name (`listeners`, before `://`).
+    /// The name before `://` in `listeners`.
     pub name: String,
-    /// Where it binds, `host:port`; an empty host binds all addresses, port 0 lets the system choose.
+    /// The host and port to bind. An empty host binds all interfaces, and port 0 picks a free port.
     pub bind: (String, u16),
-    /// What others are told (`advertised.listeners`); none: as bound.
+    /// The entry in `advertised.listeners`. `None` advertises the bound address.
     pub advertised: Option<(String, u16)>,
 }
 
 /// A controller as configured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerAddress {
-    /// Its id (`controller.quorum.voters`); unknown for `controller.quorum.bootstrap.servers`.
+    /// The id from `controller.quorum.voters`, or `None` for `controller.quorum.bootstrap.servers`.
     pub id: Option<ControllerId>,
     /// `host:port`.
     pub address: String,
@@ -61,19 +61,20 @@ pub struct BrokerSettings {
     pub controllers: Vec<ControllerAddress>,
     /// The data directory (`log.dirs`).
     pub log_dir: PathBuf,
-    /// Whether this broker takes the lock of its directory. A process that runs a controller in the same directory holds it already.
+    /// Whether the broker locks its directory. False if a controller in the same process already holds the
+    /// lock.
     pub take_lock: bool,
-    /// The order of its events; shared with other roles of the process.
+    /// The event sequence, shared with the other roles of the process.
     pub event_order: EventOrder,
-    /// The lab's faults; shared with other roles of the process.
+    /// The injected faults, shared with the other roles of the process.
     pub fault_table: Arc<Faults>,
-    /// `minikafka.http.listen`; none: no HTTP.
+    /// `minikafka.http.listen`. `None` disables HTTP.
     pub http: Option<String>,
     /// `minikafka.lab.faults.enable`.
     pub faults: bool,
-    /// Where to tell the chosen ports (`minikafka.ready.file`).
+    /// `minikafka.ready.file`, to which the bound ports are written.
     pub ready_file: Option<PathBuf>,
-    /// Threads of the front door (Kafka and gRPC).
+    /// `minikafka.front.threads`: the number of network threads for Kafka and gRPC.
     pub front_threads: usize,
     /// `socket.request.max.bytes`.
     pub request_max_bytes: usize,
@@ -101,7 +102,7 @@ pub struct BrokerSettings {
     pub replica_fetch_outstanding: usize,
     /// `replica.fetch.backoff.ms`.
     pub replica_fetch_backoff: Duration,
-    /// Memory for what followers are about to fetch.
+    /// The memory budget for recent batches that followers are about to fetch.
     pub recent: RecentBudget,
     /// `replica.lag.time.max.ms`.
     pub replica_lag_time_max: Duration,
@@ -115,17 +116,17 @@ pub struct BrokerSettings {
     pub controlled_shutdown: bool,
     /// The longest a controlled shutdown may take.
     pub shutdown_timeout: Duration,
-    /// `request.timeout.ms`: how long a forwarded request may take at most.
+    /// `request.timeout.ms`, which limits forwarded requests.
     pub request_timeout: Duration,
     /// `replica.high.watermark.checkpoint.interval.ms`.
     pub high_watermark_checkpoint_interval: Duration,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub recovery_point_checkpoint_interval: Duration,
-    /// `log.flush.scheduler.interval.ms`: how often `flush.ms` is looked at.
+    /// `log.flush.scheduler.interval.ms`: how often `flush.ms` is checked.
     pub flush_interval: Duration,
     /// `log.retention.check.interval.ms`.
     pub retention_check_interval: Duration,
-    /// `log.initial.task.delay.ms`: before retention is looked at first.
+    /// `log.initial.task.delay.ms`: the delay before the first retention check.
     pub retention_first: Duration,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration: Duration,
@@ -133,20 +134,20 @@ pub struct BrokerSettings {
     pub producer_id_expiration_interval: Duration,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads: usize,
-    /// The whole configuration, each value with its source: for DescribeConfigs and the defaults of topics.
+    /// The full configuration with the source of each value, for DescribeConfigs and topic defaults.
     pub config: Arc<Resolved>,
 }
 
-/// What a valid configuration can still not be: a broker.
+/// The configuration is well-formed but not valid for a broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingsError(pub String);
 
 impl BrokerSettings {
-    /// The settings in a node's configuration.
+    /// Reads the settings from a node's configuration.
     ///
     /// # Errors
-    /// What a broker lacks, with the key.
+    /// Names the key that is missing or not valid for a broker.
     pub fn from_config(config: Arc<Resolved>) -> Result<BrokerSettings, SettingsError> {
         let id = config.node_id().ok_or_else(|| SettingsError("node.id is missing".to_owned()))?;
         let log_dirs = config.log_dirs();
@@ -195,7 +196,7 @@ impl BrokerSettings {
             session_timeout: config.millis("broker.session.timeout.ms"),
             registration_timeout: config.millis("initial.broker.registration.timeout.ms"),
             controlled_shutdown: config.flag("controlled.shutdown.enable"),
-            shutdown_timeout: LONGEST_SHUTDOWN,
+            shutdown_timeout: SHUTDOWN_TIMEOUT,
             request_timeout: config.millis("request.timeout.ms"),
             high_watermark_checkpoint_interval: config
                 .millis("replica.high.watermark.checkpoint.interval.ms"),
@@ -214,27 +215,27 @@ impl BrokerSettings {
 /// Kafka never checks `flush.ms` unless the scheduler's interval is set too. Here it works on its own.
 fn flush_interval(config: &Resolved) -> Duration {
     const KEY: &str = "log.flush.scheduler.interval.ms";
-    if config.is_given(KEY) { config.millis(KEY).min(FOR_EVER) } else { Duration::from_secs(1) }
+    if config.is_given(KEY) { config.millis(KEY).min(UNLIMITED) } else { Duration::from_secs(1) }
 }
 
 /// A short check interval shortens the default delay, but not one that was set explicitly.
 fn first_retention_check(config: &Resolved) -> Duration {
     const KEY: &str = "log.initial.task.delay.ms";
     let limit =
-        if config.is_given(KEY) { FOR_EVER } else { config.millis("log.retention.check.interval.ms") };
+        if config.is_given(KEY) { UNLIMITED } else { config.millis("log.retention.check.interval.ms") };
     config.millis(KEY).min(limit)
 }
 
 fn idle(ms: i64) -> Duration {
-    // Kafka: a negative number is for ever.
-    u64::try_from(ms).map_or(FOR_EVER, Duration::from_millis)
+    // As in Kafka, a negative value disables the timeout.
+    u64::try_from(ms).map_or(UNLIMITED, Duration::from_millis)
 }
 
-/// The listeners of the broker's role: those of the controller's are not its.
+/// Returns the broker's listeners, excluding the controller listeners.
 fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> {
     let controllers = config.controller_listeners();
     let advertised = config.advertised_listeners().map_err(SettingsError)?;
-    let told = |name: &str| {
+    let advertised_for = |name: &str| {
         let found = advertised.iter().find(|it| it.name == name)?;
         config.text("advertised.listeners").map(|_| (found.host.clone(), found.port))
     };
@@ -243,7 +244,11 @@ fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> 
         .map_err(SettingsError)?
         .into_iter()
         .filter(|it| !controllers.contains(&it.name))
-        .map(|it| ListenerSettings { advertised: told(&it.name), bind: (it.host, it.port), name: it.name })
+        .map(|it| ListenerSettings {
+            advertised: advertised_for(&it.name),
+            bind: (it.host, it.port),
+            name: it.name,
+        })
         .collect();
     let inter_broker = config.inter_broker_listener();
     if bound.iter().all(|it| it.name != inter_broker) {
@@ -268,7 +273,7 @@ fn controllers(config: &Resolved) -> Result<Vec<ControllerAddress>, SettingsErro
     let all: Vec<ControllerAddress> = voters.chain(bootstrap).collect();
     if all.is_empty() {
         let keys = "controller.quorum.voters or controller.quorum.bootstrap.servers";
-        return Err(SettingsError(format!("no controller is named: set {keys}")));
+        return Err(SettingsError(format!("no controller is configured: set {keys}")));
     }
     Ok(all)
 }

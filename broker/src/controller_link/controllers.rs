@@ -1,5 +1,5 @@
-//! Finds the active controller and keeps a connection to it. Names are resolved anew at every attempt; a controller that is not active
-//! says who is.
+//! Finds the active controller and keeps a connection to it. Host names are resolved on every attempt, and an
+//! inactive controller redirects to the active one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,56 +17,57 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response};
 
-/// How long one attempt to connect may take.
+use crate::error_code::HasErrorCode;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
-/// How long to wait before another controller is asked.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// A silent connection is probed after this, and given up after as much again: a stopped process leaves TCP open.
+/// Delay before trying the next controller.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Ping interval and ping timeout. Pings are needed because a paused process keeps its TCP connections open.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// HTTP/2 windows wide enough for snapshots.
 const WINDOW: u32 = 8 << 20;
-/// The largest message taken from a controller.
+/// Maximum size of a message from a controller.
 const MESSAGE_LIMIT: usize = 72 << 20;
 
 /// A client of one controller.
 pub(crate) type Client = ClusterClient<Channel>;
 
-/// A controller as configured, or as another one named it.
+/// A controller address, from the configuration or from a redirect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Voter {
-    /// Its id; unknown for a bootstrap address.
+    /// `None` for a bootstrap address.
     pub(crate) id: Option<ControllerId>,
     /// `host:port`.
     pub(crate) address: String,
 }
 
-/// Why a call to the controllers ended without their answer.
+/// A controller call that ended without a response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// Nothing was heard in time. What was asked for may or may not have been done.
-    #[error("no active controller answered in time ({last}); whether the request was carried out is unknown")]
+    /// The deadline passed. The request may or may not have been applied.
+    #[error("no active controller responded in time ({last}); the request may or may not have been applied")]
     TimedOut {
-        /// What the last attempt said.
+        /// The error of the last attempt.
         last: String,
     },
-    /// The broker stops, or has too much to forward already.
-    #[error("the broker is stopping or has too many requests for the controllers under way")]
+    /// The broker is stopping, or the forwarding queue is full.
+    #[error("the broker is stopping or has too many pending controller requests")]
     Stopping,
 }
 
-/// An answer that says whether its sender is active.
-pub(crate) trait Answered {
+/// A response whose status shows whether its sender is the active controller.
+pub(crate) trait HasStatus {
     fn status(&self) -> Option<&Status>;
 }
 
-macro_rules! answered {
-    ($($type:ty),*) => { $(impl Answered for $type {
+macro_rules! impl_has_status {
+    ($($type:ty),*) => { $(impl HasStatus for $type {
         fn status(&self) -> Option<&Status> {
             self.status.as_ref()
         }
     })* };
 }
-answered!(
+impl_has_status!(
     RegisterBrokerResponse,
     HeartbeatResponse,
     AlterPartitionResponse,
@@ -75,7 +76,7 @@ answered!(
     ConfirmMetadataResponse
 );
 
-/// The controllers of the cluster, as this broker reaches them.
+/// This broker's connection to the controller quorum.
 #[derive(Debug)]
 pub(crate) struct Controllers {
     voters: Vec<Voter>,
@@ -90,20 +91,21 @@ struct Current {
     client: Option<Client>,
     /// Position in `voters` of the next one to try.
     next: usize,
-    /// Rises with each change, so that a late failure does not disturb a newer choice.
+    /// Incremented on each change of controller, so that a late failure cannot discard a newer connection.
     generation: u64,
 }
 
 /// A connected controller.
 #[derive(Debug, Clone)]
-pub(crate) struct Reached {
+pub(crate) struct Connection {
     pub(crate) client: Client,
     pub(crate) voter: Voter,
     generation: u64,
 }
 
 impl Controllers {
-    /// `voters` from `controller.quorum.voters` or `controller.quorum.bootstrap.servers`; at least one.
+    /// `voters` comes from `controller.quorum.voters` or `controller.quorum.bootstrap.servers` and must not
+    /// be empty.
     pub(crate) fn new(
         voters: Vec<Voter>,
         cluster: &ClusterId,
@@ -123,18 +125,18 @@ impl Controllers {
         Controllers { voters, caller, faults, current }
     }
 
-    /// Who this broker is, for a request.
+    /// Returns the identity to put in a request.
     pub(crate) fn caller(&self) -> Option<Caller> {
         Some(self.caller.clone())
     }
 
-    /// A client of the controller believed to be active, connecting if need be.
-    pub(crate) async fn reach(&self) -> Result<Reached, String> {
+    /// Returns a client of the presumed active controller, connecting if necessary.
+    pub(crate) async fn connect(&self) -> Result<Connection, String> {
         let (voter, generation) = {
             let current = self.current.lock();
             if let Some(client) = &current.client {
                 let (voter, generation) = (current.voter.clone(), current.generation);
-                return Ok(Reached { client: client.clone(), voter, generation });
+                return Ok(Connection { client: client.clone(), voter, generation });
             }
             (current.voter.clone(), current.generation)
         };
@@ -144,18 +146,18 @@ impl Controllers {
                 if current.generation == generation {
                     current.client = Some(client.clone());
                 }
-                Ok(Reached { client, voter, generation })
+                Ok(Connection { client, voter, generation })
             }
             Err(error) => {
-                let told = format!("controller at {}: {error}", voter.address);
-                self.give_up(generation);
-                Err(told)
+                let message = format!("controller at {}: {error}", voter.address);
+                self.rotate(generation);
+                Err(message)
             }
         }
     }
 
-    /// The connection of this generation is of no use: another controller comes next.
-    pub(crate) fn give_up(&self, generation: u64) {
+    /// Moves on to the next controller, unless `generation` has already been replaced.
+    pub(crate) fn rotate(&self, generation: u64) {
         let mut current = self.current.lock();
         if current.generation != generation {
             return;
@@ -165,49 +167,49 @@ impl Controllers {
         current.point_at(voter);
     }
 
-    /// As [`Controllers::give_up`], for the controller that was reached.
-    pub(crate) fn give_up_on(&self, reached: &Reached) {
-        self.give_up(reached.generation);
+    /// Drops this connection and moves on to the next controller.
+    pub(crate) fn disconnect(&self, connection: &Connection) {
+        self.rotate(connection.generation);
     }
 
-    /// A controller said who is active.
-    pub(crate) fn redirected(&self, reached: &Reached, status: &Status) {
+    /// Follows a redirect to the active controller.
+    pub(crate) fn redirected(&self, connection: &Connection, status: &Status) {
         let named = status.active_controller.map(ControllerId);
         let known = named.and_then(|id| self.voters.iter().find(|voter| voter.id == Some(id)));
         let address = match known {
             Some(voter) => voter.address.clone(),
             None => status.active_endpoint.clone(),
         };
-        if address.is_empty() || address == reached.voter.address {
-            self.give_up(reached.generation);
+        if address.is_empty() || address == connection.voter.address {
+            self.rotate(connection.generation);
             return;
         }
         let mut current = self.current.lock();
-        if current.generation == reached.generation {
+        if current.generation == connection.generation {
             current.point_at(Voter { id: named, address });
         }
     }
 
-    /// Asks the active controller, looking for it until the deadline. `call` may be made several times.
-    pub(crate) async fn ask<T, C>(
+    /// Calls the active controller, retrying until the deadline. `call` may run several times.
+    pub(crate) async fn call<T, C>(
         &self,
         kind: Option<FaultKind>,
         deadline: Instant,
         call: C,
     ) -> Result<T, CallError>
     where
-        T: Answered,
+        T: HasStatus,
         C: AsyncFn(Client) -> Result<Response<T>, tonic::Status>,
     {
-        let mut last = "none was reached".to_owned();
+        let mut last = "no controller was reached".to_owned();
         loop {
             let attempt = timeout_at(deadline, self.attempt(kind, &call)).await;
             match attempt {
-                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => last = error,
                 Err(_) => return Err(CallError::TimedOut { last }),
             }
-            if timeout_at(deadline, sleep(RETRY_PAUSE)).await.is_err() {
+            if timeout_at(deadline, sleep(RETRY_BACKOFF)).await.is_err() {
                 return Err(CallError::TimedOut { last });
             }
         }
@@ -215,31 +217,31 @@ impl Controllers {
 
     async fn attempt<T, C>(&self, kind: Option<FaultKind>, call: &C) -> Result<T, String>
     where
-        T: Answered,
+        T: HasStatus,
         C: AsyncFn(Client) -> Result<Response<T>, tonic::Status>,
     {
-        let reached = self.reach().await?;
-        let peer = reached.voter.id.map_or(-1, |id| id.0);
-        let blocked = |_| "dropped by a fault of the lab".to_owned();
+        let connection = self.connect().await?;
+        let peer = connection.voter.id.map_or(-1, |id| id.0);
+        let blocked = |_| "dropped by an injected fault".to_owned();
         if let Some(kind) = kind {
             self.faults.pass(kind, peer, Direction::Out).await.map_err(blocked)?;
         }
-        let answer = match call(reached.client.clone()).await {
-            Ok(answer) => answer.into_inner(),
+        let response = match call(connection.client.clone()).await {
+            Ok(response) => response.into_inner(),
             Err(status) => {
-                self.give_up_on(&reached);
-                return Err(format!("controller at {}: {}", reached.voter.address, status.message()));
+                self.disconnect(&connection);
+                return Err(format!("controller at {}: {}", connection.voter.address, status.message()));
             }
         };
         if let Some(kind) = kind {
             self.faults.pass(kind, peer, Direction::In).await.map_err(blocked)?;
         }
-        match answer.status() {
+        match response.status() {
             Some(status) if status.error_code == i32::from(ErrorCode::NotController.code()) => {
-                self.redirected(&reached, status);
-                Err(format!("controller at {} is not active", reached.voter.address))
+                self.redirected(&connection, status);
+                Err(format!("controller at {} is not active", connection.voter.address))
             }
-            _ => Ok(answer),
+            _ => Ok(response),
         }
     }
 }
@@ -254,7 +256,7 @@ impl Current {
 
 async fn connect(address: &str) -> Result<Client, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("'{address}' is no address: {error}"))?
+        .map_err(|error| format!("invalid address '{address}': {error}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE)
@@ -269,7 +271,7 @@ async fn connect(address: &str) -> Result<Client, String> {
     Ok(ClusterClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT))
 }
 
-/// The innermost error says what happened ("Connection refused"); the outer ones only "transport error".
+/// Returns the innermost error, such as "Connection refused". The outer ones only say "transport error".
 fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(inner) = cause.source() {
@@ -278,9 +280,28 @@ fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     cause.to_string()
 }
 
-/// A request with its deadline on the wire.
+/// Wraps a message in a request with a gRPC timeout.
 pub(crate) fn with_deadline<T>(message: T, within: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(within);
     request
+}
+
+/// Extracts the error from a controller's response.
+pub(crate) fn response_error(status: Option<&Status>) -> Option<(ErrorCode, String)> {
+    let status = status?;
+    let code = i16::try_from(status.error_code).ok().and_then(ErrorCode::from_code);
+    match code.unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => None,
+        code => Some((code, status.message.clone())),
+    }
+}
+
+impl HasErrorCode for CallError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            CallError::TimedOut { .. } => ErrorCode::RequestTimedOut,
+            CallError::Stopping => ErrorCode::NotController,
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Carries commands of clients to the active controller: the doors ask here, the link's thread calls.
+//! Forwards admin requests to the active controller. Handlers queue them and the link thread sends them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,94 +9,97 @@ use minikafka_proto::cluster::{AdminRequest, AdminResponse, admin_request};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::controllers::{CallError, Client, Controllers, with_deadline};
-use super::heartbeats::refusal;
+use super::controllers::{CallError, Client, Controllers, response_error, with_deadline};
+use crate::diagnostics::Diagnostics;
+use crate::error_code::HasErrorCode;
 use crate::event::NodeEvent;
-use crate::service::Service;
 
-/// Commands that wait for the link's thread.
+/// Maximum number of queued commands.
 const QUEUE: usize = 1024;
-/// Kafka's brokers look for an active controller as long as this, whatever `request.timeout.ms` says.
+/// As in Kafka, the broker may look for the active controller this long even if `request.timeout.ms` is less.
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Why a command as a whole has no answer.
+/// A failure of an entire command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NotDone {
-    /// The active controller refused it.
+pub(crate) enum ForwardError {
+    /// The active controller rejected the command.
     #[error("{message}")]
-    Refused {
-        /// Its code.
-        code: ErrorCode,
-        /// Its words.
-        message: String,
-    },
-    /// The client gave it no time.
+    Refused { code: ErrorCode, message: String },
+    /// The client's timeout was zero or negative.
     #[error("The request timed out.")]
-    NoTime,
-    /// No controller answered.
+    ZeroTimeout,
+    /// No controller responded.
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
-/// A command on its way.
+/// A queued command.
 #[derive(Debug)]
 pub(crate) struct Forward {
     name: &'static str,
     command: admin_request::Command,
     within: Duration,
-    answer: oneshot::Sender<Result<AdminResponse, CallError>>,
+    reply: oneshot::Sender<Result<AdminResponse, CallError>>,
 }
 
-/// The doors' end.
+/// The sending side of the queue, used by request handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Forwarder {
     queue: mpsc::Sender<Forward>,
-    longest: Duration,
+    max_timeout: Duration,
 }
 
-/// The link's end.
+/// The receiving side of the queue, used by the link thread.
 pub(crate) type ForwardQueue = mpsc::Receiver<Forward>;
 
 impl Forwarder {
-    /// Both ends. No command takes longer than `request_timeout`, or a minute where that is less.
+    /// Creates the queue. Timeouts are capped at `request_timeout` or one minute, whichever is longer.
     pub(crate) fn pair(request_timeout: Duration) -> (Forwarder, ForwardQueue) {
         let (queue, receiver) = mpsc::channel(QUEUE);
-        (Forwarder { queue, longest: request_timeout.max(MINUTE) }, receiver)
+        (Forwarder { queue, max_timeout: request_timeout.max(MINUTE) }, receiver)
     }
 
-    /// Lets the active controller carry out a command, in the time that the client allows.
-    pub(crate) async fn ask<C: AdminCommand>(
+    /// Runs a command on the active controller within the client's timeout.
+    pub(crate) async fn forward<C: AdminCommand>(
         &self,
         command: C,
         timeout_ms: i32,
-    ) -> Result<C::Answer, NotDone> {
-        let asked = u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).ok_or(NotDone::NoTime)?;
-        self.ask_within(command, Duration::from_millis(asked).min(self.longest)).await
+    ) -> Result<C::Answer, ForwardError> {
+        let requested =
+            u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).ok_or(ForwardError::ZeroTimeout)?;
+        self.forward_within(command, Duration::from_millis(requested).min(self.max_timeout)).await
     }
 
-    /// The same for a request that names no time.
-    pub(crate) async fn ask_patiently<C: AdminCommand>(&self, command: C) -> Result<C::Answer, NotDone> {
-        self.ask_within(command, self.longest).await
+    /// Runs a command with the maximum timeout, for requests that specify none.
+    pub(crate) async fn forward_with_max_timeout<C: AdminCommand>(
+        &self,
+        command: C,
+    ) -> Result<C::Answer, ForwardError> {
+        self.forward_within(command, self.max_timeout).await
     }
 
-    async fn ask_within<C: AdminCommand>(&self, command: C, within: Duration) -> Result<C::Answer, NotDone> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Forward { name: C::NAME, command: command.wrap(), within, answer })?;
-        let response = answered.await.map_err(|_| CallError::Stopping)??;
-        if let Some((code, message)) = refusal(response.status.as_ref()) {
-            return Err(NotDone::Refused { code, message });
+    async fn forward_within<C: AdminCommand>(
+        &self,
+        command: C,
+        within: Duration,
+    ) -> Result<C::Answer, ForwardError> {
+        let (reply, receiver) = oneshot::channel();
+        self.send(Forward { name: C::NAME, command: command.wrap(), within, reply })?;
+        let response = receiver.await.map_err(|_| CallError::Stopping)??;
+        if let Some((code, message)) = response_error(response.status.as_ref()) {
+            return Err(ForwardError::Refused { code, message });
         }
-        response.answer.and_then(C::unwrap).ok_or_else(|| NotDone::Refused {
+        response.answer.and_then(C::unwrap).ok_or_else(|| ForwardError::Refused {
             code: ErrorCode::UnknownServerError,
-            message: format!("the active controller answered {} with something else", C::NAME),
+            message: format!("the active controller sent the wrong response type for {}", C::NAME),
         })
     }
 
-    /// A command that nobody waits for, such as the topics that a client's Metadata request asks to be made: the client asks again.
-    pub(crate) fn order<C: AdminCommand>(&self, command: C, within: Duration) {
-        let (answer, _nobody_waits) = oneshot::channel();
-        // With a full queue the client's next request tries again.
-        let _full = self.send(Forward { name: C::NAME, command: command.wrap(), within, answer });
+    /// Sends a command without waiting for its result, as automatic topic creation does.
+    pub(crate) fn forward_detached<C: AdminCommand>(&self, command: C, within: Duration) {
+        let (reply, _receiver) = oneshot::channel();
+        // If the queue is full, the client's next request triggers the command again.
+        let _full = self.send(Forward { name: C::NAME, command: command.wrap(), within, reply });
     }
 
     fn send(&self, forward: Forward) -> Result<(), CallError> {
@@ -104,26 +107,36 @@ impl Forwarder {
     }
 }
 
-/// Carries out commands until the doors are gone. Each runs by itself, so that a slow one holds up no other.
+/// Forwards commands until the queue closes. Each has its own task, so a slow one delays no other.
 pub(crate) async fn forward_all(
     mut queue: ForwardQueue,
     controllers: Arc<Controllers>,
-    service: Arc<Service>,
+    diagnostics: Arc<Diagnostics>,
 ) {
     while let Some(it) = queue.recv().await {
-        let (controllers, service) = (Arc::clone(&controllers), Arc::clone(&service));
-        tokio::task::spawn_local(async move { forward(it, &controllers, &service).await });
+        let (controllers, diagnostics) = (Arc::clone(&controllers), Arc::clone(&diagnostics));
+        tokio::task::spawn_local(async move { forward(it, &controllers, &diagnostics).await });
     }
 }
 
-async fn forward(it: Forward, controllers: &Controllers, service: &Service) {
-    let Forward { name, command, within, answer } = it;
+async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnostics) {
+    let Forward { name, command, within, reply } = it;
     let timeout_ms = i64::try_from(within.as_millis()).unwrap_or(i64::MAX);
     let message = AdminRequest { caller: controllers.caller(), timeout_ms, command: Some(command) };
     let call = async |mut client: Client| client.administer(with_deadline(message.clone(), within)).await;
-    let outcome = controllers.ask(None, Instant::now() + within, call).await;
+    let outcome = controllers.call(None, Instant::now() + within, call).await;
     if let Err(CallError::TimedOut { last }) = &outcome {
-        service.tell(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
+        diagnostics.emit(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
     }
-    let _client_gone = answer.send(outcome);
+    let _client_gone = reply.send(outcome);
+}
+
+impl HasErrorCode for ForwardError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            ForwardError::Refused { code, .. } => *code,
+            ForwardError::ZeroTimeout => ErrorCode::RequestTimedOut,
+            ForwardError::Call(error) => HasErrorCode::code(error),
+        }
+    }
 }

@@ -1,66 +1,70 @@
-//! The link's thread: everything that talks to the controllers runs on it, one task each.
+//! The thread that runs all communication with the controllers, with one task per job.
 
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use minikafka_node::block_on_thread;
+use minikafka_node::{Clock, block_on_thread};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{LocalSet, spawn_local};
 
+use super::alter_partition;
 use super::controllers::Controllers;
-use super::feed::Feed;
 use super::forwarder::{ForwardQueue, forward_all};
-use super::heartbeats::{BrokerEpochCell, Life, LifeEnd, Registration};
-use super::isr_changes;
-use super::producer_ids::{ProducerIds, keep_supplied};
-use crate::fetcher::FetcherPool;
-use crate::kafka::Doors;
-use crate::service::Service;
+use super::lifecycle::{LifecycleEnd, LifecycleManager, LifecycleOutputs, Registration};
+use super::metadata_loader::MetadataLoader;
+use super::producer_ids::{ProducerIds, fetch_blocks};
+use crate::diagnostics::Diagnostics;
+use crate::fetcher::ReplicaFetcherManager;
+use crate::metadata_publisher::MetadataPublisher;
+use crate::replica_manager::ReplicaManager;
+use crate::settings::BrokerSettings;
+use crate::status::{BrokerEpochCell, ListenerState};
 
-/// What the link is built from.
+/// The components that the link distributes to its tasks.
 pub(crate) struct LinkParts {
     pub(crate) controllers: Controllers,
-    pub(crate) service: Arc<Service>,
+    pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) clock: Clock,
+    pub(crate) publisher: Arc<MetadataPublisher>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) registration: Registration,
     pub(crate) epoch: Arc<BrokerEpochCell>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) forwards: ForwardQueue,
-    pub(crate) fetchers: Arc<FetcherPool>,
-    /// Told once the metadata is there: clients may come.
+    pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+    /// Set once the metadata has caught up, so that the listeners may open.
     pub(crate) caught_up: watch::Sender<bool>,
-    /// Whether they can.
-    pub(crate) doors: watch::Receiver<Doors>,
+    /// The broker asks to be unfenced only after the listeners are open.
+    pub(crate) listener_state: watch::Receiver<ListenerState>,
 }
 
-/// What the rest of the broker tells the link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Command {
     /// Hand over leadership and ISR membership.
     ShutDown,
-    /// End the thread.
+    /// Stop the thread.
     Stop,
 }
 
-/// The running link.
+/// A handle to the link thread.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct ControllerLink {
     commands: mpsc::Sender<Command>,
-    /// Whether the controllers have this broker unfenced.
+    /// Whether the controller has unfenced this broker.
     pub(crate) unfenced: watch::Receiver<bool>,
-    /// How the broker's life ended, once it has.
-    pub(crate) end: watch::Receiver<Option<LifeEnd>>,
-    /// Why the metadata can no longer be followed, if it cannot.
+    /// Set when the lifecycle ends.
+    pub(crate) end: watch::Receiver<Option<LifecycleEnd>>,
+    /// Set when the metadata loader fails.
     pub(crate) broken: watch::Receiver<Option<String>>,
     thread: JoinHandle<()>,
 }
 
-impl Link {
-    /// Starts the thread, which registers the broker and follows the metadata.
-    ///
-    /// # Errors
-    /// The operating system's, where it can start no more threads.
-    pub(crate) fn start(parts: LinkParts) -> io::Result<Link> {
+impl ControllerLink {
+    /// Starts the thread, which registers the broker and loads the metadata. Fails if no thread can be
+    /// spawned.
+    pub(crate) fn start(parts: LinkParts) -> io::Result<ControllerLink> {
         let (commands, receiver) = mpsc::channel(2);
         let (unfenced_sender, unfenced) = watch::channel(false);
         let (end_sender, end) = watch::channel(None);
@@ -69,20 +73,20 @@ impl Link {
             let tasks = LocalSet::new();
             tasks.run_until(run(parts, receiver, unfenced_sender, end_sender, broken_sender)).await;
         })?;
-        Ok(Link { commands, unfenced, end, broken, thread })
+        Ok(ControllerLink { commands, unfenced, end, broken, thread })
     }
 
-    /// Asks the controllers to move everything away from this broker. The end shows in [`Link::end`].
+    /// Starts a controlled shutdown. The result appears in the `end` field.
     pub(crate) fn shut_down(&self) {
-        // Only a link that is stopping already takes no command.
+        // Sending fails only if the link is already stopping.
         let _stopping = self.commands.try_send(Command::ShutDown);
     }
 
-    /// Ends the thread.
+    /// Stops the thread and waits for it.
     pub(crate) fn stop(self) {
         let _ended_already = self.commands.try_send(Command::Stop);
         if self.thread.join().is_err() {
-            tracing::error!("the link to the controllers has panicked");
+            tracing::error!("the controller link thread panicked");
         }
     }
 }
@@ -91,66 +95,71 @@ async fn run(
     parts: LinkParts,
     mut commands: mpsc::Receiver<Command>,
     unfenced: watch::Sender<bool>,
-    end: watch::Sender<Option<LifeEnd>>,
+    end: watch::Sender<Option<LifecycleEnd>>,
     broken: watch::Sender<Option<String>>,
 ) {
     let LinkParts {
         controllers,
-        service,
+        settings,
+        clock,
+        publisher,
+        replicas,
+        diagnostics,
         registration,
         epoch,
         producer_ids,
         forwards,
         fetchers,
         caught_up,
-        mut doors,
+        mut listener_state,
     } = parts;
     let controllers = Arc::new(controllers);
-    let life = Life::new(
+    let lifecycle = LifecycleManager::new(
         registration,
         Arc::clone(&controllers),
-        Arc::clone(&service),
-        Arc::clone(&epoch),
-        unfenced,
-        end,
+        &settings,
+        clock,
+        Arc::clone(&diagnostics),
+        LifecycleOutputs { epoch: Arc::clone(&epoch), unfenced, end },
     );
     spawn_local({
-        let life = std::rc::Rc::clone(&life);
-        async move { life.live().await }
+        let lifecycle = std::rc::Rc::clone(&lifecycle);
+        async move { lifecycle.run().await }
     });
     spawn_local({
-        let life = std::rc::Rc::clone(&life);
+        let lifecycle = std::rc::Rc::clone(&lifecycle);
         async move {
-            if doors.wait_for(|doors| *doors == Doors::Open).await.is_ok() {
-                life.ready();
+            if listener_state.wait_for(|listener_state| *listener_state == ListenerState::Open).await.is_ok()
+            {
+                lifecycle.ready();
             }
         }
     });
-    spawn_local(forward_all(forwards, Arc::clone(&controllers), Arc::clone(&service)));
-    spawn_local(keep_supplied(producer_ids, Arc::clone(&controllers), Arc::clone(&epoch)));
-    spawn_local(isr_changes::send_all(Arc::clone(&service), Arc::clone(&controllers), epoch));
-    spawn_local({
-        let service = Arc::clone(&service);
-        async move {
-            loop {
-                service.ask_changes.news().await;
-                service.ask_changes.threads().into_iter().for_each(|threads| fetchers.resize(threads));
-                service.ask_changes.take().into_iter().for_each(|at| fetchers.route(at));
-            }
-        }
-    });
-    let feed = Feed::new(Arc::clone(&service), controllers, std::rc::Rc::clone(&life), caught_up);
-    spawn_local(feed.confirmations());
-    let feed = spawn_local(async move {
-        let why = feed.follow().await.to_string();
-        tracing::error!("the metadata can no longer be followed: {why}");
+    spawn_local(forward_all(forwards, Arc::clone(&controllers), Arc::clone(&diagnostics)));
+    spawn_local(fetch_blocks(producer_ids, Arc::clone(&controllers), Arc::clone(&epoch)));
+    spawn_local(alter_partition::send_all(clock, replicas, Arc::clone(&controllers), epoch));
+    spawn_local(fetchers.apply_updates());
+    let faults = Arc::clone(&settings.fault_table);
+    let loader = MetadataLoader::new(
+        clock,
+        publisher,
+        diagnostics,
+        faults,
+        controllers,
+        std::rc::Rc::clone(&lifecycle),
+        caught_up,
+    );
+    spawn_local(loader.confirmations());
+    let loader = spawn_local(async move {
+        let why = loader.follow().await.to_string();
+        tracing::error!("cannot load the cluster metadata: {why}");
         broken.send_replace(Some(why));
     });
     while let Some(command) = commands.recv().await {
         match command {
-            Command::ShutDown => life.shut_down(),
+            Command::ShutDown => lifecycle.shut_down(),
             Command::Stop => break,
         }
     }
-    feed.abort();
+    loader.abort();
 }

@@ -1,16 +1,16 @@
-//! The link to the controllers, on a thread of its own: registration and heartbeats, the metadata feed, ISR changes, producer ids, and
-//! requests of clients that only a controller can answer.
+//! Communication with the controllers: registration, heartbeats, metadata loading, ISR changes, producer id
+//! blocks and forwarded admin requests.
 
+mod alter_partition;
 mod controllers;
-mod feed;
 mod forwarder;
-mod heartbeats;
-mod isr_changes;
+mod lifecycle;
 mod link;
+mod metadata_loader;
 mod producer_ids;
 
-pub(crate) use controllers::{CallError, Controllers, Voter};
-pub(crate) use forwarder::{Forwarder, NotDone};
-pub(crate) use heartbeats::{BrokerEpochCell, LifeEnd, Registration};
-pub(crate) use link::{Link, LinkParts};
+pub(crate) use controllers::{Controllers, Voter};
+pub(crate) use forwarder::{ForwardError, Forwarder};
+pub(crate) use lifecycle::{LifecycleEnd, Registration};
+pub(crate) use link::{ControllerLink, LinkParts};
 pub(crate) use producer_ids::ProducerIds;

@@ -1,5 +1,5 @@
-//! Producer ids: handed out from blocks that the controllers give, the next block fetched before the present one is used up
-//! (Kafka semantics 9.1).
+//! Assigns producer ids from blocks that the controller allocates (KIP-730). The next block is fetched before
+//! the current one runs out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::controllers::{Controllers, with_deadline};
-use super::heartbeats::BrokerEpochCell;
+use crate::status::BrokerEpochCell;
 
-/// When this share of a block is used the next one is asked for.
+/// The used fraction of a block at which the next one is requested.
 const PREFETCH_AT: f64 = 0.9;
-/// How long one call may take, and how long to wait after a failed one.
-const CALL: Duration = Duration::from_secs(5);
-const RETRY: Duration = Duration::from_millis(100);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy)]
 struct Block {
@@ -28,11 +27,11 @@ struct Block {
 
 #[derive(Debug, Default)]
 struct Blocks {
-    present: Option<Block>,
+    current: Option<Block>,
     following: Option<Block>,
 }
 
-/// The ids this broker may hand out.
+/// The producer ids allocated to this broker.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     blocks: Mutex<Blocks>,
@@ -48,26 +47,26 @@ impl Block {
 }
 
 impl ProducerIds {
-    /// The next id; none until a block has come.
+    /// Returns the next id, or `None` if no block is available.
     pub(crate) fn next(&self) -> Option<ProducerId> {
         let mut blocks = self.blocks.lock();
-        if blocks.present.is_none_or(|block| block.next == block.end) {
-            blocks.present = blocks.following.take();
+        if blocks.current.is_none_or(|block| block.next == block.end) {
+            blocks.current = blocks.following.take();
         }
-        let id = blocks.present.as_mut().map(|block| {
+        let id = blocks.current.as_mut().map(|block| {
             block.next += 1;
             ProducerId(block.next - 1)
         });
-        let low = blocks.present.is_none_or(|block| block.next >= block.prefetch_at);
+        let low = blocks.current.is_none_or(|block| block.next >= block.prefetch_at);
         if low && blocks.following.is_none() {
             self.wanted.notify_one();
         }
         id
     }
 
-    /// The next id, waiting for a block for at most `most`.
-    pub(crate) async fn next_within(&self, most: Duration) -> Option<ProducerId> {
-        timeout(most, async {
+    /// Returns the next id, waiting up to `max` for a block.
+    pub(crate) async fn next_within(&self, max: Duration) -> Option<ProducerId> {
+        timeout(max, async {
             loop {
                 let arrived = self.arrived.notified();
                 tokio::pin!(arrived);
@@ -82,10 +81,10 @@ impl ProducerIds {
         .ok()
     }
 
-    fn take_in(&self, block: Block) {
+    fn add_block(&self, block: Block) {
         let mut blocks = self.blocks.lock();
-        if blocks.present.is_none() {
-            blocks.present = Some(block);
+        if blocks.current.is_none() {
+            blocks.current = Some(block);
         } else {
             blocks.following = Some(block);
         }
@@ -94,8 +93,8 @@ impl ProducerIds {
     }
 }
 
-/// Fetches a block whenever one is wanted, and one at the start.
-pub(crate) async fn keep_supplied(
+/// Fetches a block at start-up and whenever ids run low.
+pub(crate) async fn fetch_blocks(
     ids: Arc<ProducerIds>,
     controllers: Arc<Controllers>,
     epoch: Arc<BrokerEpochCell>,
@@ -108,20 +107,20 @@ pub(crate) async fn keep_supplied(
             let request =
                 AllocateProducerIdsRequest { caller: controllers.caller(), broker_epoch: broker_epoch.0 };
             let call = async |mut client: super::controllers::Client| {
-                client.allocate_producer_ids(with_deadline(request.clone(), CALL)).await
+                client.allocate_producer_ids(with_deadline(request.clone(), REQUEST_TIMEOUT)).await
             };
-            let answer = controllers.ask(None, Instant::now() + CALL, call).await;
-            if let Ok(answer) = answer
-                && answer
+            let response = controllers.call(None, Instant::now() + REQUEST_TIMEOUT, call).await;
+            if let Ok(response) = response
+                && response
                     .status
                     .as_ref()
                     .is_none_or(|status| status.error_code == i32::from(ErrorCode::None.code()))
-                && answer.count > 0
+                && response.count > 0
             {
-                ids.take_in(Block::of(answer.first_id, answer.count));
+                ids.add_block(Block::of(response.first_id, response.count));
                 break;
             }
-            sleep(RETRY).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 }
@@ -131,18 +130,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn ids_come_from_blocks_and_the_next_block_is_asked_for_in_time() {
+    async fn the_next_block_is_prefetched() {
         let ids = ProducerIds::default();
         assert_eq!(ids.next(), None);
         ids.wanted.notified().await;
-        ids.take_in(Block::of(1000, 10));
+        ids.add_block(Block::of(1000, 10));
         for id in 1000..1008 {
             assert_eq!(ids.next(), Some(ProducerId(id)));
         }
         assert!(timeout(Duration::from_millis(5), ids.wanted.notified()).await.is_err());
         assert_eq!(ids.next(), Some(ProducerId(1008)));
         ids.wanted.notified().await;
-        ids.take_in(Block::of(5000, 10));
+        ids.add_block(Block::of(5000, 10));
         assert_eq!((ids.next(), ids.next()), (Some(ProducerId(1009)), Some(ProducerId(5000))));
     }
 }

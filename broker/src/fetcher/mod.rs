@@ -1,8 +1,12 @@
-//! The fetcher threads: real OS threads that pull from leaders, `num.replica.fetchers` for each source broker.
+//! Replica fetchers: OS threads that copy records from leaders, `num.replica.fetchers` per source broker.
 
+mod inbox;
+mod messages;
 mod pool;
 mod spread;
+mod state;
 mod stream;
 mod thread;
 
-pub(crate) use pool::{FetcherPool, Identity};
+pub(crate) use pool::ReplicaFetcherManager;
+pub(crate) use state::FetcherContext;

@@ -1,60 +1,50 @@
-//! Which thread fetches which partition, and the life of the threads.
+//! Assigns partitions to fetcher threads, and starts and stops the threads.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, ClusterId, DirectoryId, TopicPartition};
+use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_node::block_on_thread;
 use parking_lot::Mutex;
-use std::thread::JoinHandle;
 use tokio::sync::Notify;
 
+use super::inbox::{Command, Inbox};
 use super::spread;
-use super::thread::{Command, Fetcher, Inbox};
-use crate::controller_link::BrokerEpochCell;
-use crate::metrics::FetcherTraffic;
-use crate::service::Service;
+use super::state::{Fetcher, FetcherContext};
+use crate::metrics::FetcherMetrics;
 use crate::settings::Spread;
 
 /// Pause before another attempt to start a thread.
 const START_BACKOFF: Duration = Duration::from_millis(500);
 
-/// One thread of one source.
+/// Identifies a fetcher thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     source: BrokerId,
     index: usize,
 }
 
-/// Who this broker is, for the handshake with leaders.
+/// A snapshot of one fetcher thread.
 #[derive(Debug, Clone)]
-pub(crate) struct Identity {
-    pub(crate) cluster: ClusterId,
-    pub(crate) directory: DirectoryId,
-    pub(crate) epoch: Arc<BrokerEpochCell>,
-}
-
-/// A fetcher thread as others see it.
-#[derive(Debug, Clone)]
-pub(crate) struct ShownFetcher {
+pub(crate) struct FetcherStatus {
     /// The leader it fetches from.
     pub(crate) source: BrokerId,
-    /// Its number among the threads of its source.
+    /// The index among the threads of the same source.
     pub(crate) index: usize,
     /// How many partitions it fetches.
     pub(crate) partitions: usize,
-    /// What it did.
-    pub(crate) traffic: Arc<FetcherTraffic>,
-    /// It ended without having been told to.
+    pub(crate) traffic: Arc<FetcherMetrics>,
+    /// The thread exited unexpectedly.
     pub(crate) ended: bool,
 }
 
 #[derive(Debug)]
 struct Running {
     inbox: Arc<Inbox>,
-    traffic: Arc<FetcherTraffic>,
+    traffic: Arc<FetcherMetrics>,
     partitions: usize,
     thread: JoinHandle<()>,
 }
@@ -65,16 +55,15 @@ struct Threads {
     assigned: BTreeMap<TopicPartition, Key>,
     /// Partitions whose thread failed to start.
     unassigned: BTreeSet<TopicPartition>,
-    /// Threads that were told to stop.
-    leaving: Vec<JoinHandle<()>>,
+    /// Threads that are stopping and have not been joined.
+    stopping: Vec<JoinHandle<()>>,
     stopped: bool,
 }
 
 /// The fetcher threads of this broker.
 #[derive(Debug)]
-pub(crate) struct FetcherPool {
-    service: Arc<Service>,
-    identity: Identity,
+pub(crate) struct ReplicaFetcherManager {
+    context: Arc<FetcherContext>,
     spread: Spread,
     threads: Mutex<(usize, Threads)>,
     /// Held from reading a partition's leader until it is assigned, so that an older leader never wins.
@@ -82,14 +71,13 @@ pub(crate) struct FetcherPool {
     start_failed: Notify,
 }
 
-impl FetcherPool {
-    /// A pool without threads: they start with their first partition.
-    pub(crate) fn new(service: Arc<Service>, identity: Identity) -> FetcherPool {
-        let per_source = service.settings.replica_fetchers.max(1);
-        let spread = service.settings.fetcher_spread;
-        FetcherPool {
-            service,
-            identity,
+impl ReplicaFetcherManager {
+    /// Creates a manager without threads. A thread starts when it gets its first partition.
+    pub(crate) fn new(context: Arc<FetcherContext>) -> ReplicaFetcherManager {
+        let per_source = context.settings.replica_fetchers.max(1);
+        let spread = context.settings.fetcher_spread;
+        ReplicaFetcherManager {
+            context,
             spread,
             threads: Mutex::new((per_source, Threads::default())),
             routing: Mutex::default(),
@@ -97,15 +85,15 @@ impl FetcherPool {
         }
     }
 
-    /// Whom the replica of this partition has to ask, if it follows somebody.
+    /// Returns the partition's leader if the local replica is a follower.
     fn source_of(&self, at: TopicPartition) -> Option<BrokerId> {
-        let cell = self.service.replicas.get(at)?;
-        let (leader, _) = cell.lock().replica.leader()?;
-        (leader != self.service.id).then_some(leader)
+        let hosted = self.context.replicas.get(at)?;
+        let (leader, _) = hosted.lock().replica.leader()?;
+        (leader != self.context.id).then_some(leader)
     }
 
-    /// The leader of this partition, or what to ask it, has changed.
-    pub(crate) fn route(&self, at: TopicPartition) {
+    /// Updates a partition's assignment after its leader or fetch position changed.
+    fn route(&self, at: TopicPartition) {
         let _routing = self.routing.lock();
         let source = self.source_of(at);
         let mut guard = self.threads.lock();
@@ -113,18 +101,28 @@ impl FetcherPool {
         if threads.stopped {
             return;
         }
-        let present = threads.assigned.get(&at).copied();
-        match (present, source) {
-            (Some(key), Some(source)) if key.source == source => threads.tell(key, Command::Ask(at)),
-            (present, source) => {
-                if let Some(key) = present {
-                    threads.take_away(at, key);
+        let current = threads.assigned.get(&at).copied();
+        match (current, source) {
+            (Some(key), Some(source)) if key.source == source => threads.send(key, Command::Fetch(at)),
+            (current, source) => {
+                if let Some(key) = current {
+                    threads.unassign(at, key);
                 }
                 if let Some(source) = source {
                     let index = self.index_for(at, source, *per_source, threads);
-                    self.give(at, Key { source, index }, threads);
+                    self.assign(at, Key { source, index }, threads);
                 }
             }
+        }
+    }
+
+    /// Applies the updates that the replicas and the metadata publisher queue.
+    pub(crate) async fn apply_updates(self: Arc<Self>) {
+        let updates = &self.context.replicas.fetcher_updates;
+        loop {
+            updates.changed().await;
+            updates.threads().into_iter().for_each(|threads| self.resize(threads));
+            updates.take().into_iter().for_each(|at| self.route(at));
         }
     }
 
@@ -150,13 +148,13 @@ impl FetcherPool {
                 spread::fewest(per_source, &counts)
             }
             Spread::Kafka => {
-                let topic = self.service.replicas.get(at).map(|cell| Arc::clone(&cell.topic));
+                let topic = self.context.replicas.get(at).map(|hosted| Arc::clone(&hosted.topic));
                 spread::kafka(topic.as_deref().unwrap_or_default(), at.partition.0, per_source)
             }
         }
     }
 
-    fn give(&self, at: TopicPartition, key: Key, threads: &mut Threads) {
+    fn assign(&self, at: TopicPartition, key: Key, threads: &mut Threads) {
         let running = match threads.running.entry(key) {
             Entry::Occupied(running) => running.into_mut(),
             Entry::Vacant(place) => match self.start(key) {
@@ -172,30 +170,29 @@ impl FetcherPool {
             },
         };
         running.partitions += 1;
-        running.inbox.put(Command::Ask(at));
+        running.inbox.put(Command::Fetch(at));
         threads.assigned.insert(at, key);
     }
 
     fn start(&self, key: Key) -> std::io::Result<Running> {
         let inbox = Arc::new(Inbox::default());
-        let (service, identity) = (Arc::clone(&self.service), self.identity.clone());
-        let traffic = Arc::new(FetcherTraffic::default());
-        let fetcher =
-            Fetcher::new(service, identity, key.source, key.index, Arc::clone(&inbox), Arc::clone(&traffic));
+        let context = Arc::clone(&self.context);
+        let traffic = Arc::new(FetcherMetrics::default());
+        let fetcher = Fetcher::new(context, key.source, key.index, Arc::clone(&inbox), Arc::clone(&traffic));
         let name = format!("fetcher-{}-{}", key.source, key.index);
         let thread = block_on_thread(&name, move || fetcher.run())?;
         Ok(Running { inbox, traffic, partitions: 0, thread })
     }
 
-    /// Another number of threads for each source (`num.replica.fetchers`), while everything runs. Only partitions that have to move do.
-    pub(crate) fn resize(&self, per_source: usize) {
+    /// Applies a new `num.replica.fetchers` at run time, moving as few partitions as possible.
+    fn resize(&self, per_source: usize) {
         let mut guard = self.threads.lock();
-        let (present, threads) = &mut *guard;
-        if threads.stopped || *present == per_source.max(1) {
+        let (current, threads) = &mut *guard;
+        if threads.stopped || *current == per_source.max(1) {
             return;
         }
-        *present = per_source.max(1);
-        let per_source = *present;
+        *current = per_source.max(1);
+        let per_source = *current;
         let all: Vec<(TopicPartition, Key)> = threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
         let mut of_source: BTreeMap<BrokerId, usize> = BTreeMap::new();
         all.iter().for_each(|(_, key)| *of_source.entry(key.source).or_default() += 1);
@@ -209,27 +206,27 @@ impl FetcherPool {
                 Spread::Kafka => self.index_for(at, key.source, per_source, threads) == key.index,
             };
             if !stays {
-                threads.take_away(at, key);
+                threads.unassign(at, key);
                 let index = self.index_for(at, key.source, per_source, threads);
-                self.give(at, Key { source: key.source, index }, threads);
+                self.assign(at, Key { source: key.source, index }, threads);
             }
         }
     }
 
-    /// The threads there are.
-    pub(crate) fn shown(&self) -> Vec<ShownFetcher> {
-        let shown = |(key, running): (&Key, &Running)| ShownFetcher {
+    /// Returns a snapshot of each thread.
+    pub(crate) fn snapshot(&self) -> Vec<FetcherStatus> {
+        let snapshot = |(key, running): (&Key, &Running)| FetcherStatus {
             source: key.source,
             index: key.index,
             partitions: running.partitions,
             traffic: Arc::clone(&running.traffic),
             ended: running.thread.is_finished(),
         };
-        self.threads.lock().1.running.iter().map(shown).collect()
+        self.threads.lock().1.running.iter().map(snapshot).collect()
     }
 
-    /// What the thread that fetches this partition does; none: nobody fetches it.
-    pub(crate) fn fetching(&self, at: TopicPartition) -> Option<Arc<FetcherTraffic>> {
+    /// Returns the metrics of the thread that fetches this partition, if any.
+    pub(crate) fn fetching(&self, at: TopicPartition) -> Option<Arc<FetcherMetrics>> {
         let guard = self.threads.lock();
         let key = guard.1.assigned.get(&at)?;
         guard.1.running.get(key).map(|running| Arc::clone(&running.traffic))
@@ -237,19 +234,19 @@ impl FetcherPool {
 
     /// Stops all threads and waits for them.
     pub(crate) fn stop(&self) {
-        let leaving = {
+        let stopping = {
             let mut guard = self.threads.lock();
             let threads = &mut guard.1;
             threads.stopped = true;
             threads.assigned.clear();
-            let mut leaving = std::mem::take(&mut threads.leaving);
+            let mut stopping = std::mem::take(&mut threads.stopping);
             for (_, running) in std::mem::take(&mut threads.running) {
                 running.inbox.put(Command::Stop);
-                leaving.push(running.thread);
+                stopping.push(running.thread);
             }
-            leaving
+            stopping
         };
-        for thread in leaving {
+        for thread in stopping {
             if thread.join().is_err() {
                 tracing::error!("a fetcher thread has panicked");
             }
@@ -258,24 +255,24 @@ impl FetcherPool {
 }
 
 impl Threads {
-    fn tell(&self, key: Key, command: Command) {
+    fn send(&self, key: Key, command: Command) {
         if let Some(running) = self.running.get(&key) {
             running.inbox.put(command);
         }
     }
 
-    /// A thread that has no partitions left ends.
-    fn take_away(&mut self, at: TopicPartition, key: Key) {
+    /// Removes a partition from its thread, and stops the thread if it was the last.
+    fn unassign(&mut self, at: TopicPartition, key: Key) {
         self.assigned.remove(&at);
         let Some(running) = self.running.get_mut(&key) else { return };
         running.partitions -= 1;
-        running.inbox.put(Command::Leave(at));
+        running.inbox.put(Command::Remove(at));
         if running.partitions == 0
             && let Some(running) = self.running.remove(&key)
         {
             running.inbox.put(Command::Stop);
-            self.leaving.retain(|thread| !thread.is_finished());
-            self.leaving.push(running.thread);
+            self.stopping.retain(|thread| !thread.is_finished());
+            self.stopping.push(running.thread);
         }
     }
 }

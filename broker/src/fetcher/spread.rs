@@ -1,19 +1,19 @@
-//! Which of a source's fetcher threads a partition goes to.
+//! Strategies for choosing a partition's fetcher thread.
 
 use std::collections::BTreeMap;
 
-/// The thread with the fewest partitions, the first of several.
+/// Returns the thread with the fewest partitions. The lowest index wins a tie.
 pub(crate) fn fewest(threads: usize, counts: &BTreeMap<usize, usize>) -> usize {
     (0..threads).min_by_key(|index| counts.get(index).copied().unwrap_or(0)).unwrap_or(0)
 }
 
-/// Kafka's choice: 31 times the topic's hash (Java's, over UTF-16 units) plus the partition, modulo the number of threads. Where leaders
-/// alternate it leaves threads empty.
+/// Kafka's strategy: 31 times the topic's Java hash code plus the partition, modulo the thread count. It
+/// leaves threads idle when leaders alternate.
 pub(crate) fn kafka(topic: &str, partition: i32, threads: usize) -> usize {
     let hash =
         topic.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     let mixed = hash.wrapping_mul(31).wrapping_add(partition);
-    // Kafka's `abs` maps the one number without a positive counterpart to 0.
+    // Kafka's `abs` maps `i32::MIN` to 0.
     let positive = mixed.checked_abs().unwrap_or(0);
     usize::try_from(positive).unwrap_or(0) % threads.max(1)
 }

@@ -1,20 +1,25 @@
-//! The cluster as a client on one listener may see it: addresses, leaders, names.
+//! Looks up brokers, topics and leaders for a client of one listener.
 
 use minikafka_metadata::{BrokerRegistration, Image, Listener, TopicImage};
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::sync::Arc;
 
-use super::fetch_sessions::TopicKey;
+/// Identifies a topic in a request. Fetch uses names up to version 12 and ids from version 13.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum TopicKey {
+    Name(Arc<str>),
+    Id(Uuid),
+}
 
 /// The metadata as seen by one client.
 pub(crate) struct ClusterView<'a> {
     pub(crate) image: &'a Image,
-    /// The listener the client came in by: it is told the addresses on that one.
+    /// The listener that the client connected to. It determines which broker addresses the client gets.
     pub(crate) listener: &'a str,
 }
 
 impl<'a> ClusterView<'a> {
-    /// Brokers that serve, with their address on the client's listener, in the order of their ids.
+    /// Returns the unfenced brokers in id order, with their addresses on the client's listener.
     pub(crate) fn alive(&self) -> impl Iterator<Item = (&'a BrokerRegistration, &'a Listener)> {
         let listener = self.listener;
         self.image
@@ -30,7 +35,7 @@ impl<'a> ClusterView<'a> {
         Some((broker, broker.listener(self.listener)?))
     }
 
-    /// The node that is told as controller: always the same while the same brokers live (Kafka names a random one).
+    /// Returns the broker to report as the controller: the lowest live id. Kafka picks a random broker.
     pub(crate) fn controller(&self) -> Option<BrokerId> {
         self.alive().map(|(broker, _)| broker.id).next()
     }
@@ -40,7 +45,7 @@ impl<'a> ClusterView<'a> {
         self.endpoint(id).is_none_or(|(broker, _)| broker.fenced)
     }
 
-    /// A topic as a request names it.
+    /// Resolves a topic name or id.
     pub(crate) fn topic(&self, key: &TopicKey) -> Result<&'a Arc<TopicImage>, ErrorCode> {
         match key {
             TopicKey::Name(name) => self.image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
@@ -48,7 +53,7 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// A partition as a request names it.
+    /// Resolves a partition of a topic name or id.
     pub(crate) fn partition(&self, key: &TopicKey, index: i32) -> Result<TopicPartition, ErrorCode> {
         let topic = self.topic(key)?;
         let partition = PartitionIndex(index);
@@ -58,19 +63,19 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Who leads a partition, for answers that send the client elsewhere (KIP-951).
+    /// Returns the partition's leader, for responses that redirect the client (KIP-951).
     pub(crate) fn leader(&self, at: TopicPartition) -> Option<(BrokerId, LeaderEpoch)> {
         let state = self.image.partition(at)?;
         Some((state.leader?, state.leader_epoch))
     }
 }
 
-/// The topic of a request element: by name, or by id where the version has ids.
+/// Identifies a topic by id if the request version has ids, otherwise by name.
 pub(crate) fn topic_key(by_id: bool, name: &str, id: Uuid) -> TopicKey {
     if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) }
 }
 
-/// Whether a name is legal for a topic, or what is wrong with it in Kafka's words.
+/// Validates a topic name. The error is Kafka's message.
 pub(crate) fn check_topic_name(name: &str) -> Result<(), String> {
     const LONGEST: usize = 249;
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
@@ -90,7 +95,7 @@ pub(crate) fn check_topic_name(name: &str) -> Result<(), String> {
     Err(format!("Topic name is invalid: {wrong}"))
 }
 
-/// Topics that Kafka itself writes: clients may not produce to them.
+/// Whether this is one of Kafka's internal topics, which clients may not produce to.
 pub(crate) fn is_internal(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }

@@ -1,5 +1,5 @@
-//! One client connection. Requests are begun in the order in which they came, and the synchronous part of one is finished before the
-//! next is begun; only waits overlap, and answers leave in order.
+//! Serves one client connection. Requests start in arrival order, and each finishes its synchronous part
+//! before the next starts. Only waits overlap, and responses are sent in request order.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,25 +12,24 @@ use minikafka_wire::Frame;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
-use super::answer::{Answer, CloseReason};
 use super::frame_reader::{FrameEnd, FrameReader};
+use super::reply::{CloseReason, Reply};
 use crate::metrics::Stopwatch;
 
-/// Requests of one connection that were begun and not answered yet. Beyond it nothing more is read: TCP holds the client back.
-pub(crate) const MOST_IN_FLIGHT: usize = 256;
+/// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
+pub(crate) const MAX_IN_FLIGHT: usize = 256;
 
-/// Bytes of finished answers that a connection may keep for a client that does not take them; beyond it nothing more is begun. One larger
-/// answer waits alone.
-const MOST_BYTES: u32 = 16 << 20;
+/// Maximum buffered response bytes per connection. At the limit no further request starts. A larger response
+/// is buffered alone.
+const MAX_BUFFERED_BYTES: u32 = 16 << 20;
 
-/// What the broker knows of a client, for log lines and events.
+/// Identifies a client in log lines and events.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
-    /// Where it connects from.
     pub(crate) address: SocketAddr,
-    /// The listener it came in by: what it is told of other brokers is their address on that listener.
+    /// The listener that the client connected to.
     pub(crate) listener: Arc<str>,
-    /// Name and version of its software, once ApiVersions (3+) has told them.
+    /// The software name and version from ApiVersions v3 or later.
     pub(crate) software: Option<(String, String)>,
 }
 
@@ -43,19 +42,19 @@ impl std::fmt::Display for Client {
     }
 }
 
-/// Begins requests: the whole of the broker, as a connection sees it.
-pub(crate) trait Begin {
-    /// Does the synchronous part of the request in `frame`.
-    fn begin(&self, client: &mut Client, frame: bytes::Bytes) -> Result<Answer, CloseReason>;
+/// Handles the requests of a connection.
+pub(crate) trait RequestHandler {
+    /// Runs the synchronous part of the request in `frame`.
+    fn begin(&self, client: &mut Client, frame: bytes::Bytes) -> Result<Reply, CloseReason>;
 
-    /// Measures the request in `frame`, which was whole at `arrived`.
+    /// Starts timing the request in `frame`, which was fully received at `arrived`.
     fn watch(&self, frame: &bytes::Bytes, arrived: Instant) -> Stopwatch<'_>;
 
-    /// Bytes of answers that clients have yet to take, over all connections.
+    /// Response bytes that clients have not read yet, over all connections.
     fn unsent(&self) -> &AtomicUsize;
 }
 
-/// An answer that is counted as long as it is there.
+/// A response that counts as unsent until it is dropped.
 struct Counted<'a> {
     frame: Frame,
     size: usize,
@@ -99,20 +98,25 @@ pub(crate) async fn serve<S, B>(
     already: &[u8],
     max_request_bytes: usize,
     client: &mut Client,
-    door: &B,
+    handler: &B,
 ) -> ConnectionEnd
 where
     S: AsyncRead + AsyncWrite + Send,
-    B: Begin,
+    B: RequestHandler,
 {
-    let room = Semaphore::new(MOST_BYTES as usize);
+    let budget = Semaphore::new(MAX_BUFFERED_BYTES as usize);
     let (read, write) = tokio::io::split(stream);
-    let (answers, queue) = mpsc::channel(MOST_IN_FLIGHT);
-    let reading =
-        read_requests(FrameReader::new(read, already, max_request_bytes), answers, &room, client, door);
-    let writing = write_answers(write, queue, door.unsent());
+    let (responses, queue) = mpsc::channel(MAX_IN_FLIGHT);
+    let reading = read_requests(
+        FrameReader::new(read, already, max_request_bytes),
+        responses,
+        &budget,
+        client,
+        handler,
+    );
+    let writing = write_responses(write, queue, handler.unsent());
     tokio::pin!(reading, writing);
-    // Whichever ends first ends the connection, except that a close decided by a handler lets earlier answers out.
+    // Either half ends the connection, but when a handler closes it, earlier responses are written first.
     tokio::select! {
         end = &mut reading => match end {
             Some(end) => ConnectionEnd::Frame(end),
@@ -122,48 +126,48 @@ where
     }
 }
 
-/// `None` when a handler closed the connection: the writer says why once it has written what came before.
-async fn read_requests<'a, R: AsyncRead + Unpin, B: Begin>(
+/// Returns `None` if a handler closed the connection. The writer then reports the reason after flushing.
+async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
     mut frames: FrameReader<R>,
-    answers: mpsc::Sender<Next<'a>>,
+    responses: mpsc::Sender<Next<'a>>,
     bytes: &'a Semaphore,
     client: &mut Client,
-    door: &'a B,
+    handler: &'a B,
 ) -> Option<FrameEnd> {
     loop {
-        // The room for the answer first: without it no further request is read.
-        let Ok(room) = answers.reserve().await else { return Some(FrameEnd::Closed) };
+        // Reserve the response slot first, so that a full queue stops reading.
+        let Ok(slot) = responses.reserve().await else { return Some(FrameEnd::Closed) };
         let frame = match frames.next().await {
             Ok(frame) => frame,
             Err(end) => return Some(end),
         };
-        let mut watch = door.watch(&frame, frames.arrived());
-        let begun = door.begin(client, frame);
-        watch.worked();
-        match begun {
-            Ok(Answer::Now(frame)) => {
-                let frame = Counted::new(frame, door.unsent());
-                let size = u32::try_from(frame.size).unwrap_or(MOST_BYTES).min(MOST_BYTES);
+        let mut watch = handler.watch(&frame, frames.arrived());
+        let started = handler.begin(client, frame);
+        watch.end_local();
+        match started {
+            Ok(Reply::Now(frame)) => {
+                let frame = Counted::new(frame, handler.unsent());
+                let size = u32::try_from(frame.size).unwrap_or(MAX_BUFFERED_BYTES).min(MAX_BUFFERED_BYTES);
                 let Ok(held) = bytes.acquire_many(size).await else { return Some(FrameEnd::Closed) };
-                room.send(Next::Frame(frame, watch, held));
+                slot.send(Next::Frame(frame, watch, held));
             }
-            Ok(Answer::Later(wait)) => room.send(Next::Later(wait, watch)),
-            Ok(Answer::Nothing) => watch.over(),
+            Ok(Reply::Later(wait)) => slot.send(Next::Later(wait, watch)),
+            Ok(Reply::Nothing) => watch.finish(),
             Err(reason) => {
-                room.send(Next::Close(reason));
+                slot.send(Next::Close(reason));
                 return None;
             }
         }
     }
 }
 
-async fn write_answers<W: AsyncWrite + Unpin>(
+async fn write_responses<W: AsyncWrite + Unpin>(
     mut to: W,
     mut queue: mpsc::Receiver<Next<'_>>,
     unsent: &AtomicUsize,
 ) -> ConnectionEnd {
     loop {
-        let answer = match queue.recv().await {
+        let response = match queue.recv().await {
             Some(Next::Frame(frame, watch, held)) => Ok((frame, watch, Some(held))),
             Some(Next::Later(wait, watch)) => {
                 wait.await.map(|frame| (Counted::new(frame, unsent), watch, None))
@@ -171,16 +175,16 @@ async fn write_answers<W: AsyncWrite + Unpin>(
             Some(Next::Close(reason)) => Err(reason),
             None => return ConnectionEnd::Frame(FrameEnd::Closed),
         };
-        let written = match answer {
-            Ok((mut answer, mut watch, held)) => {
-                watch.waited();
-                let written = write_frame(&mut to, &mut answer.frame).await;
-                drop((answer, held));
+        let written = match response {
+            Ok((mut response, mut watch, held)) => {
+                watch.end_remote();
+                let written = write_frame(&mut to, &mut response.frame).await;
+                drop((response, held));
                 watch.sent();
                 written
             }
             Err(reason) => {
-                // The client may not listen any more; the reason is what counts.
+                // The client may be gone already. The close reason is the error worth reporting.
                 let _half_closed = to.shutdown().await;
                 return reason.into();
             }
@@ -191,7 +195,7 @@ async fn write_answers<W: AsyncWrite + Unpin>(
     }
 }
 
-/// Header parts and record slices go out together, without being joined.
+/// Writes headers and record slices with vectored I/O, without copying them into one buffer.
 async fn write_frame<W: AsyncWrite + Unpin>(to: &mut W, frame: &mut Frame) -> io::Result<()> {
     while frame.has_remaining() {
         if to.write_buf(frame).await? == 0 {
@@ -213,11 +217,12 @@ mod tests {
 
     use super::*;
 
-    /// Bodies: `w` waits for the next release, `n` answers at once, `l` with 5 MiB, `0` wants no answer, `x` closes.
+    /// The first body byte selects the behaviour: `w` waits for a release, `n` responds immediately, `l`
+    /// responds with 5 MiB, `0` sends no response and `x` closes the connection.
     #[derive(Default)]
-    struct Door {
+    struct MockHandler {
         waits: Mutex<Vec<oneshot::Sender<()>>>,
-        begun: Mutex<Vec<u8>>,
+        started: Mutex<Vec<u8>>,
         unsent: AtomicUsize,
     }
 
@@ -225,26 +230,26 @@ mod tests {
         encode_response(i32::from(id), 0, &ApiVersionsResponse::default()).expect("fits")
     }
 
-    impl Begin for Door {
-        fn begin(&self, _: &mut Client, body: Bytes) -> Result<Answer, CloseReason> {
+    impl RequestHandler for MockHandler {
+        fn begin(&self, _: &mut Client, body: Bytes) -> Result<Reply, CloseReason> {
             let (kind, id) = (body[0], body[1]);
-            self.begun.lock().push(id);
+            self.started.lock().push(id);
             match kind {
                 b'w' => {
                     let (release, released) = oneshot::channel();
                     self.waits.lock().push(release);
-                    Ok(Answer::Later(Box::pin(async move {
+                    Ok(Reply::Later(Box::pin(async move {
                         released.await.map_err(|_| CloseReason::Unwritable("test".to_owned()))?;
                         Ok(frame(id))
                     })))
                 }
-                b'n' => Ok(Answer::Now(frame(id))),
+                b'n' => Ok(Reply::Now(frame(id))),
                 b'l' => {
                     let large =
                         MetadataResponse { cluster_id: Some("x".repeat(5 << 20)), ..Default::default() };
-                    Ok(Answer::Now(encode_response(i32::from(id), 9, &large).expect("fits")))
+                    Ok(Reply::Now(encode_response(i32::from(id), 9, &large).expect("fits")))
                 }
-                b'0' => Ok(Answer::Nothing),
+                b'0' => Ok(Reply::Nothing),
                 _ => Err(CloseReason::AcksZero("test".to_owned())),
             }
         }
@@ -264,32 +269,33 @@ mod tests {
         Client { address: ([127, 0, 0, 1], 9).into(), listener: "PLAINTEXT".into(), software: None }
     }
 
-    fn ask(kind: u8, id: u8) -> Vec<u8> {
+    fn request(kind: u8, id: u8) -> Vec<u8> {
         vec![0, 0, 0, 2, kind, id]
     }
 
-    async fn answer(from: &mut (impl AsyncRead + Unpin)) -> u8 {
-        let length = from.read_u32().await.expect("an answer");
+    async fn response(from: &mut (impl AsyncRead + Unpin)) -> u8 {
+        let length = from.read_u32().await.expect("a response");
         let mut body = vec![0; length as usize];
-        from.read_exact(&mut body).await.expect("whole");
+        from.read_exact(&mut body).await.expect("a complete frame");
         body[3]
     }
 
     #[tokio::test]
-    async fn waits_overlap_and_answers_keep_the_order() {
+    async fn waits_overlap_and_responses_stay_in_order() {
         let (mut here, there) = tokio::io::duplex(1 << 16);
-        let door = Arc::new(Door::default());
+        let handler = Arc::new(MockHandler::default());
         let serving = tokio::spawn({
-            let door = Arc::clone(&door);
-            async move { serve(there, b"", MAX_BYTES, &mut client(), &*door).await }
+            let handler = Arc::clone(&handler);
+            async move { serve(there, b"", MAX_BYTES, &mut client(), &*handler).await }
         });
-        here.write_all(&[ask(b'w', 1), ask(b'0', 2), ask(b'w', 3), ask(b'n', 4)].concat())
+        here.write_all(&[request(b'w', 1), request(b'0', 2), request(b'w', 3), request(b'n', 4)].concat())
             .await
             .expect("open");
-        while door.begun.lock().len() < 4 {
+        while handler.started.lock().len() < 4 {
             tokio::task::yield_now().await;
         }
-        let [first, second] = <[_; 2]>::try_from(std::mem::take(&mut *door.waits.lock())).expect("two wait");
+        let [first, second] =
+            <[_; 2]>::try_from(std::mem::take(&mut *handler.waits.lock())).expect("two wait");
         second.send(()).expect("it waits");
         tokio::task::yield_now().await;
         assert!(
@@ -297,63 +303,66 @@ mod tests {
             "the first still waits"
         );
         first.send(()).expect("it waits");
-        assert_eq!([answer(&mut here).await, answer(&mut here).await, answer(&mut here).await], [1, 3, 4]);
+        assert_eq!(
+            [response(&mut here).await, response(&mut here).await, response(&mut here).await],
+            [1, 3, 4]
+        );
         drop(here);
         assert!(matches!(serving.await.expect("served"), ConnectionEnd::Frame(FrameEnd::Closed)));
     }
 
     #[tokio::test]
-    async fn a_client_that_takes_no_answers_is_not_kept_many_of_them() {
+    async fn unread_responses_are_bounded() {
         let (mut here, there) = tokio::io::duplex(1 << 16);
-        let door = Arc::new(Door::default());
+        let handler = Arc::new(MockHandler::default());
         let serving = tokio::spawn({
-            let door = Arc::clone(&door);
-            async move { serve(there, b"", MAX_BYTES, &mut client(), &*door).await }
+            let handler = Arc::clone(&handler);
+            async move { serve(there, b"", MAX_BYTES, &mut client(), &*handler).await }
         });
-        let requests: Vec<u8> = (0..20).flat_map(|id| ask(b'l', id)).collect();
+        let requests: Vec<u8> = (0..20).flat_map(|id| request(b'l', id)).collect();
         here.write_all(&requests).await.expect("open");
-        while door.begun.lock().len() < 4 {
+        while handler.started.lock().len() < 4 {
             tokio::task::yield_now().await;
         }
         for _ in 0..1000 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(door.begun.lock().len(), 4, "three fit, and one is held until there is room");
-        assert!(door.unsent.load(Ordering::Relaxed) > 15 << 20);
+        assert_eq!(handler.started.lock().len(), 4, "three fit, and the fourth waits for buffer space");
+        assert!(handler.unsent.load(Ordering::Relaxed) > 15 << 20);
         for id in 0..20 {
-            assert_eq!(answer(&mut here).await, id);
+            assert_eq!(response(&mut here).await, id);
         }
         drop(here);
         assert!(matches!(serving.await.expect("served"), ConnectionEnd::Frame(FrameEnd::Closed)));
-        assert_eq!(door.unsent.load(Ordering::Relaxed), 0);
+        assert_eq!(handler.unsent.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
-    async fn a_close_lets_earlier_answers_out_and_in_flight_requests_are_bounded() {
+    async fn close_flushes_earlier_responses_and_in_flight_requests_are_bounded() {
         let (mut here, there) = tokio::io::duplex(1 << 16);
-        let door = Arc::new(Door::default());
+        let handler = Arc::new(MockHandler::default());
         let serving = tokio::spawn({
-            let door = Arc::clone(&door);
-            async move { serve(there, b"", MAX_BYTES, &mut client(), &*door).await }
+            let handler = Arc::clone(&handler);
+            async move { serve(there, b"", MAX_BYTES, &mut client(), &*handler).await }
         });
         for id in 0..=u8::MAX {
-            here.write_all(&ask(b'w', id)).await.expect("open");
+            here.write_all(&request(b'w', id)).await.expect("open");
         }
-        here.write_all(&[ask(b'n', 7), ask(b'x', 8)].concat()).await.expect("open");
+        here.write_all(&[request(b'n', 7), request(b'x', 8)].concat()).await.expect("open");
         for _ in 0..1000 {
             tokio::task::yield_now().await;
         }
-        // One is held by the writer, so the queue has room for one more than its bound.
-        assert!(door.begun.lock().len() <= MOST_IN_FLIGHT + 1);
-        while door.begun.lock().len() < 258 {
-            let waits = std::mem::take(&mut *door.waits.lock());
+        // The writer holds one request in addition to those in the queue.
+        assert!(handler.started.lock().len() <= MAX_IN_FLIGHT + 1);
+        while handler.started.lock().len() < 258 {
+            let waits = std::mem::take(&mut *handler.waits.lock());
             waits.into_iter().for_each(|release| release.send(()).expect("it waits"));
             tokio::task::yield_now().await;
         }
         for id in 0..=u8::MAX {
-            assert_eq!(answer(&mut here).await, id);
+            assert_eq!(response(&mut here).await, id);
         }
-        assert_eq!(answer(&mut here).await, 7);
+        assert_eq!(response(&mut here).await, 7);
         assert_eq!(here.read(&mut [0; 8]).await.expect("closed in order"), 0);
         assert!(matches!(serving.await.expect("served"), ConnectionEnd::Closed(CloseReason::AcksZero(_))));
     }

@@ -9,7 +9,8 @@ use minikafka_metadata::ConfigResource;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::service::Service;
+use crate::metadata_cache::MetadataCache;
+use crate::settings::BrokerSettings;
 
 /// How long a connection above the limit has to show that it comes from a broker.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -19,8 +20,10 @@ const MAX_IN_GRACE: usize = 128;
 /// Admits the connections of one listener. All listeners share one count.
 #[derive(Debug)]
 pub(super) struct ConnectionQuota {
-    service: Arc<Service>,
-    /// As in Kafka, the inter-broker listener refuses nobody if clients have another listener.
+    settings: Arc<BrokerSettings>,
+    metadata: Arc<MetadataCache>,
+    open: Arc<AtomicUsize>,
+    /// As in Kafka, the inter-broker listener has no limit if clients have another listener.
     exempt: bool,
     in_grace: Mutex<VecDeque<oneshot::Sender<()>>>,
 }
@@ -36,23 +39,28 @@ impl Drop for Permit {
 }
 
 impl ConnectionQuota {
-    pub(super) fn new(service: Arc<Service>, inter_broker: bool) -> ConnectionQuota {
-        let exempt = inter_broker && service.settings.listeners.len() > 1;
-        ConnectionQuota { service, exempt, in_grace: Mutex::default() }
+    pub(super) fn new(
+        settings: Arc<BrokerSettings>,
+        metadata: Arc<MetadataCache>,
+        open: Arc<AtomicUsize>,
+        inter_broker: bool,
+    ) -> ConnectionQuota {
+        let exempt = inter_broker && settings.listeners.len() > 1;
+        ConnectionQuota { settings, metadata, open, exempt, in_grace: Mutex::default() }
     }
 
     /// The current `max.connections`: this broker's dynamic value, the cluster's, or the static one.
     pub(super) fn limit(&self) -> usize {
-        let image = self.service.image.load();
-        [ConfigResource::Broker(self.service.id), ConfigResource::ClusterDefault]
+        let image = self.metadata.load();
+        [ConfigResource::Broker(self.settings.id), ConfigResource::ClusterDefault]
             .into_iter()
             .find_map(|resource| image.config(resource, "max.connections")?.trim().parse().ok())
-            .unwrap_or(self.service.settings.max_connections)
+            .unwrap_or(self.settings.max_connections)
     }
 
     /// Returns `None` at the limit.
     pub(super) fn try_acquire(&self) -> Option<Permit> {
-        let open = &self.service.metrics.connections;
+        let open = &self.open;
         let others = open.fetch_add(1, Ordering::Relaxed);
         let permit = Permit(Arc::clone(open));
         (self.exempt || others < self.limit()).then_some(permit)

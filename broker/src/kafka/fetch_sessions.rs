@@ -1,5 +1,5 @@
-//! Incremental fetch sessions of consumers (KIP-227, Kafka semantics 5.4): a request names only what changed, an answer only what is new.
-//! The cache is bounded; a client that gets no session asks in full each time.
+//! Incremental fetch sessions for consumers (KIP-227), in which requests and responses list only changes. The
+//! cache is bounded, and a client without a session sends full requests.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,39 +11,34 @@ use minikafka_wire::fetch::{FetchPartition, FetchRequest, PartitionResponse, Top
 use parking_lot::Mutex;
 use rand::RngExt;
 
-/// A session that was idle for so long may be replaced by any other (a constant in Kafka too).
+use super::cluster_view::TopicKey;
+
+/// A session idle for this long may be evicted. This is a constant in Kafka too.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
 
-/// The topic as the client names it: by name up to version 12, by id from 13 on.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum TopicKey {
-    Name(Arc<str>),
-    Id(Uuid),
-}
-
-/// One partition that a Fetch asks for.
+/// One partition of a Fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct RequestedPartition {
     pub(crate) topic: TopicKey,
     pub(crate) params: FetchPartition,
 }
 
-/// What a Fetch asks for, its session considered.
+/// The partitions of a Fetch request, merged with its session.
 #[derive(Debug)]
 pub(crate) enum Context {
-    /// The whole request stands in the frame; no session.
-    Sessionless(Vec<Wanted>),
-    /// The whole request stands in the frame and may open a session.
-    Full(Vec<Wanted>),
-    /// The session adds what the frame does not repeat.
-    Incremental { id: i32, session: Arc<Mutex<Session>>, wanted: Vec<Wanted> },
-    /// 70, 71 or 106 for the whole request.
+    /// A full request without a session.
+    Sessionless(Vec<RequestedPartition>),
+    /// A full request that may open a session.
+    Full(Vec<RequestedPartition>),
+    /// An incremental request. The session supplies the partitions that it omits.
+    Incremental { id: i32, session: Arc<Mutex<Session>>, wanted: Vec<RequestedPartition> },
+    /// A session error that fails the entire request.
     Refused(ErrorCode),
 }
 
 impl Context {
     /// The partitions to be read.
-    pub(crate) fn wanted(&self) -> &[Wanted] {
+    pub(crate) fn wanted(&self) -> &[RequestedPartition] {
         match self {
             Context::Sessionless(wanted) | Context::Full(wanted) | Context::Incremental { wanted, .. } => {
                 wanted
@@ -73,14 +68,14 @@ struct Slot {
 pub(crate) struct Session {
     epoch: i32,
     by_id: bool,
-    partitions: BTreeMap<(TopicKey, i32), Remembered>,
-    /// Partitions in the order in which they are read; one that gave data goes to the end.
+    partitions: BTreeMap<(TopicKey, i32), CachedPartition>,
+    /// The read order. A partition that returned records moves to the end, for fairness.
     order: BTreeMap<u64, (TopicKey, i32)>,
     next_place: u64,
 }
 
 #[derive(Debug)]
-struct Remembered {
+struct CachedPartition {
     params: FetchPartition,
     place: u64,
     high_watermark: i64,
@@ -88,13 +83,13 @@ struct Remembered {
 }
 
 impl FetchSessions {
-    /// At most `slots` sessions (`max.incremental.fetch.session.cache.slots`).
+    /// Creates a cache of at most `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub(crate) fn new(slots: usize) -> FetchSessions {
         FetchSessions { slots, sessions: Mutex::default() }
     }
 
-    /// Finds what the request asks for. Epoch 0 asks in full and may open a session, -1 asks in full and closes the one named, any
-    /// other continues one.
+    /// Resolves the request's session. Epoch 0 is a full request that may open a session, -1 is a full
+    /// request that closes one, and any other epoch continues one.
     pub(crate) fn enter(&self, now: Mono, version: i16, request: &FetchRequest) -> Context {
         let by_id = version >= 13;
         if request.session_epoch == 0 || request.session_epoch == -1 {
@@ -135,22 +130,22 @@ impl FetchSessions {
         Context::Incremental { id, session: shared, wanted }
     }
 
-    /// Opens a session that has just been answered in full; 0 when there is no room.
+    /// Opens a session after a full response. Returns its id, or 0 if the cache is full.
     pub(crate) fn open(
         &self,
         now: Mono,
         by_id: bool,
-        wanted: &[Wanted],
-        answered: &[PartitionResponse],
+        wanted: &[RequestedPartition],
+        responses: &[PartitionResponse],
     ) -> i32 {
         let mut session =
             Session { epoch: 1, by_id, partitions: BTreeMap::new(), order: BTreeMap::new(), next_place: 0 };
-        for (wanted, answer) in wanted.iter().zip(answered) {
-            session.remember(wanted.topic.clone(), wanted.params.clone());
-            session.note(&wanted.topic, answer);
+        for (wanted, response) in wanted.iter().zip(responses) {
+            session.insert(wanted.topic.clone(), wanted.params.clone());
+            session.record_response(&wanted.topic, response);
         }
         let mut sessions = self.sessions.lock();
-        if sessions.len() >= self.slots && !make_room(&mut sessions, now, session.partitions.len()) {
+        if sessions.len() >= self.slots && !evict(&mut sessions, now, session.partitions.len()) {
             return 0;
         }
         let mut random = rand::rng();
@@ -165,21 +160,20 @@ impl FetchSessions {
         id
     }
 
-    /// How many sessions there are, and partitions in them.
+    /// Returns the number of sessions and their total number of partitions.
     pub(crate) fn size(&self) -> (usize, usize) {
         let sessions = self.sessions.lock();
         (sessions.len(), sessions.values().map(|slot| slot.size).sum())
     }
 
-    /// How many sessions there are.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.sessions.lock().len()
     }
 }
 
-/// The longest idle one goes if it was idle for long enough, else a smaller one that is old enough.
-fn make_room(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
+/// Evicts the least recently used session if it is stale, otherwise a smaller one that is old enough.
+fn evict(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
     let idle = sessions
         .iter()
         .min_by_key(|(_, slot)| slot.used)
@@ -196,9 +190,9 @@ fn make_room(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool
     }
 }
 
-/// The partitions in the frame, in their order. What is said of a partition last counts.
-fn listed(request: &FetchRequest, by_id: bool) -> Vec<Wanted> {
-    let mut wanted: Vec<Wanted> = Vec::new();
+/// Returns the request's partitions in order. For a repeated partition, the last parameters win.
+fn listed(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
+    let mut wanted: Vec<RequestedPartition> = Vec::new();
     let mut places: BTreeMap<(TopicKey, i32), usize> = BTreeMap::new();
     for topic in &request.topics {
         let key =
@@ -208,7 +202,7 @@ fn listed(request: &FetchRequest, by_id: bool) -> Vec<Wanted> {
                 Entry::Occupied(place) => wanted[*place.get()].params = params.clone(),
                 Entry::Vacant(place) => {
                     place.insert(wanted.len());
-                    wanted.push(Wanted { topic: key.clone(), params: params.clone() });
+                    wanted.push(RequestedPartition { topic: key.clone(), params: params.clone() });
                 }
             }
         }
@@ -218,10 +212,10 @@ fn listed(request: &FetchRequest, by_id: bool) -> Vec<Wanted> {
 
 impl Session {
     fn update(&mut self, request: &FetchRequest) {
-        for Wanted { topic, params } in listed(request, self.by_id) {
+        for RequestedPartition { topic, params } in listed(request, self.by_id) {
             match self.partitions.get_mut(&(topic.clone(), params.partition)) {
                 Some(known) => known.params = params,
-                None => self.remember(topic, params),
+                None => self.insert(topic, params),
             }
         }
         for topic in &request.forgotten_topics_data {
@@ -238,44 +232,47 @@ impl Session {
         }
     }
 
-    fn remember(&mut self, topic: TopicKey, params: FetchPartition) {
+    fn insert(&mut self, topic: TopicKey, params: FetchPartition) {
         let place = self.next_place;
         self.next_place += 1;
         let key = (topic, params.partition);
-        // -1: nothing was told yet, so that the first answer names the partition in any case.
-        let new = Remembered { params, place, high_watermark: -1, log_start: -1 };
+        // -1 ensures that the first response includes the partition.
+        let new = CachedPartition { params, place, high_watermark: -1, log_start: -1 };
         if let Some(known) = self.partitions.insert(key.clone(), new) {
             self.order.remove(&known.place);
         }
         self.order.insert(place, key);
     }
 
-    fn wanted(&self) -> Vec<Wanted> {
+    fn wanted(&self) -> Vec<RequestedPartition> {
         self.order
             .values()
             .filter_map(|key| self.partitions.get(key).map(|known| (key, known)))
-            .map(|((topic, _), known)| Wanted { topic: topic.clone(), params: known.params.clone() })
+            .map(|((topic, _), known)| RequestedPartition {
+                topic: topic.clone(),
+                params: known.params.clone(),
+            })
             .collect()
     }
 
-    /// Takes note of what the client is told. True if there is something to tell: records, an error, another high watermark or log
-    /// start, a divergence or a preferred replica.
-    pub(crate) fn note(&mut self, topic: &TopicKey, answer: &PartitionResponse) -> bool {
-        let key = (topic.clone(), answer.partition_index);
+    /// Records a partition's response. Returns whether it must be sent, because it has records, an error, a
+    /// new high watermark or log start offset, a diverging epoch or a preferred replica.
+    pub(crate) fn record_response(&mut self, topic: &TopicKey, response: &PartitionResponse) -> bool {
+        let key = (topic.clone(), response.partition_index);
         let Some(known) = self.partitions.get_mut(&key) else { return true };
-        let data = !answer.records.is_empty();
-        let mut tell = data
-            || known.high_watermark != answer.high_watermark
-            || known.log_start != answer.log_start_offset
-            || answer.preferred_read_replica != -1
-            || answer.diverging_epoch.end_offset != -1
-            || answer.diverging_epoch.epoch != -1;
-        known.high_watermark = answer.high_watermark;
-        known.log_start = answer.log_start_offset;
-        if answer.error_code != ErrorCode::None.code() {
-            // So that the partition is named again once the error has gone.
+        let data = !response.records.is_empty();
+        let mut include = data
+            || known.high_watermark != response.high_watermark
+            || known.log_start != response.log_start_offset
+            || response.preferred_read_replica != -1
+            || response.diverging_epoch.end_offset != -1
+            || response.diverging_epoch.epoch != -1;
+        known.high_watermark = response.high_watermark;
+        known.log_start = response.log_start_offset;
+        if response.error_code != ErrorCode::None.code() {
+            // Ensures that the partition is sent again once the error clears.
             known.high_watermark = -1;
-            tell = true;
+            include = true;
         }
         if data {
             self.order.remove(&known.place);
@@ -283,24 +280,28 @@ impl Session {
             self.next_place += 1;
             self.order.insert(known.place, key);
         }
-        tell
+        include
     }
 }
 
-/// Partition answers grouped into topics, in their order; neighbours of one topic share an entry.
+/// Groups consecutive partition responses by topic, preserving their order.
 pub(crate) fn by_topic(
-    answers: impl IntoIterator<Item = (TopicKey, PartitionResponse)>,
+    responses: impl IntoIterator<Item = (TopicKey, PartitionResponse)>,
 ) -> Vec<TopicResponse> {
     let mut topics: Vec<TopicResponse> = Vec::new();
-    for (key, answer) in answers {
+    for (key, response) in responses {
         let (name, id) = match &key {
             TopicKey::Name(name) => (&**name, Uuid::ZERO),
             TopicKey::Id(id) => ("", *id),
         };
         match topics.last_mut() {
-            Some(last) if last.topic == name && last.topic_id == id => last.partitions.push(answer),
+            Some(last) if last.topic == name && last.topic_id == id => last.partitions.push(response),
             _ => {
-                topics.push(TopicResponse { topic: name.to_owned(), topic_id: id, partitions: vec![answer] });
+                topics.push(TopicResponse {
+                    topic: name.to_owned(),
+                    topic_id: id,
+                    partitions: vec![response],
+                });
             }
         }
     }
@@ -316,7 +317,7 @@ mod tests {
 
     const T: Uuid = Uuid(7);
 
-    fn ask(id: i32, epoch: i32, partitions: &[(i32, i64)]) -> FetchRequest {
+    fn fetch_request(id: i32, epoch: i32, partitions: &[(i32, i64)]) -> FetchRequest {
         let partitions: Vec<_> = partitions
             .iter()
             .map(|(p, offset)| FetchPartition {
@@ -333,7 +334,7 @@ mod tests {
         FetchRequest { session_id: id, session_epoch: epoch, topics, ..FetchRequest::default() }
     }
 
-    fn answer(partition: i32, high_watermark: i64, records: &'static [u8]) -> PartitionResponse {
+    fn response(partition: i32, high_watermark: i64, records: &'static [u8]) -> PartitionResponse {
         PartitionResponse {
             partition_index: partition,
             high_watermark,
@@ -344,11 +345,11 @@ mod tests {
     }
 
     fn opened(sessions: &FetchSessions, partitions: &[(i32, i64)]) -> i32 {
-        let Context::Full(wanted) = sessions.enter(Mono(0), 16, &ask(0, 0, partitions)) else {
+        let Context::Full(wanted) = sessions.enter(Mono(0), 16, &fetch_request(0, 0, partitions)) else {
             panic!("full")
         };
-        let answers: Vec<_> = partitions.iter().map(|(p, _)| answer(*p, 3, b"data")).collect();
-        sessions.open(Mono(0), true, &wanted, &answers)
+        let responses: Vec<_> = partitions.iter().map(|(p, _)| response(*p, 3, b"data")).collect();
+        sessions.open(Mono(0), true, &wanted, &responses)
     }
 
     fn refusal(context: &Context) -> Option<ErrorCode> {
@@ -359,11 +360,11 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_is_told() {
+    fn incremental_responses_contain_only_changes() {
         let sessions = FetchSessions::new(10);
         let id = opened(&sessions, &[(0, 0), (1, 0)]);
         assert_ne!(id, 0);
-        let context = sessions.enter(Mono(0), 16, &ask(id, 1, &[(0, 3)]));
+        let context = sessions.enter(Mono(0), 16, &fetch_request(id, 1, &[(0, 3)]));
         let Context::Incremental { session, wanted, .. } = context else { panic!("{context:?}") };
         assert_eq!(
             wanted.iter().map(|w| (w.params.partition, w.params.fetch_offset)).collect::<Vec<_>>(),
@@ -371,42 +372,51 @@ mod tests {
         );
         let mut session = session.lock();
         let topic = TopicKey::Id(T);
-        assert!(!session.note(&topic, &answer(0, 3, b"")), "nothing new");
-        assert!(session.note(&topic, &answer(0, 4, b"")), "another high watermark");
-        assert!(session.note(&topic, &answer(0, 4, b"more")), "records");
-        let failed = PartitionResponse { error_code: 6, high_watermark: -1, ..answer(1, -1, b"") };
-        assert!(session.note(&topic, &failed));
-        assert!(session.note(&topic, &failed), "an error is told each time");
+        assert!(!session.record_response(&topic, &response(0, 3, b"")), "nothing new");
+        assert!(session.record_response(&topic, &response(0, 4, b"")), "another high watermark");
+        assert!(session.record_response(&topic, &response(0, 4, b"more")), "records");
+        let failed = PartitionResponse { error_code: 6, high_watermark: -1, ..response(1, -1, b"") };
+        assert!(session.record_response(&topic, &failed));
+        assert!(session.record_response(&topic, &failed), "an error is always included");
         assert_eq!(
             session.wanted().iter().map(|w| w.params.partition).collect::<Vec<_>>(),
             [1, 0],
-            "who gave data comes last next time"
+            "a partition that returned records is read last"
         );
     }
 
     #[test]
-    fn wrong_steps_are_refused_and_leave_the_session_alone() {
+    fn invalid_requests_leave_the_session_unchanged() {
         let sessions = FetchSessions::new(10);
         let id = opened(&sessions, &[(0, 0)]);
         let enter = |version, request: FetchRequest| sessions.enter(Mono(0), version, &request);
-        assert_eq!(refusal(&enter(16, ask(id ^ 1, 1, &[]))), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(refusal(&enter(16, ask(id, 5, &[]))), Some(ErrorCode::InvalidFetchSessionEpoch));
-        assert_eq!(refusal(&enter(12, ask(id, 1, &[]))), Some(ErrorCode::FetchSessionTopicIdError));
-        assert_eq!(refusal(&enter(16, ask(id, 1, &[]))), None);
         assert_eq!(
-            refusal(&enter(16, ask(id, 1, &[]))),
-            Some(ErrorCode::InvalidFetchSessionEpoch),
-            "a step is taken once"
+            refusal(&enter(16, fetch_request(id ^ 1, 1, &[]))),
+            Some(ErrorCode::FetchSessionIdNotFound)
         );
-        assert!(matches!(enter(16, ask(id, -1, &[(0, 0)])), Context::Sessionless(w) if w.len() == 1));
-        assert_eq!(refusal(&enter(16, ask(id, 2, &[]))), Some(ErrorCode::FetchSessionIdNotFound), "closed");
+        assert_eq!(refusal(&enter(16, fetch_request(id, 5, &[]))), Some(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(refusal(&enter(12, fetch_request(id, 1, &[]))), Some(ErrorCode::FetchSessionTopicIdError));
+        assert_eq!(refusal(&enter(16, fetch_request(id, 1, &[]))), None);
+        assert_eq!(
+            refusal(&enter(16, fetch_request(id, 1, &[]))),
+            Some(ErrorCode::InvalidFetchSessionEpoch),
+            "an epoch is valid once"
+        );
+        assert!(
+            matches!(enter(16, fetch_request(id, -1, &[(0, 0)])), Context::Sessionless(w) if w.len() == 1)
+        );
+        assert_eq!(
+            refusal(&enter(16, fetch_request(id, 2, &[]))),
+            Some(ErrorCode::FetchSessionIdNotFound),
+            "closed"
+        );
     }
 
     #[test]
     fn forgetting_the_last_partition_closes_the_session() {
         let sessions = FetchSessions::new(10);
         let id = opened(&sessions, &[(0, 0)]);
-        let mut request = ask(id, 1, &[]);
+        let mut request = fetch_request(id, 1, &[]);
         request.forgotten_topics_data =
             vec![ForgottenTopic { topic_id: T, partitions: vec![0], ..ForgottenTopic::default() }];
         assert!(matches!(sessions.enter(Mono(0), 16, &request), Context::Sessionless(w) if w.is_empty()));
@@ -420,14 +430,19 @@ mod tests {
         assert!(first != 0 && second != 0);
         assert_eq!(opened(&sessions, &[(0, 0), (1, 0)]), 0, "both are young");
         let late = Mono(0).after(EVICTABLE_AFTER + Duration::from_secs(1));
-        assert!(matches!(sessions.enter(late, 16, &ask(first, 1, &[])), Context::Incremental { .. }));
-        let Context::Full(wanted) = sessions.enter(late, 16, &ask(0, 0, &[(0, 0)])) else { panic!("full") };
-        assert_ne!(sessions.open(late, true, &wanted, &[answer(0, 3, b"")]), 0);
+        assert!(matches!(
+            sessions.enter(late, 16, &fetch_request(first, 1, &[])),
+            Context::Incremental { .. }
+        ));
+        let Context::Full(wanted) = sessions.enter(late, 16, &fetch_request(0, 0, &[(0, 0)])) else {
+            panic!("full")
+        };
+        assert_ne!(sessions.open(late, true, &wanted, &[response(0, 3, b"")]), 0);
         assert_eq!(sessions.len(), 2);
         assert_eq!(
-            refusal(&sessions.enter(late, 16, &ask(second, 1, &[]))),
+            refusal(&sessions.enter(late, 16, &fetch_request(second, 1, &[]))),
             Some(ErrorCode::FetchSessionIdNotFound),
-            "the idle one made room"
+            "the idle session was evicted"
         );
     }
 }

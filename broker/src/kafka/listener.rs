@@ -1,8 +1,8 @@
-//! Accepts connections. Every listener speaks Kafka; the inter-broker one also takes gRPC, told apart by the HTTP/2 preface, and no
-//! other listener ever does.
+//! Accepts connections. Every listener serves the Kafka protocol. Only the inter-broker listener also serves
+//! gRPC, which it detects by the HTTP/2 preface.
 //!
-//! Ports are taken at the start, but connections are refused until the metadata is there: a broker that knows no topics and no brokers
-//! yet would tell its clients that there are none.
+//! Ports are bound at start-up, but connections are refused until the metadata has caught up. Otherwise the
+//! broker would report an empty cluster to its clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,17 +16,15 @@ use tokio::time::sleep;
 
 use super::connection::{Client, ConnectionEnd, serve};
 use super::connection_quota::{ConnectionQuota, Permit};
-use super::dispatch::Dispatch;
+use super::dispatch::KafkaApis;
 use super::frame_reader::FrameEnd;
-use super::preface::{Opening, Rewound, tell};
+use super::preface::{Protocol, Rewound, detect_protocol};
 use crate::settings::ListenerSettings;
 
-/// A listener that has its port and refuses connections.
+/// A listener that is bound but does not accept connections yet.
 #[derive(Debug)]
 pub(crate) struct BoundListener {
-    /// Its name.
     pub(crate) name: String,
-    /// Where it listens.
     pub(crate) address: SocketAddr,
     socket: BoundSocket,
 }
@@ -41,7 +39,7 @@ pub(crate) struct BindError {
 }
 
 impl BoundListener {
-    /// Takes the port; 0 lets the system choose.
+    /// Binds the port. Port 0 lets the operating system choose.
     pub(crate) fn bind(settings: &ListenerSettings) -> Result<BoundListener, BindError> {
         let (name, at) = (settings.name.clone(), net::host_port(&settings.bind.0, settings.bind.1));
         match net::bind(&at) {
@@ -50,10 +48,7 @@ impl BoundListener {
         }
     }
 
-    /// Connections are welcome from now on.
-    ///
-    /// # Errors
-    /// Another process has begun to listen on the same port in the meantime.
+    /// Starts listening. Fails if another process has started listening on the port since it was bound.
     pub(crate) fn open(self) -> Result<OpenListener, BindError> {
         let BoundListener { name, address, socket } = self;
         match socket.listen() {
@@ -63,18 +58,7 @@ impl BoundListener {
     }
 }
 
-/// How far the listeners are.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Doors {
-    /// Clients and peers are refused.
-    Closed,
-    /// They are welcome.
-    Open,
-    /// They never will be.
-    Failed(String),
-}
-
-/// A listener that takes connections.
+/// A listener that accepts connections.
 #[derive(Debug)]
 pub(crate) struct OpenListener {
     name: String,
@@ -83,7 +67,7 @@ pub(crate) struct OpenListener {
 
 /// What the connections of one listener share.
 pub(crate) struct Acceptor {
-    dispatch: Arc<Dispatch>,
+    dispatch: Arc<KafkaApis>,
     grpc: Option<mpsc::Sender<io::Result<Rewound>>>,
     quota: ConnectionQuota,
 }
@@ -111,26 +95,31 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
 
 impl Acceptor {
     /// `grpc` receives the gRPC connections. Only the inter-broker listener has one.
-    pub(crate) fn new(dispatch: Arc<Dispatch>, grpc: Option<mpsc::Sender<io::Result<Rewound>>>) -> Acceptor {
-        let quota = ConnectionQuota::new(Arc::clone(&dispatch.service), grpc.is_some());
+    pub(crate) fn new(dispatch: Arc<KafkaApis>, grpc: Option<mpsc::Sender<io::Result<Rewound>>>) -> Acceptor {
+        let quota = ConnectionQuota::new(
+            Arc::clone(&dispatch.settings),
+            Arc::clone(&dispatch.metadata),
+            Arc::clone(&dispatch.diagnostics.metrics.connections),
+            grpc.is_some(),
+        );
         Acceptor { dispatch, grpc, quota }
     }
 
     async fn handle(&self, stream: TcpStream, client: Client, permit: Option<Permit>) {
         let Some(grpc) = &self.grpc else { return self.serve_kafka(stream, &[], client, permit).await };
-        let opening = tokio::select! {
+        let protocol = tokio::select! {
             biased;
-            opening = tell(stream) => opening,
+            protocol = detect_protocol(stream) => protocol,
             () = self.quota.grace_period(), if permit.is_none() => return self.log_rejection(&client),
-            () = sleep(self.dispatch.service.settings.connection_idle) => return,
+            () = sleep(self.dispatch.settings.connection_idle) => return,
         };
-        match opening {
-            Ok(Opening::Http2(stream)) => {
+        match protocol {
+            Ok(Protocol::Http2(stream)) => {
                 drop(permit);
                 // The gRPC server is gone only when the broker stops.
                 let _stopping = grpc.send(Ok(stream)).await;
             }
-            Ok(Opening::Kafka(stream, first)) => self.serve_kafka(stream, &first, client, permit).await,
+            Ok(Protocol::Kafka(stream, first)) => self.serve_kafka(stream, &first, client, permit).await,
             Err(error) => tracing::debug!("{client}: {error}"),
         }
     }
@@ -139,7 +128,7 @@ impl Acceptor {
         let Some(_permit) = permit.or_else(|| self.quota.try_acquire()) else {
             return self.log_rejection(&client);
         };
-        let settings = &self.dispatch.service.settings;
+        let settings = &self.dispatch.settings;
         let stream = IdleTimeout::new(stream, settings.connection_idle);
         let end = serve(stream, first, settings.request_max_bytes, &mut client, &*self.dispatch).await;
         match &end {
@@ -151,7 +140,7 @@ impl Acceptor {
             ConnectionEnd::Frame(FrameEnd::Closed | FrameEnd::Io(_)) | ConnectionEnd::Write(_) => {
                 tracing::debug!("{client}: {end}");
             }
-            ConnectionEnd::Frame(FrameEnd::Torn { .. } | FrameEnd::Length { .. })
+            ConnectionEnd::Frame(FrameEnd::Truncated { .. } | FrameEnd::Length { .. })
             | ConnectionEnd::Closed(_) => {
                 tracing::warn!("closed the connection of {client}: {end}");
             }

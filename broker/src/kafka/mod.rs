@@ -1,20 +1,20 @@
-//! The door for Kafka clients: listeners, connections, dispatch and one handler file per API.
+//! The Kafka protocol server: listeners, connections, request routing and one handler per API.
 
-mod answer;
 mod cluster_view;
 mod connection;
 mod connection_quota;
 mod dispatch;
-mod error_map;
 mod fetch_sessions;
 mod frame_reader;
 mod handlers;
 mod listener;
 mod payload;
 mod preface;
+mod reply;
 
-pub(crate) use dispatch::Dispatch;
-pub(crate) use error_map::Coded;
+pub(crate) use dispatch::KafkaApis;
 pub(crate) use fetch_sessions::FetchSessions;
-pub(crate) use listener::{Acceptor, BindError, BoundListener, Doors, accept_all};
+pub(crate) use handlers::fetch::FetchHandler;
+pub(crate) use handlers::produce::ProduceHandler;
+pub(crate) use listener::{Acceptor, BindError, BoundListener, accept_all};
 pub(crate) use preface::Rewound;

@@ -1,27 +1,27 @@
-//! The shape of a Produce payload: exactly one whole batch of format 2 (Kafka semantics 1.2, row 5). Read as Kafka's own iterator
-//! reads it: bytes after the last whole batch are ignored.
+//! Checks that a Produce payload is exactly one complete v2 record batch. As in Kafka, bytes after the last
+//! complete batch are ignored.
 
 use bytes::Bytes;
 
 /// Base offset and length field.
 const OVERHEAD: usize = 12;
-/// Up to and with the magic byte.
+/// Length up to and including the magic byte.
 const UP_TO_MAGIC: usize = 17;
-/// No record of any format is shorter (without the overhead).
+/// Minimum record size in any format, excluding the overhead.
 const SHORTEST: i32 = 14;
-/// Header of a batch of format 2.
+/// Header size of a v2 batch.
 const HEADER: usize = 61;
 
-/// A payload at first sight.
+/// The result of checking a payload's framing.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
-    /// One batch of format 2, and what its header says.
+    /// One v2 batch and its attributes.
     Batch(Bytes, Attributes),
     /// INVALID_RECORD (87): no batch, several, or an old format.
     Invalid,
-    /// CORRUPT_MESSAGE (2), with Kafka's words: what follows the first batch is none.
+    /// CORRUPT_MESSAGE with Kafka's message: the bytes after the first batch are malformed.
     Corrupt(String),
-    /// The same of the first batch, which fails the whole request.
+    /// The first batch is malformed, which fails the entire request.
     Unreadable(String),
 }
 
@@ -35,7 +35,7 @@ impl Attributes {
         self.0 & 0x10 != 0
     }
 
-    /// Compressed in a way that does not exist.
+    /// The compression type is undefined.
     pub(crate) fn is_unknown_codec(self) -> bool {
         self.0 & 7 > 4
     }
@@ -67,15 +67,15 @@ fn step(bytes: &[u8]) -> Result<Step, String> {
     Ok(if size > bytes.len() { Step::End } else { Step::Batch { size, magic } })
 }
 
-/// Looks at a payload.
+/// Checks the framing of a payload.
 pub(crate) fn payload(records: Option<Bytes>) -> Payload {
-    // Null records leave Kafka's connection without an answer for ever; here they are refused like empty ones.
+    // Kafka never responds to null records. Here they are rejected like empty ones.
     let Some(mut records) = records else { return Payload::Invalid };
     match step(&records) {
-        Err(words) => Payload::Unreadable(words),
+        Err(message) => Payload::Unreadable(message),
         Ok(Step::End) => Payload::Invalid,
         Ok(Step::Batch { size, magic }) => match step(&records[size..]) {
-            Err(words) => Payload::Corrupt(words),
+            Err(message) => Payload::Corrupt(message),
             Ok(Step::End) if magic == 2 && size >= HEADER => {
                 records.truncate(size);
                 let attributes = Attributes(i16::from_be_bytes([records[21], records[22]]));

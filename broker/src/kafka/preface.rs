@@ -1,4 +1,4 @@
-//! Tells gRPC from Kafka on the inter-broker listener by the first four bytes.
+//! Distinguishes gRPC from Kafka connections on the inter-broker listener by their first four bytes.
 
 use std::io;
 use std::pin::Pin;
@@ -9,33 +9,31 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// The start of `PRI * HTTP/2.0`. As the length of a Kafka frame it would be 1.3 GB, above any `socket.request.max.bytes` in use.
+/// The start of `PRI * HTTP/2.0`. As the length of a Kafka frame it would be 1.3 GB, above any
+/// `socket.request.max.bytes` in use.
 const HTTP2: &[u8; 4] = b"PRI ";
 
-/// What a connection begins with.
+/// The protocol of a new connection.
 #[derive(Debug)]
-pub(crate) enum Opening {
+pub(crate) enum Protocol {
     /// gRPC; the bytes read are put back.
     Http2(Rewound),
     /// Kafka; the bytes read belong to the first frame.
     Kafka(TcpStream, [u8; 4]),
 }
 
-/// Reads the first four bytes.
-///
-/// # Errors
-/// The connection ended before.
-pub(crate) async fn tell(mut stream: TcpStream) -> io::Result<Opening> {
+/// Detects the protocol. Fails if the connection closes before four bytes arrive.
+pub(crate) async fn detect_protocol(mut stream: TcpStream) -> io::Result<Protocol> {
     let mut first = [0; 4];
     stream.read_exact(&mut first).await?;
     if &first == HTTP2 {
-        Ok(Opening::Http2(Rewound { read_already: Bytes::from_static(HTTP2), stream }))
+        Ok(Protocol::Http2(Rewound { read_already: Bytes::from_static(HTTP2), stream }))
     } else {
-        Ok(Opening::Kafka(stream, first))
+        Ok(Protocol::Kafka(stream, first))
     }
 }
 
-/// A TCP stream some of whose first bytes were read already.
+/// A TCP stream that replays the bytes consumed during detection.
 #[derive(Debug)]
 pub(crate) struct Rewound {
     read_already: Bytes,

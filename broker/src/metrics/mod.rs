@@ -1,26 +1,24 @@
-//! What the broker counts as it works. Everything on the way of a request is an atomic held by handle; gauges are computed when asked for.
+//! The broker's counters. Those on the request path are atomics that need no lookup. Gauges are computed at
+//! scrape time, in `http::gauges`.
 
+mod fetcher;
 mod requests;
-mod scrape;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use minikafka_explain::Fetching;
 use minikafka_log_manager::LogEvent;
 use minikafka_model::batch::BatchRefusal;
+use minikafka_model::metric::broker as list;
 use minikafka_model::{ErrorCode, Mono, WallMs};
-use minikafka_node::{Count, Times};
+use minikafka_node::{Count, Scrape, Times};
 use minikafka_replication::{IsrDecision, ProduceRefusal, Produced, ReplicaEvent};
 use parking_lot::Mutex;
 
+pub(crate) use fetcher::FetcherMetrics;
 pub(crate) use requests::{RequestTimes, Stopwatch};
-pub(crate) use scrape::Gauges;
-
-/// How long the duration of an append is a hint at how the next one will go.
-const APPEND_COUNTS_MS: u64 = 30_000;
 
 /// The counters of one broker.
 #[derive(Debug, Default)]
@@ -42,15 +40,15 @@ pub(crate) struct BrokerMetrics {
     failed_isr_updates: Count,
     truncated: Count,
     failures: Mutex<BTreeMap<ErrorCode, u64>>,
-    /// By name, as a topic made anew goes on with the numbers of its predecessor.
-    topics: Mutex<BTreeMap<Arc<str>, Arc<TopicTraffic>>>,
-    metadata_time: AtomicI64,
-    controller_heard: AtomicU64,
+    /// Keyed by name, so a recreated topic continues its predecessor's counters.
+    topics: Mutex<BTreeMap<Arc<str>, Arc<TopicMetrics>>>,
+    pub(crate) metadata_time: AtomicI64,
+    controller_contact: AtomicU64,
 }
 
-/// What clients do with one topic on this broker.
+/// Client traffic of one topic on this broker.
 #[derive(Debug, Default)]
-pub(crate) struct TopicTraffic {
+pub(crate) struct TopicMetrics {
     pub(crate) messages_in: Count,
     pub(crate) bytes_in: Count,
     pub(crate) bytes_out: Count,
@@ -61,8 +59,8 @@ pub(crate) struct TopicTraffic {
     pub(crate) failed_reads: Count,
 }
 
-impl TopicTraffic {
-    /// A batch of so many records and bytes was brought to its replica.
+impl TopicMetrics {
+    /// Counts an append attempt.
     pub(crate) fn wrote(&self, produced: &Produced, (records, bytes): (i32, usize)) {
         self.writes.one();
         match produced {
@@ -78,84 +76,6 @@ impl TopicTraffic {
     }
 }
 
-/// What one fetcher thread does.
-#[derive(Debug, Default)]
-pub(crate) struct FetcherTraffic {
-    pub(crate) bytes: Count,
-    pub(crate) requests: Count,
-    pub(crate) busy_ns: Count,
-    /// Times in microseconds of the monotonic clock; 0 for never.
-    asked: AtomicU64,
-    unheard_since: AtomicU64,
-    appending: AtomicU64,
-    append: AtomicU64,
-    append_ended: AtomicU64,
-    stopped: AtomicBool,
-    trouble: Mutex<Option<String>>,
-}
-
-impl FetcherTraffic {
-    /// There is a request to be sent.
-    pub(crate) fn asks(&self, now: Mono) {
-        self.asked.store(now.0, Ordering::Relaxed);
-        // Only the fetcher thread writes: the first request after an answer counts.
-        if self.unheard_since.load(Ordering::Relaxed) == 0 {
-            self.unheard_since.store(now.0, Ordering::Relaxed);
-        }
-    }
-
-    /// An answer came.
-    pub(crate) fn heard(&self) {
-        self.unheard_since.store(0, Ordering::Relaxed);
-        *self.trouble.lock() = None;
-    }
-
-    /// An append begins; it ends with [`FetcherTraffic::appended`].
-    pub(crate) fn appends(&self, now: Mono) {
-        self.appending.store(now.0, Ordering::Relaxed);
-    }
-
-    /// An append ended.
-    pub(crate) fn appended(&self, now: Mono) {
-        let begun = self.appending.swap(0, Ordering::Relaxed);
-        self.append.store(now.0.saturating_sub(begun), Ordering::Relaxed);
-        self.append_ended.store(now.0, Ordering::Relaxed);
-    }
-
-    /// It fetches nothing for a while, or goes on.
-    pub(crate) fn stop(&self, stopped: bool) {
-        self.stopped.store(stopped, Ordering::Relaxed);
-    }
-
-    /// The stream was lost, or none was to be had.
-    pub(crate) fn trouble(&self, why: String) {
-        *self.trouble.lock() = Some(why);
-    }
-
-    /// How it fares.
-    pub(crate) fn facts(&self, now: Mono) -> Fetching {
-        let since = |at: &AtomicU64| {
-            let at = at.load(Ordering::Relaxed);
-            (at > 0).then(|| now.0.saturating_sub(at) / 1000)
-        };
-        // What the disk did long ago says nothing about now.
-        let fresh = since(&self.append_ended).is_some_and(|ms| ms < APPEND_COUNTS_MS);
-        let append = if fresh { self.append.load(Ordering::Relaxed) / 1000 } else { 0 };
-        Fetching {
-            asked_ms_ago: since(&self.asked),
-            unheard_ms: since(&self.unheard_since),
-            append_ms: since(&self.appending).map_or(append, |so_far| so_far.max(append)),
-            stopped: self.stopped.load(Ordering::Relaxed),
-            trouble: self.trouble.lock().clone(),
-        }
-    }
-
-    /// Took in an answer.
-    pub(crate) fn busy(&self, span: Duration) {
-        self.busy_ns.add(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX));
-    }
-}
-
 impl BrokerMetrics {
     pub(crate) fn count_log_event(&self, event: &LogEvent) {
         match event {
@@ -165,18 +85,18 @@ impl BrokerMetrics {
         }
     }
 
-    /// The counters of this topic, to be held by its replicas.
-    pub(crate) fn topic(&self, name: &Arc<str>) -> Arc<TopicTraffic> {
+    /// Returns the topic's counters, which its replicas keep.
+    pub(crate) fn topic(&self, name: &Arc<str>) -> Arc<TopicMetrics> {
         Arc::clone(self.topics.lock().entry(Arc::clone(name)).or_default())
     }
 
-    /// A write ended with an error.
+    /// Counts a failed write.
     pub(crate) fn write_failed(&self, code: ErrorCode) {
         *self.failures.lock().entry(code).or_default() += 1;
     }
 
-    /// Counts what is told by events anyway.
-    pub(crate) fn note(&self, event: &ReplicaEvent) {
+    /// Updates the counters that derive from replica events.
+    pub(crate) fn count_replica_event(&self, event: &ReplicaEvent) {
         match event {
             ReplicaEvent::IsrCommitted { reason: IsrDecision::ShrinkConfirmed, .. } => self.isr_shrinks.one(),
             ReplicaEvent::IsrCommitted { reason: IsrDecision::ExpandConfirmed, .. } => self.isr_expands.one(),
@@ -188,19 +108,61 @@ impl BrokerMetrics {
         }
     }
 
-    /// A metadata entry of this time was applied.
+    /// Records the timestamp of the last applied metadata entry.
     pub(crate) fn metadata_applied(&self, committed: WallMs) {
         self.metadata_time.store(committed.0, Ordering::Relaxed);
     }
 
-    /// A controller said something on the metadata feed.
-    pub(crate) fn heard_controller(&self, now: Mono) {
-        self.controller_heard.store(now.0, Ordering::Relaxed);
+    /// Records a message on the metadata stream.
+    pub(crate) fn record_controller_contact(&self, now: Mono) {
+        self.controller_contact.store(now.0, Ordering::Relaxed);
     }
 
-    /// How long ago that was; none before the first word.
+    /// Returns the time since the last message on the metadata stream, or `None` before the first.
     pub(crate) fn controller_silence(&self, now: Mono) -> Option<Duration> {
-        let heard = self.controller_heard.load(Ordering::Relaxed);
-        (heard > 0).then(|| now.since(Mono(heard)))
+        let last = self.controller_contact.load(Ordering::Relaxed);
+        (last > 0).then(|| now.since(Mono(last)))
+    }
+
+    /// Adds the counters to a scrape.
+    pub(crate) fn scrape(&self, scrape: &mut Scrape) {
+        self.requests.scrape(scrape);
+        scrape.times(&list::LOCK_HOLD, &[], &self.lock_hold);
+        scrape.put(&list::CONNECTIONS, &[], self.connections.load(Ordering::Relaxed));
+        for (metric, count) in [
+            (&list::ISR_SHRINKS, &self.isr_shrinks),
+            (&list::ISR_EXPANDS, &self.isr_expands),
+            (&list::FAILED_ISR_UPDATES, &self.failed_isr_updates),
+            (&list::REPLICATION_IN, &self.replication_in),
+            (&list::REPLICATION_OUT, &self.replication_out),
+            (&list::DAMAGE_FOUND, &self.damage_found),
+            (&list::REPAIRS, &self.repairs_completed),
+            (&list::TRUNCATED, &self.truncated),
+            (&list::PRODUCE_EXPIRES, &self.produce_expires),
+        ] {
+            scrape.put(metric, &[], count.get());
+        }
+        scrape.put(&list::FETCH_EXPIRES, &[&"consumer"], self.consumer_fetch_expires.get());
+        scrape.put(&list::FETCH_EXPIRES, &[&"follower"], self.follower_fetch_expires.get());
+        for (code, count) in &*self.failures.lock() {
+            scrape.put(&list::PRODUCE_FAILURES, &[&code.name()], *count);
+        }
+        let mut topics = self.topics.lock();
+        // Drop the counters of topics that no longer have a local replica.
+        topics.retain(|_, traffic| Arc::strong_count(traffic) > 1);
+        for (topic, traffic) in &*topics {
+            for (metric, count) in [
+                (&list::MESSAGES_IN, &traffic.messages_in),
+                (&list::BYTES_IN, &traffic.bytes_in),
+                (&list::BYTES_OUT, &traffic.bytes_out),
+                (&list::BYTES_REJECTED, &traffic.bytes_rejected),
+                (&list::PRODUCE_REQUESTS, &traffic.writes),
+                (&list::FETCH_REQUESTS, &traffic.reads),
+                (&list::FAILED_PRODUCE, &traffic.failed_writes),
+                (&list::FAILED_FETCH, &traffic.failed_reads),
+            ] {
+                scrape.put(metric, &[topic], count.get());
+            }
+        }
     }
 }

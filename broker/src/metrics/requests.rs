@@ -1,4 +1,4 @@
-//! Where the time of a request goes: in the queue of its connection, here, waiting, and on its way out.
+//! Request latency per API, split into Kafka's phases: queue, local, remote and response send time.
 
 use std::time::Instant;
 
@@ -30,17 +30,17 @@ impl Default for RequestTimes {
 }
 
 impl RequestTimes {
-    /// Begins to measure the request in `frame`, whose last byte came at `arrived`. Frames that name no API are not measured.
+    /// Starts timing a request that was fully received at `arrived`. Unknown APIs are not measured.
     pub(crate) fn watch(&self, frame: &[u8], arrived: Instant) -> Stopwatch<'_> {
         let code = frame.first_chunk().map(|code| i16::from_be_bytes(*code));
         let place = code.and_then(|code| APIS.binary_search_by_key(&code, |api| api.key.code()).ok());
         let times = place.map(|place| &self.by_api[place]);
-        let begun = Instant::now();
+        let started = Instant::now();
         if let Some(times) = times {
             times.taken.one();
-            times.queue.took(begun.saturating_duration_since(arrived));
+            times.queue.took(started.saturating_duration_since(arrived));
         }
-        Stopwatch { times, arrived, last: begun }
+        Stopwatch { times, arrived, last: started }
     }
 
     pub(super) fn scrape(&self, scrape: &mut Scrape) {
@@ -63,7 +63,7 @@ impl RequestTimes {
     }
 }
 
-/// Follows one request from station to station.
+/// Times the phases of one request.
 #[derive(Debug)]
 pub(crate) struct Stopwatch<'a> {
     times: Option<&'a ApiTimes>,
@@ -72,31 +72,31 @@ pub(crate) struct Stopwatch<'a> {
 }
 
 impl Stopwatch<'_> {
-    /// For requests that nobody measures.
+    /// Creates a stopwatch that records nothing.
     #[cfg(test)]
     pub(crate) fn none() -> Stopwatch<'static> {
         let now = Instant::now();
         Stopwatch { times: None, arrived: now, last: now }
     }
 
-    /// The work on this broker is done.
-    pub(crate) fn worked(&mut self) {
+    /// Ends the local phase.
+    pub(crate) fn end_local(&mut self) {
         self.lap(|times| &times.local);
     }
 
-    /// What it waited for is there.
-    pub(crate) fn waited(&mut self) {
+    /// Ends the remote (waiting) phase.
+    pub(crate) fn end_remote(&mut self) {
         self.lap(|times| &times.remote);
     }
 
-    /// The answer is out.
+    /// Ends the send phase and the request.
     pub(crate) fn sent(mut self) {
         self.lap(|times| &times.send);
-        self.over();
+        self.finish();
     }
 
-    /// It is over, answered or not.
-    pub(crate) fn over(self) {
+    /// Records the total time, whether or not a response was sent.
+    pub(crate) fn finish(self) {
         if let Some(times) = self.times {
             times.total.took(self.last.saturating_duration_since(self.arrived));
         }
@@ -116,17 +116,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_station_is_counted_under_its_api() {
+    fn each_phase_is_recorded_under_its_api() {
         let times = RequestTimes::default();
         let mut watch = times.watch(&[0, 1, 0, 12], Instant::now());
-        watch.worked();
-        watch.waited();
+        watch.end_local();
+        watch.end_remote();
         watch.sent();
         let mut unanswered = times.watch(&[0, 0, 0, 3], Instant::now());
-        unanswered.worked();
-        unanswered.over();
+        unanswered.end_local();
+        unanswered.finish();
         times.watch(&[9, 9], Instant::now()).sent();
-        times.watch(&[], Instant::now()).over();
+        times.watch(&[], Instant::now()).finish();
         let mut scrape = Scrape::default();
         times.scrape(&mut scrape);
         let text = scrape.text();

@@ -1,39 +1,38 @@
-//! Cuts an answer into messages: at most 1 MiB of record bytes in each, unless a single batch is larger.
+//! Splits a fetch response into messages of at most 1 MiB of records, unless a single batch is larger.
 
 use minikafka_proto::replica::{FetchResponse, PartitionData};
 
-/// Record bytes in one message.
-pub(crate) const MOST_BYTES: usize = 1 << 20;
+/// Maximum record bytes per message.
+pub(crate) const MAX_BYTES: usize = 1 << 20;
 
-/// The messages of one answer; the last one says so.
+/// Splits one response. The final message has `last` set.
 pub(crate) fn messages(sequence: u64, partitions: Vec<PartitionData>) -> Vec<FetchResponse> {
     let empty = || FetchResponse { sequence, ..FetchResponse::default() };
     let mut done = Vec::new();
-    let mut present = empty();
+    let mut current = empty();
     let mut bytes = 0;
     for mut partition in partitions {
         let batches = std::mem::take(&mut partition.batches);
         let head = PartitionData { batches: Vec::new(), ..partition };
         let mut part = head.clone();
         for batch in batches {
-            if bytes > 0 && bytes + batch.len() > MOST_BYTES {
+            if bytes > 0 && bytes + batch.len() > MAX_BYTES {
                 if !part.batches.is_empty() {
-                    present.partitions.push(std::mem::replace(&mut part, head.clone()));
+                    current.partitions.push(std::mem::replace(&mut part, head.clone()));
                 }
-                done.push(std::mem::replace(&mut present, empty()));
+                done.push(std::mem::replace(&mut current, empty()));
                 bytes = 0;
             }
             bytes += batch.len();
             part.batches.push(batch);
         }
-        present.partitions.push(part);
+        current.partitions.push(part);
     }
-    present.last = true;
-    done.push(present);
+    current.last = true;
+    done.push(current);
     done
 }
 
-/// Bytes of records in some partitions.
 #[cfg(test)]
 fn record_bytes(message: &FetchResponse) -> usize {
     message.partitions.iter().flat_map(|it| &it.batches).map(bytes::Bytes::len).sum()
@@ -52,14 +51,11 @@ mod tests {
 
     #[test]
     fn no_message_is_larger_than_it_must_be() {
-        let big = MOST_BYTES / 2 + 1;
-        let answer =
-            vec![partition(0, &[big, big, 10]), partition(1, &[]), partition(2, &[5 * MOST_BYTES, 10])];
-        let messages = messages(4, answer);
-        assert_eq!(
-            messages.iter().map(record_bytes).collect::<Vec<_>>(),
-            [big, big + 10, 5 * MOST_BYTES, 10]
-        );
+        let big = MAX_BYTES / 2 + 1;
+        let result =
+            vec![partition(0, &[big, big, 10]), partition(1, &[]), partition(2, &[5 * MAX_BYTES, 10])];
+        let messages = messages(4, result);
+        assert_eq!(messages.iter().map(record_bytes).collect::<Vec<_>>(), [big, big + 10, 5 * MAX_BYTES, 10]);
         assert_eq!(messages.iter().map(|m| m.last).collect::<Vec<_>>(), [false, false, false, true]);
         assert!(messages.iter().all(|m| m.sequence == 4));
         let parts: Vec<Vec<i32>> =

@@ -1,9 +1,10 @@
-//! The door for followers: gRPC on the inter-broker listener.
+//! The gRPC server on the inter-broker listener, from which followers replicate.
 
 mod chunks;
-mod door;
+mod replica_service;
+mod server;
 mod stream;
 
-pub(crate) use door::{
-    CONNECTION_WINDOW, CONNECTIONS, FRAME, PEER_TIMEOUT, ReplicaDoor, STREAM_WINDOW, serve_grpc,
-};
+pub(crate) use replica_service::ReplicaService;
+pub(crate) use server::{CONNECTIONS, serve_grpc};
+pub(crate) use stream::LeaderContext;

@@ -1,10 +1,10 @@
-//! One follower's stream, on the leader.
+//! The leader side of a replication stream.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{Mono, TopicPartition};
-use minikafka_node::{Direction, FaultKind};
+use minikafka_model::{BrokerId, Mono, TopicPartition};
+use minikafka_node::{Clock, Direction, FaultKind, Faults};
 use minikafka_proto::replica::{Diverging, FetchRequest, FetchResponse, PartitionData};
 use minikafka_proto::{Malformed, PartitionAsk, PeerBroker};
 use minikafka_replication::{
@@ -16,20 +16,34 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
 use super::chunks::messages;
-use crate::kafka::Coded;
-use crate::service::{Service, StreamTimes, StreamWakes};
+use crate::diagnostics::{Diagnostics, StreamTimes};
+use crate::error_code::HasErrorCode;
+use crate::replica_manager::{ReplicaManager, StreamWakes};
 
-/// The longest that a stream sleeps without a request.
+/// Sleep duration while no request is pending.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The leader's end of one stream.
+/// What all follower streams on this broker share.
+#[derive(Debug)]
+pub(crate) struct LeaderContext {
+    pub(crate) id: BrokerId,
+    pub(crate) clock: Clock,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) faults: Arc<Faults>,
+    /// How far the leader may send ahead of a stream's acknowledgements
+    /// (`minikafka.replica.fetch.max.outstanding`).
+    pub(crate) max_outstanding: usize,
+}
+
+/// A stream from one fetcher thread of a follower.
 pub(super) struct FollowerStream {
-    service: Arc<Service>,
+    context: Arc<LeaderContext>,
     session: LeaderSession,
     stream: StreamId,
     wakes: Arc<StreamWakes>,
     times: Arc<StreamTimes>,
-    answers: mpsc::Sender<Result<FetchResponse, Status>>,
+    responses: mpsc::Sender<Result<FetchResponse, Status>>,
 }
 
 /// Why a stream ends.
@@ -43,21 +57,21 @@ enum StreamEnd {
     Session(#[from] SessionError),
     #[error("{0}")]
     Malformed(#[from] Malformed),
-    #[error("dropped by a fault of the lab")]
+    #[error("dropped by an injected fault")]
     Blocked,
 }
 
 impl FollowerStream {
     pub(super) fn open(
-        service: Arc<Service>,
+        context: Arc<LeaderContext>,
         peer: &PeerBroker,
-        credit: usize,
-        answers: mpsc::Sender<Result<FetchResponse, Status>>,
+
+        responses: mpsc::Sender<Result<FetchResponse, Status>>,
     ) -> FollowerStream {
-        let (stream, wakes) = service.waiting.open_stream();
-        let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, credit);
-        let times = service.followers.open(peer.broker, peer.fetcher);
-        FollowerStream { service, session, stream, wakes, times, answers }
+        let (stream, wakes) = context.replicas.purgatory.open_stream();
+        let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, context.max_outstanding);
+        let times = context.diagnostics.followers.open(peer.broker, peer.fetcher);
+        FollowerStream { context, session, stream, wakes, times, responses }
     }
 
     /// Serves until either end closes.
@@ -76,7 +90,7 @@ impl FollowerStream {
         };
         if let Some(status) = last {
             // The follower may be gone already.
-            let _gone = self.answers.send(Err(status)).await;
+            let _gone = self.responses.send(Err(status)).await;
         }
     }
 
@@ -87,17 +101,17 @@ impl FollowerStream {
     ) -> Result<std::convert::Infallible, StreamEnd> {
         self.take(first).await?;
         loop {
-            self.answer().await?;
-            let due = self.session.deadline().map(|at| self.service.clock.instant(at));
+            self.respond().await?;
+            let due = self.session.deadline().map(|at| self.context.clock.instant(at));
             tokio::select! {
                 request = requests.message() => match request {
                     Ok(Some(request)) => self.take(request).await?,
                     Ok(None) => return Err(StreamEnd::Closed),
                     Err(status) => return Err(Box::new(status).into()),
                 },
-                () = self.wakes.news() => {}
+                () = self.wakes.changed() => {}
                 () = sleep_until(due.unwrap_or_else(|| Instant::now() + IDLE)) => {}
-                () = self.answers.closed() => return Err(StreamEnd::Closed),
+                () = self.responses.closed() => return Err(StreamEnd::Closed),
             }
             for partition in self.wakes.take() {
                 self.session.wake(partition);
@@ -107,20 +121,20 @@ impl FollowerStream {
 
     async fn pass(&self, direction: Direction) -> Result<(), StreamEnd> {
         let peer = self.session.follower().0;
-        let passed = self.service.faults.pass(FaultKind::Replication, peer, direction).await;
+        let passed = self.context.faults.pass(FaultKind::Replication, peer, direction).await;
         passed.map_err(|_| StreamEnd::Blocked)
     }
 
     async fn take(&mut self, request: FetchRequest) -> Result<(), StreamEnd> {
         self.pass(Direction::In).await?;
-        self.times.asked(self.service.clock.mono());
-        let leader = self.service.id;
+        self.times.record_request(self.context.clock.mono());
+        let leader = self.context.id;
         let partitions = request
             .partitions
             .iter()
             .map(|wanted| {
                 let ask = PartitionAsk::try_from(wanted)?;
-                let asked = Ask {
+                let position = Ask {
                     leader,
                     leader_epoch: ask.leader_epoch,
                     position: ask.position,
@@ -128,7 +142,7 @@ impl FollowerStream {
                     log_start: ask.log_start,
                     generation: ask.generation,
                 };
-                Ok((ask.partition, asked))
+                Ok((ask.partition, position))
             })
             .collect::<Result<_, Malformed>>()?;
         let forgotten = request.forgotten.iter().map(TopicPartition::try_from).collect::<Result<_, _>>()?;
@@ -141,37 +155,37 @@ impl FollowerStream {
             max_partition_bytes: request.max_partition_bytes as usize,
             max_outstanding: request.max_outstanding as usize,
         };
-        self.session.request(self.service.clock.mono(), request)?;
+        self.session.request(self.context.clock.mono(), request)?;
         Ok(())
     }
 
-    /// Takes the turns there are, and sends what has become due.
-    async fn answer(&mut self) -> Result<(), StreamEnd> {
+    /// Reads the partitions that are ready and sends the responses that are due.
+    async fn respond(&mut self) -> Result<(), StreamEnd> {
         loop {
-            let now = self.service.clock.mono();
-            let mut answers = Vec::new();
+            let now = self.context.clock.mono();
+            let mut responses = Vec::new();
             while let Some((at, ask)) = self.session.next_turn(now) {
                 let generation = self.session.generation(at).unwrap_or_default();
-                let (served, data) = self.turn(now, at, &ask, generation);
+                let (served, data) = self.read_partition(now, at, &ask, generation);
                 if self.session.answered(at, served)
                     && let Some(data) = data
                 {
-                    answers.push(data);
+                    responses.push(data);
                 }
             }
             let Some(sequence) = self.session.finish(now) else { return Ok(()) };
-            if answers.is_empty() {
-                self.service.metrics.follower_fetch_expires.one();
+            if responses.is_empty() {
+                self.context.diagnostics.metrics.follower_fetch_expires.one();
             }
-            self.times.answered(self.service.clock.mono());
+            self.times.record_response(self.context.clock.mono());
             self.pass(Direction::Out).await?;
-            for message in messages(sequence, answers) {
-                self.answers.send(Ok(message)).await.map_err(|_| StreamEnd::Closed)?;
+            for message in messages(sequence, responses) {
+                self.responses.send(Ok(message)).await.map_err(|_| StreamEnd::Closed)?;
             }
         }
     }
 
-    fn turn(
+    fn read_partition(
         &self,
         now: Mono,
         at: TopicPartition,
@@ -180,17 +194,19 @@ impl FollowerStream {
     ) -> (Served, Option<PartitionData>) {
         let about = || PartitionData::about(at, generation);
         let refused = |refused: NotServed| {
-            let code = i32::from(Coded::code(&refused).code());
+            let code = i32::from(HasErrorCode::code(&refused).code());
             let data = PartitionData { error_code: code, ..about() };
             (Served::other(&FollowerAnswer::Refused(refused)), Some(data))
         };
-        let Some(cell) = self.service.replicas.get(at) else { return refused(NotServed::NotLeader) };
-        // Heard before whatever follows from it, such as a commit.
-        let heard = ask.acknowledged.filter(|_| self.service.traces.any());
-        let heard = heard.map(|log_end| (log_end, self.service.clock.wall_us()));
-        let answer = self.service.with_replica(&cell, |replica, out| replica.follower_fetch(now, ask, out));
-        if let (Some((log_end, at_us)), false) = (heard, matches!(answer, FollowerAnswer::Refused(_))) {
-            self.service.saw_acknowledged(&cell, ask.broker, log_end, at_us);
+        let Some(hosted) = self.context.replicas.get(at) else { return refused(NotServed::NotLeader) };
+        // Take the timestamp first, so that a trace shows the acknowledgement before the commit it causes.
+        let acknowledged = ask.acknowledged.filter(|_| self.context.diagnostics.tracer.any());
+        let acknowledged = acknowledged.map(|log_end| (log_end, self.context.clock.wall_us()));
+        let result =
+            self.context.replicas.with_replica(&hosted, |replica, out| replica.follower_fetch(now, ask, out));
+        if let (Some((log_end, at_us)), false) = (acknowledged, matches!(result, FollowerAnswer::Refused(_)))
+        {
+            self.context.diagnostics.tracer.record_acknowledgement(&hosted, ask.broker, log_end, at_us);
         }
         let marked = |bounds: Bounds| PartitionData {
             high_watermark: bounds.high_watermark.0,
@@ -199,23 +215,25 @@ impl FollowerStream {
             leader_epoch: ask.leader_epoch.0,
             ..about()
         };
-        let served = Served::other(&answer);
-        match answer {
+        let served = Served::other(&result);
+        match result {
             FollowerAnswer::Read { plan, bounds } => match plan.run() {
                 Ok(read) => {
                     let served = Served::read(&read, bounds);
                     let bytes: usize = read.batches.iter().map(bytes::Bytes::len).sum();
-                    self.service.metrics.replication_out.add(bytes as u64);
+                    self.context.diagnostics.metrics.replication_out.add(bytes as u64);
                     let traced = match &served {
-                        Served::Records { end, .. } if self.service.traces.any() => {
-                            self.service.saw_sent(&cell, ask.broker, ask.position, *end)
-                        }
+                        Served::Records { end, .. } if self.context.diagnostics.tracer.any() => self
+                            .context
+                            .diagnostics
+                            .tracer
+                            .record_sent(&hosted, ask.broker, ask.position, *end),
                         _ => Vec::new(),
                     };
                     (served, Some(PartitionData { batches: read.batches, traced, ..marked(bounds) }))
                 }
                 Err(error) => {
-                    self.service.read_failed(&cell, &error);
+                    self.context.replicas.read_failed(&hosted, &error);
                     refused(NotServed::Offline)
                 }
             },
@@ -237,7 +255,7 @@ impl FollowerStream {
 
 impl Drop for FollowerStream {
     fn drop(&mut self) {
-        self.service.waiting.close_stream(self.stream);
+        self.context.replicas.purgatory.close_stream(self.stream);
         self.times.closed();
     }
 }

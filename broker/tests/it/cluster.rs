@@ -1,4 +1,4 @@
-//! Brokers in this process, with the test's controller.
+//! Runs brokers in the test process against a mock controller.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use tokio::time::{sleep, timeout};
 use crate::client::Client;
 use crate::controller::{CLUSTER, Controller};
 
-/// How long a condition may take to come true.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a test waits for a condition.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A controller and some brokers.
 pub(crate) struct Cluster {
@@ -24,12 +24,12 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Brokers 1 to `count`, unfenced.
+    /// Starts brokers 1 to `count` and waits until they are unfenced.
     pub(crate) async fn start(count: usize) -> Cluster {
         Cluster::with(count, |_| {}).await
     }
 
-    /// As [`Cluster::start`], with other settings.
+    /// Like [`Cluster::start`], with adjusted settings.
     pub(crate) async fn with(count: usize, adjust: fn(&mut BrokerSettings)) -> Cluster {
         minikafka_node::init_telemetry("warn", minikafka_node::LogFormat::Text);
         let controller = Controller::start().await;
@@ -40,7 +40,7 @@ impl Cluster {
             cluster.brokers.push(Some(broker));
         }
         for broker in cluster.brokers.iter().flatten() {
-            timeout(PATIENCE, broker.wait_ready()).await.expect("in time").expect("it starts");
+            timeout(TIMEOUT, broker.wait_ready()).await.expect("in time").expect("it starts");
         }
         cluster
             .until("all brokers see each other", |image| {
@@ -63,47 +63,47 @@ impl Cluster {
             directory.display(),
             self.controller.address(),
         );
-        let loaded = load_config_text("test", &text, [], &[]).expect("a right configuration");
-        let mut settings = BrokerSettings::from_config(Arc::new(loaded.resolved)).expect("a broker's");
+        let loaded = load_config_text("test", &text, [], &[]).expect("a valid configuration");
+        let mut settings =
+            BrokerSettings::from_config(Arc::new(loaded.resolved)).expect("valid broker settings");
         (self.adjust)(&mut settings);
         Broker::start(settings).expect("it starts")
     }
 
-    /// A broker by its id.
     pub(crate) fn broker(&self, id: i32) -> &Broker {
         self.brokers[id as usize - 1].as_ref().expect("it runs")
     }
 
-    /// Its Kafka listener.
+    /// Returns the address of a broker's Kafka listener.
     pub(crate) fn address(&self, id: i32) -> SocketAddr {
         self.broker(id).addresses().listeners["PLAINTEXT"]
     }
 
-    /// A connection to it.
+    /// Connects to a broker.
     pub(crate) async fn client(&self, id: i32) -> Client {
         Client::connect(self.address(id)).await
     }
 
-    /// Stops one broker in order.
+    /// Stops a broker with a controlled shutdown.
     pub(crate) async fn stop(&mut self, id: i32) {
         let broker = self.brokers[id as usize - 1].take().expect("it runs");
         broker.controlled_shutdown().await;
         tokio::task::spawn_blocking(move || broker.stop()).await.expect("it stops");
     }
 
-    /// Starts a stopped broker again, on its directory.
+    /// Restarts a stopped broker with its existing directory.
     pub(crate) async fn restart(&mut self, id: i32) {
         let broker = self.boot(id as usize - 1);
-        timeout(PATIENCE, broker.wait_ready()).await.expect("in time").expect("it starts");
+        timeout(TIMEOUT, broker.wait_ready()).await.expect("in time").expect("it starts");
         self.brokers[id as usize - 1] = Some(broker);
     }
 
-    /// Waits for the metadata to say something.
+    /// Waits for a condition on the controller's metadata.
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&minikafka_metadata::Image) -> bool) {
         until(what, async || holds(&self.controller.image())).await;
     }
 
-    /// A field of a replica as its broker shows it.
+    /// Returns a replica's entry in `/v1/state`.
     pub(crate) fn replica(&self, id: i32, topic: &str, partition: i32) -> Option<serde_json::Value> {
         let state = self.broker(id).surface().state();
         let replicas = state["replicas"].as_array()?;
@@ -114,7 +114,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for broker in self.brokers.drain(..).flatten() {
-            // A thread of its own: stopping blocks, and the test's runtime must go on meanwhile.
+            // Stopping blocks, so it runs outside the test's runtime.
             let _joined = std::thread::spawn(move || broker.stop()).join();
         }
     }
@@ -122,10 +122,10 @@ impl Drop for Cluster {
 
 /// Waits for a condition.
 pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(TIMEOUT, async {
         while !holds().await {
             sleep(Duration::from_millis(10)).await;
         }
     });
-    assert!(waited.await.is_ok(), "this did not come to be: {what}");
+    assert!(waited.await.is_ok(), "timed out waiting until: {what}");
 }

@@ -1,4 +1,4 @@
-//! A controller for tests of the broker: one process, no quorum, no rules but the simplest. It records what it was asked.
+//! A mock controller for broker tests, with no quorum and minimal validation.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response};
 
-/// The cluster of all tests.
+/// The cluster id used by all tests.
 pub(crate) const CLUSTER: &str = "test-cluster-0123456789";
 
 #[derive(Debug)]
@@ -37,7 +37,6 @@ struct Metadata {
     topics: u128,
 }
 
-/// The controller.
 #[derive(Debug, Clone)]
 pub(crate) struct Controller {
     state: Arc<Mutex<Metadata>>,
@@ -54,7 +53,7 @@ fn ok() -> Option<Status> {
 }
 
 impl Controller {
-    /// Starts on a free port of the loopback, on the current runtime.
+    /// Starts on a free loopback port, on the current runtime.
     pub(crate) async fn start() -> Controller {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
@@ -75,32 +74,32 @@ impl Controller {
         self.address.to_string()
     }
 
-    /// Decides: the records apply together and go to the brokers.
-    pub(crate) fn decide(&self, records: impl FnOnce(&Image) -> Vec<Record>) {
+    /// Commits the records as one entry and streams it to the brokers.
+    pub(crate) fn commit(&self, records: impl FnOnce(&Image) -> Vec<Record>) {
         let mut state = self.state.lock();
         let records = records(&state.image);
         if records.is_empty() {
             return;
         }
         let at = Position { offset: MetadataOffset(state.entries.len() as i64), term: Term(1) };
-        state.image.apply(at, &records).expect("the test decides what applies");
+        state.image.apply(at, &records).expect("the records are valid");
         state.entries.push(records);
         self.end.send_replace(state.entries.len());
     }
 
-    /// The metadata at this moment.
+    /// Returns the current metadata.
     pub(crate) fn image(&self) -> Image {
         self.state.lock().image.clone()
     }
 
-    /// Makes a topic with these replica lists; the first of each leads, all are in sync.
+    /// Creates a topic with these replica lists. The active replicas form the ISR, and the first one leads.
     pub(crate) fn create(&self, name: &str, partitions: &[&[i32]]) -> TopicId {
         let id = {
             let mut state = self.state.lock();
             state.topics += 1;
             TopicId(Uuid(0x4000_0000_0000_4000_8000_0000_0000_0000 + state.topics))
         };
-        self.decide(|image| {
+        self.commit(|image| {
             let mut records = vec![Record::Topic { id, name: name.to_owned() }];
             for (index, replicas) in partitions.iter().enumerate() {
                 let replicas: Vec<BrokerId> = replicas.iter().map(|id| BrokerId(*id)).collect();
@@ -124,7 +123,7 @@ impl Controller {
 
     /// Changes a partition.
     pub(crate) fn change(&self, at: TopicPartition, change: impl FnOnce(&mut PartitionState)) {
-        self.decide(|image| {
+        self.commit(|image| {
             let before = image.partition(at).expect("it exists");
             let mut after = PartitionState::clone(before);
             change(&mut after);
@@ -133,9 +132,9 @@ impl Controller {
         });
     }
 
-    fn create_topics(&self, asked: CreateTopics) -> CreatedTopics {
+    fn create_topics(&self, requested: CreateTopics) -> CreatedTopics {
         let brokers: Vec<i32> = self.image().brokers().keys().map(|id| id.0).collect();
-        let topics = asked.topics.into_iter().map(|topic| {
+        let topics = requested.topics.into_iter().map(|topic| {
             if self.image().topic_by_name(&topic.name).is_some() {
                 return CreatedTopic {
                     name: topic.name,
@@ -162,11 +161,11 @@ impl Controller {
         CreatedTopics { topics: topics.collect() }
     }
 
-    fn delete_topics(&self, asked: DeleteTopics) -> DeletedTopics {
-        let topics = asked.topics.into_iter().map(|topic| {
+    fn delete_topics(&self, requested: DeleteTopics) -> DeletedTopics {
+        let topics = requested.topics.into_iter().map(|topic| {
             let name = topic.name.expect("by name");
             let id = self.image().topic_id(&name).expect("it exists");
-            self.decide(|_| vec![Record::RemoveTopic { id }]);
+            self.commit(|_| vec![Record::RemoveTopic { id }]);
             DeletedTopic {
                 name: Some(name),
                 topic_id: id.0.to_bytes().to_vec().into(),
@@ -180,7 +179,7 @@ impl Controller {
 
 #[tonic::async_trait]
 impl Cluster for Controller {
-    /// Nobody waits for it here.
+    /// The mock never waits for confirmations.
     async fn confirm_metadata(
         &self,
         _request: Request<ConfirmMetadataRequest>,
@@ -198,8 +197,8 @@ impl Cluster for Controller {
         let broker = BrokerId(request.caller.expect("a caller").node_id);
         let incarnation = IncarnationId(uuid(&request.incarnation_id));
         let mut epoch = BrokerEpoch(0);
-        self.decide(|image| {
-            // An answer that came too late for the broker: it asks again, and is the same one (Kafka semantics 6.2).
+        self.commit(|image| {
+            // A retry from the same incarnation keeps its broker epoch.
             if let Some(known) = image.broker(broker).filter(|known| known.incarnation == incarnation) {
                 epoch = known.epoch;
                 return Vec::new();
@@ -233,7 +232,7 @@ impl Cluster for Controller {
         let broker = BrokerId(request.caller.expect("a caller").node_id);
         let epoch = BrokerEpoch(request.broker_epoch);
         let caught_up = request.metadata_offset >= request.broker_epoch;
-        self.decide(|image| {
+        self.commit(|image| {
             let known = image.broker(broker).expect("registered");
             if known.fenced && !request.want_fence && caught_up && !request.want_shutdown {
                 vec![Record::BrokerChange(BrokerChange {
@@ -297,7 +296,7 @@ impl Cluster for Controller {
     ) -> Result<Response<AllocateProducerIdsResponse>, tonic::Status> {
         let request = request.into_inner();
         let mut first = 0;
-        self.decide(|image| {
+        self.commit(|image| {
             first = image.next_producer_id().0;
             vec![Record::ProducerIds {
                 broker: BrokerId(request.caller.expect("a caller").node_id),
@@ -312,7 +311,7 @@ impl Cluster for Controller {
         &self,
         request: Request<AdminRequest>,
     ) -> Result<Response<AdminResponse>, tonic::Status> {
-        let answer = match request.into_inner().command.expect("a command") {
+        let response = match request.into_inner().command.expect("a command") {
             admin_request::Command::CreateTopics(it) => {
                 admin_response::Answer::CreatedTopics(self.create_topics(it))
             }
@@ -321,7 +320,7 @@ impl Cluster for Controller {
             }
             other => return Err(tonic::Status::unimplemented(format!("not in this test: {other:?}"))),
         };
-        Ok(Response::new(AdminResponse { status: ok(), answer: Some(answer) }))
+        Ok(Response::new(AdminResponse { status: ok(), answer: Some(response) }))
     }
 
     async fn follow_metadata(

@@ -1,8 +1,8 @@
-//! Brokers in process, over real sockets: framing, pipelining, bounds, writing and reading, replication, failover.
+//! Tests of in-process brokers over real sockets.
 
 mod client;
 mod cluster;
 mod controller;
-mod doors;
+mod listener;
 mod panics;
 mod replication;

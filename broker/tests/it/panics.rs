@@ -1,4 +1,4 @@
-//! A broker that another program started as a library panics.
+//! Tests of a panic in a broker that is embedded as a library.
 
 use minikafka_node::FaultKind;
 use tokio::net::TcpStream;

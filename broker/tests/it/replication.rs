@@ -1,4 +1,4 @@
-//! Writing, reading, replication and failover through the real doors.
+//! Tests of writes, reads, replication and failover.
 
 use std::time::Duration;
 
@@ -36,8 +36,8 @@ async fn produce(
         }],
         ..ProduceRequest::default()
     };
-    let answer = client.call(13, &request).await;
-    answer.responses[0].partition_responses[0].clone()
+    let response = client.call(13, &request).await;
+    response.responses[0].partition_responses[0].clone()
 }
 
 async fn fetch(client: &mut Client, topic: TopicId, offset: i64, max_wait_ms: i32) -> PartitionResponse {
@@ -75,13 +75,13 @@ fn first(topic: TopicId) -> TopicPartition {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_all_have_is_acknowledged_and_can_be_read() {
+async fn replicated_records_are_acknowledged_and_readable() {
     let cluster = Cluster::start(3).await;
     let id = topic(&cluster, "t", &[1, 2, 3]).await;
     let mut client = cluster.client(1).await;
     for n in 0..20 {
-        let answer = produce(&mut client, id, -1, 5000, batch(&["one", "two"])).await;
-        assert_eq!((answer.error_code, answer.base_offset), (0, n * 2));
+        let response = produce(&mut client, id, -1, 5000, batch(&["one", "two"])).await;
+        assert_eq!((response.error_code, response.base_offset), (0, n * 2));
     }
     let read = fetch(&mut client, id, 0, 1000).await;
     assert_eq!((read.error_code, read.high_watermark), (0, 40));
@@ -109,12 +109,12 @@ async fn a_waiting_fetch_is_woken_by_a_write() {
     let reading =
         tokio::spawn(async move { (fetch(&mut reader, id, 0, 10_000).await, std::time::Instant::now()) });
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
     let mut writer = cluster.client(1).await;
     assert_eq!(produce(&mut writer, id, 1, 1000, batch(&["x"])).await.error_code, 0);
     let (read, ended) = reading.await.expect("read");
     assert_eq!((read.error_code, read.high_watermark), (0, 1));
-    assert!(ended.duration_since(begun) < Duration::from_secs(5));
+    assert!(ended.duration_since(started) < Duration::from_secs(5));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,7 +147,7 @@ async fn a_slow_follower_leaves_the_isr_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tail_that_nobody_else_has_is_cut_after_a_new_leader() {
+async fn unreplicated_records_are_truncated_after_a_leader_change() {
     let cluster = Cluster::start(2).await;
     let id = topic(&cluster, "t", &[1, 2]).await;
     let (mut one, mut two) = (cluster.client(1).await, cluster.client(2).await);

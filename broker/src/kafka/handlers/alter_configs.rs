@@ -1,5 +1,5 @@
-//! AlterConfigs and IncrementalAlterConfigs. What only this broker can judge is judged here: whether it is meant, and its thread pools and
-//! log level; all else is the active controller's.
+//! AlterConfigs and IncrementalAlterConfigs. The broker checks the broker id and thread pool sizes, and
+//! applies log levels. Everything else is forwarded to the active controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,36 +13,36 @@ use minikafka_proto::cluster::{
     AlterConfigs, ChangedResource, ConfigChange, ConfigOperation, ConfigResource, IncrementalAlterConfigs,
     Outcomes, ReplacedResource, TopicConfig,
 };
-use minikafka_wire::{alter_configs as whole, incremental_alter_configs as single};
+use minikafka_wire::{alter_configs as legacy, incremental_alter_configs as wire};
 
 use super::config_warnings::warn_for_resource;
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use super::log_level;
-use super::outcome::{Told, of_items};
+use super::outcome::{ApiError, of_items};
 use crate::controller_link::Forwarder;
 use crate::settings::BrokerSettings;
 
-/// Kafka's pools of threads: no change makes one more than twice or less than half as large.
+/// Thread pool sizes. As in Kafka, one change may at most double or halve them.
 const POOLS: [&str; 4] =
     ["background.threads", "num.io.threads", "num.recovery.threads.per.data.dir", "num.replica.fetchers"];
 
 type Values = BTreeMap<String, String>;
 
-/// Changes single keys.
+/// Changes individual keys.
 pub(crate) async fn incremental(
-    request: single::IncrementalAlterConfigsRequest,
+    request: wire::IncrementalAlterConfigsRequest,
     image: Arc<Image>,
     settings: Arc<BrokerSettings>,
     forwarder: Forwarder,
-) -> single::IncrementalAlterConfigsResponse {
+) -> wire::IncrementalAlterConfigsResponse {
     let broker = Broker { image: &image, settings: &settings };
     let count = counted(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
-    let judge = |it: &single::ConfigResource| {
+    let validate = |it: &wire::ConfigResource| {
         check_once(&count, it.resource_type, &it.resource_name)?;
         let delete = ConfigOperation::Delete as i8;
-        let lacks = |it: &single::ConfigChange| it.config_operation != delete && it.value.is_none();
+        let lacks = |it: &wire::ConfigChange| it.config_operation != delete && it.value.is_none();
         check_changed_keys(it.configs.iter().map(|it| (it.name.as_str(), lacks(it)))).map_err(invalid)?;
-        // Kafka has no words for an operation that does not exist.
+        // Kafka returns no message for an unknown operation.
         let changes: Option<Vec<ConfigChange>> = it.configs.iter().map(change).collect();
         if it.resource_type == BROKER_LOGGER {
             let changes = changes.ok_or((ErrorCode::UnknownServerError, None))?;
@@ -52,7 +52,7 @@ pub(crate) async fn incremental(
         let Some(changes) = changes else {
             return match resource {
                 Target::Broker(_) => Err((ErrorCode::UnknownServerError, None)),
-                Target::Topic(_) | Target::NoneHere(_) => Ok(None),
+                Target::Topic(_) | Target::Unsupported(_) => Ok(None),
             };
         };
         let of = match resource {
@@ -61,7 +61,9 @@ pub(crate) async fn incremental(
                 check_lists(&changes, |key| broker_key(key).is_some())?;
                 of
             }
-            Target::NoneHere(group) => return Err(not_here(group, &it.resource_name, &changes)),
+            Target::Unsupported(group) => {
+                return Err(unsupported_resource(group, &it.resource_name, &changes));
+            }
         };
         broker.check_pools(&of, |values| {
             for it in &changes {
@@ -74,12 +76,12 @@ pub(crate) async fn incremental(
         })?;
         Ok(Some(ChangedResource { resource: Some(ConfigResource { of: Some(of) }), changes }))
     };
-    let judged = request.resources.iter().map(judge).collect();
+    let validated = request.resources.iter().map(validate).collect();
     let validate_only = request.validate_only;
     let command = |resources| IncrementalAlterConfigs { resources, validate_only };
-    let told = settled(judged, command, &forwarder).await;
+    let results = forward_remaining(validated, command, &forwarder).await;
     let setting = [ConfigOperation::Set as i8, ConfigOperation::Append as i8];
-    for (resource, (code, _)) in request.resources.iter().zip(&told) {
+    for (resource, (code, _)) in request.resources.iter().zip(&results) {
         if *code == ErrorCode::None && !validate_only {
             for config in resource.configs.iter().filter(|it| setting.contains(&it.config_operation)) {
                 let (kind, value) = (resource.resource_type, config.value.as_deref().unwrap_or_default());
@@ -87,42 +89,42 @@ pub(crate) async fn incremental(
             }
         }
     }
-    let response = |(it, (code, error_message)): (single::ConfigResource, Told)| single::ResourceResponse {
+    let response = |(it, (code, error_message)): (wire::ConfigResource, ApiError)| wire::ResourceResponse {
         error_code: code.code(),
         error_message,
         resource_type: it.resource_type,
         resource_name: it.resource_name,
     };
-    single::IncrementalAlterConfigsResponse {
-        responses: request.resources.into_iter().zip(told).map(response).collect(),
-        ..single::IncrementalAlterConfigsResponse::default()
+    wire::IncrementalAlterConfigsResponse {
+        responses: request.resources.into_iter().zip(results).map(response).collect(),
+        ..wire::IncrementalAlterConfigsResponse::default()
     }
 }
 
 /// Replaces all keys of a resource.
 pub(crate) async fn replace(
-    request: whole::AlterConfigsRequest,
+    request: legacy::AlterConfigsRequest,
     image: Arc<Image>,
     settings: Arc<BrokerSettings>,
     forwarder: Forwarder,
-) -> whole::AlterConfigsResponse {
+) -> legacy::AlterConfigsResponse {
     let broker = Broker { image: &image, settings: &settings };
     let count = counted(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
-    let judge = |it: &whole::ConfigResource| {
+    let validate = |it: &legacy::ConfigResource| {
         check_once(&count, it.resource_type, &it.resource_name)?;
         check_changed_keys(it.configs.iter().map(|it| (it.name.as_str(), it.value.is_none())))
             .map_err(invalid)?;
         let of = match broker.resource(it.resource_type, &it.resource_name)? {
             Target::Topic(name) => Of::Topic(name),
             Target::Broker(of) => of,
-            Target::NoneHere(group) => {
-                let set = |it: &whole::ConfigValue| ConfigChange {
+            Target::Unsupported(group) => {
+                let set = |it: &legacy::ConfigValue| ConfigChange {
                     key: it.name.clone(),
                     operation: ConfigOperation::Set.into(),
                     value: it.value.clone(),
                 };
                 let changes: Vec<ConfigChange> = it.configs.iter().map(set).collect();
-                return Err(not_here(group, &it.resource_name, &changes));
+                return Err(unsupported_resource(group, &it.resource_name, &changes));
             }
         };
         let given = it.configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
@@ -134,10 +136,11 @@ pub(crate) async fn replace(
             values: values.collect(),
         }))
     };
-    let judged = request.resources.iter().map(judge).collect();
+    let validated = request.resources.iter().map(validate).collect();
     let validate_only = request.validate_only;
-    let told = settled(judged, |resources| AlterConfigs { resources, validate_only }, &forwarder).await;
-    for (resource, (code, _)) in request.resources.iter().zip(&told) {
+    let results =
+        forward_remaining(validated, |resources| AlterConfigs { resources, validate_only }, &forwarder).await;
+    for (resource, (code, _)) in request.resources.iter().zip(&results) {
         if *code == ErrorCode::None && !validate_only {
             for config in &resource.configs {
                 let (kind, value) = (resource.resource_type, config.value.as_deref().unwrap_or_default());
@@ -145,15 +148,16 @@ pub(crate) async fn replace(
             }
         }
     }
-    let response = |(it, (code, error_message)): (whole::ConfigResource, Told)| whole::ResourceResponse {
-        error_code: code.code(),
-        error_message,
-        resource_type: it.resource_type,
-        resource_name: it.resource_name,
-    };
-    whole::AlterConfigsResponse {
-        responses: request.resources.into_iter().zip(told).map(response).collect(),
-        ..whole::AlterConfigsResponse::default()
+    let response =
+        |(it, (code, error_message)): (legacy::ConfigResource, ApiError)| legacy::ResourceResponse {
+            error_code: code.code(),
+            error_message,
+            resource_type: it.resource_type,
+            resource_name: it.resource_name,
+        };
+    legacy::AlterConfigsResponse {
+        responses: request.resources.into_iter().zip(results).map(response).collect(),
+        ..legacy::AlterConfigsResponse::default()
     }
 }
 
@@ -165,51 +169,51 @@ fn counted<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Counts<'a> {
     count
 }
 
-fn check_once(count: &Counts<'_>, kind: i8, name: &str) -> Result<(), Told> {
+fn check_once(count: &Counts<'_>, kind: i8, name: &str) -> Result<(), ApiError> {
     match count.get(&(kind, name)) {
         Some(2..) => Err(invalid(EACH_ONCE.to_owned())),
         _ => Ok(()),
     }
 }
 
-/// What is told of each resource in its order: what was settled here, else the active controller's word. One that no command can be made
-/// of (none) fails all that are left.
-async fn settled<R, C: AdminCommand<Answer = Outcomes>>(
-    judged: Vec<Result<Option<R>, Told>>,
+/// Forwards the resources that have no local result, and returns all results in request order. An `Ok(None)`,
+/// which stands for an unknown operation, fails every resource that would be forwarded.
+async fn forward_remaining<R, C: AdminCommand<Answer = Outcomes>>(
+    validated: Vec<Result<Option<R>, ApiError>>,
     command: impl FnOnce(Vec<R>) -> C,
     forwarder: &Forwarder,
-) -> Vec<Told> {
-    let (mut told, mut resources) = (Vec::new(), Vec::new());
+) -> Vec<ApiError> {
+    let (mut results, mut resources) = (Vec::new(), Vec::new());
     let unknown = (ErrorCode::UnknownServerError, None);
-    if judged.iter().any(|it| matches!(it, Ok(None))) {
-        return judged.into_iter().map(|it| it.err().unwrap_or(unknown.clone())).collect();
+    if validated.iter().any(|it| matches!(it, Ok(None))) {
+        return validated.into_iter().map(|it| it.err().unwrap_or(unknown.clone())).collect();
     }
-    for it in judged {
+    for it in validated {
         match it {
             Ok(resource) => {
                 resources.extend(resource);
-                told.push(None);
+                results.push(None);
             }
-            Err(here) => told.push(Some(here)),
+            Err(here) => results.push(Some(here)),
         }
     }
     let count = resources.len();
-    let answer = match count {
+    let response = match count {
         0 => Vec::new(),
-        _ => of_items(count, forwarder.ask_patiently(command(resources)).await),
+        _ => of_items(count, forwarder.forward_with_max_timeout(command(resources)).await),
     };
-    let mut answer = answer.into_iter();
-    told.into_iter().map(|here| here.or_else(|| answer.next()).unwrap_or(unknown.clone())).collect()
+    let mut response = response.into_iter();
+    results.into_iter().map(|here| here.or_else(|| response.next()).unwrap_or(unknown.clone())).collect()
 }
 
-/// None for an operation that does not exist.
-fn change(it: &single::ConfigChange) -> Option<ConfigChange> {
+/// Returns `None` for an unknown operation.
+fn change(it: &wire::ConfigChange) -> Option<ConfigChange> {
     let operation = ConfigOperation::try_from(i32::from(it.config_operation)).ok()?;
     Some(ConfigChange { key: it.name.clone(), operation: operation.into(), value: it.value.clone() })
 }
 
-/// A key that is not known is no list, which nothing can be added to or taken from.
-fn check_lists(changes: &[ConfigChange], known: impl Fn(&str) -> bool) -> Result<(), Told> {
+/// Rejects APPEND and SUBTRACT on unknown keys.
+fn check_lists(changes: &[ConfigChange], known: impl Fn(&str) -> bool) -> Result<(), ApiError> {
     let list =
         |it: &&ConfigChange| matches!(it.operation(), ConfigOperation::Append | ConfigOperation::Subtract);
     match changes.iter().filter(list).find(|it| !known(&it.key)) {
@@ -218,8 +222,8 @@ fn check_lists(changes: &[ConfigChange], known: impl Fn(&str) -> bool) -> Result
     }
 }
 
-/// There are neither groups nor subscriptions to client metrics, and so no keys of theirs.
-fn not_here(kind: NoneHere, name: &str, changes: &[ConfigChange]) -> Told {
+/// Returns the result for a group or client metrics resource. Neither is supported, so every key is unknown.
+fn unsupported_resource(kind: Unsupported, name: &str, changes: &[ConfigChange]) -> ApiError {
     for it in changes {
         let word = match it.operation() {
             ConfigOperation::Append => "APPEND",
@@ -229,64 +233,64 @@ fn not_here(kind: NoneHere, name: &str, changes: &[ConfigChange]) -> Told {
         let text = format!("Can't {word} to key {} because its type is not LIST.", it.key);
         return (ErrorCode::InvalidConfig, Some(text));
     }
-    // Nothing is deleted in peace.
+    // Deleting an unknown key succeeds.
     match (kind, changes.iter().find(|it| it.operation() != ConfigOperation::Delete)) {
-        (NoneHere::Group, _) if name.is_empty() => {
+        (Unsupported::Group, _) if name.is_empty() => {
             invalid("Default group resources are not allowed.".to_owned())
         }
-        (NoneHere::ClientMetrics, _) if name.is_empty() => {
+        (Unsupported::ClientMetrics, _) if name.is_empty() => {
             invalid("Subscription name can't be empty".to_owned())
         }
         (_, None) => (ErrorCode::None, None),
-        (NoneHere::Group, Some(it)) => {
+        (Unsupported::Group, Some(it)) => {
             (ErrorCode::InvalidConfig, Some(format!("Unknown group config name: {}", it.key)))
         }
-        (NoneHere::ClientMetrics, Some(it)) => {
+        (Unsupported::ClientMetrics, Some(it)) => {
             invalid(format!("Unknown client metrics configuration: {}", it.key))
         }
     }
 }
 
-fn invalid(message: String) -> Told {
+fn invalid(message: String) -> ApiError {
     (ErrorCode::InvalidRequest, Some(message))
 }
 
-/// What a resource of the request is.
+/// A parsed config resource.
 enum Target {
     Topic(String),
     /// One broker or all of them.
     Broker(Of),
-    NoneHere(NoneHere),
+    Unsupported(Unsupported),
 }
 
-/// Kinds of resources that Kafka has and this cluster has none of.
+/// Kafka resource types that minikafka does not support.
 #[derive(Clone, Copy)]
-enum NoneHere {
+enum Unsupported {
     Group,
     ClientMetrics,
 }
 
-/// This broker, as its configuration stands.
+/// This broker's current configuration.
 struct Broker<'a> {
     image: &'a Image,
     settings: &'a BrokerSettings,
 }
 
 impl Broker<'_> {
-    /// What is meant; an error is what the client is told.
-    fn resource(&self, kind: i8, name: &str) -> Result<Target, Told> {
+    /// Parses a resource. The error is returned to the client.
+    fn resource(&self, kind: i8, name: &str) -> Result<Target, ApiError> {
         match kind {
             TOPIC => Ok(Target::Topic(name.to_owned())),
             BROKER if name.is_empty() => Ok(Target::Broker(Of::AllBrokers(true))),
             BROKER => self.own_id(name).map(|id| Target::Broker(Of::Broker(id))),
-            GROUP => Ok(Target::NoneHere(NoneHere::Group)),
-            CLIENT_METRICS => Ok(Target::NoneHere(NoneHere::ClientMetrics)),
+            GROUP => Ok(Target::Unsupported(Unsupported::Group)),
+            CLIENT_METRICS => Ok(Target::Unsupported(Unsupported::ClientMetrics)),
             _ => Err(invalid(format!("Unknown resource type {kind}"))),
         }
     }
 
-    /// A broker changes nobody's configuration but its own.
-    fn own_id(&self, name: &str) -> Result<i32, Told> {
+    /// Parses a broker id, which must be this broker's.
+    fn own_id(&self, name: &str) -> Result<i32, ApiError> {
         let me = self.settings.id.0;
         match name.parse::<i32>() {
             Ok(id) if id == me => Ok(id),
@@ -295,8 +299,8 @@ impl Broker<'_> {
         }
     }
 
-    /// Whether the pools keep a size near the present one after `change`.
-    fn check_pools(&self, resource: &Of, change: impl FnOnce(&mut Values)) -> Result<(), Told> {
+    /// Checks that `change` at most doubles or halves each thread pool.
+    fn check_pools(&self, resource: &Of, change: impl FnOnce(&mut Values)) -> Result<(), ApiError> {
         let of = |resource| self.image.configs(resource).map(|values| &**values);
         let (own, all) = (Overridden::Broker(self.settings.id), Overridden::ClusterDefault);
         let before = Dynamic { broker: of(own), all: of(all) };
@@ -321,7 +325,7 @@ impl Broker<'_> {
             let (now, then) =
                 (self.settings.config.int_now(key, before), self.settings.config.int_now(key, after));
             let problem = match then {
-                // No size at all: the controller says so.
+                // The controller rejects sizes below 1.
                 ..1 => continue,
                 _ if then < now / 2 => format!("value should be at least half the current value {now}"),
                 _ if then > now * 2 => {
@@ -330,7 +334,8 @@ impl Broker<'_> {
                 _ => continue,
             };
             return Err(invalid(format!(
-                "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread count update validation \
+                "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread count \
+                 update validation \
                  failed for {key}={then}, {problem} for configuration Invalid dynamic configuration"
             )));
         }

@@ -1,4 +1,4 @@
-//! ApiVersions: what is served here, and who the client is.
+//! ApiVersions: lists the supported APIs and features.
 
 use minikafka_metadata::{ELIGIBLE_LEADER_REPLICAS, Image, METADATA_VERSION};
 use minikafka_model::{BrokerId, ErrorCode};
@@ -9,10 +9,10 @@ use minikafka_wire::api_versions::{
 
 use crate::kafka::connection::Client;
 
-/// Features that work here, with the levels they can have.
+/// The supported features, with their minimum and maximum levels.
 const FEATURES: &[(&str, i16, i16)] = &[(ELIGIBLE_LEADER_REPLICAS, 0, 1), (METADATA_VERSION, 7, 33)];
 
-/// Answers, and takes note of the client's software.
+/// Builds the response and records the client's software name and version.
 pub(crate) fn handle(
     request: ApiVersionsRequest,
     version: i16,
@@ -51,10 +51,11 @@ pub(crate) fn handle(
     }
 }
 
-/// 42 for a name that no client has, or half an address; 129 for a client that means another cluster or node (the oracle, 4.4).
+/// As in Kafka 4.4, returns INVALID_REQUEST for a malformed software name or if only one of cluster id and
+/// node id is set, and REBOOTSTRAP_REQUIRED if the client expects another cluster or node.
 fn refusal(request: &ApiVersionsRequest, version: i16, me: BrokerId, image: &Image) -> Option<ErrorCode> {
     let software = [&request.client_software_name, &request.client_software_version];
-    if version >= 3 && !software.into_iter().all(|word| is_software_word(word)) {
+    if version >= 3 && !software.into_iter().all(|word| is_valid_software_name(word)) {
         return Some(ErrorCode::InvalidRequest);
     }
     match (&request.cluster_id, request.node_id) {
@@ -65,8 +66,8 @@ fn refusal(request: &ApiVersionsRequest, version: i16, me: BrokerId, image: &Ima
     }
 }
 
-/// Letters, digits, dots and dashes, neither first nor last a dot or dash.
-fn is_software_word(word: &str) -> bool {
+/// Accepts letters, digits, dots and dashes. The first and last characters must be alphanumeric.
+fn is_valid_software_name(word: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     word.chars().all(inner)
         && word.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -79,12 +80,12 @@ mod tests {
 
     use super::*;
 
-    fn ask(request: ApiVersionsRequest, version: i16) -> (i16, usize) {
+    fn call(request: ApiVersionsRequest, version: i16) -> (i16, usize) {
         let mut client =
             Client { address: ([127, 0, 0, 1], 1).into(), listener: "PLAINTEXT".into(), software: None };
         let image = Image::empty(ClusterId("ours".to_owned()));
-        let answer = handle(request, version, &mut client, BrokerId(1), &image);
-        (answer.error_code, answer.api_keys.len())
+        let response = handle(request, version, &mut client, BrokerId(1), &image);
+        (response.error_code, response.api_keys.len())
     }
 
     fn from(cluster_id: Option<&str>, node_id: i32) -> ApiVersionsRequest {
@@ -97,18 +98,18 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_means_another_cluster_or_node_is_told() {
+    fn a_wrong_cluster_or_node_id_is_rejected() {
         let all = advertised().len();
-        assert_eq!(ask(from(None, -1), 5), (0, all));
-        assert_eq!(ask(from(Some("ours"), 1), 5), (0, all));
-        assert_eq!(ask(from(Some("theirs"), 1), 5), (129, 0));
-        assert_eq!(ask(from(Some("ours"), 2), 5), (129, 0));
-        assert_eq!(ask(from(Some("ours"), -1), 5), (42, 0));
-        assert_eq!(ask(from(None, 1), 5), (42, 0));
+        assert_eq!(call(from(None, -1), 5), (0, all));
+        assert_eq!(call(from(Some("ours"), 1), 5), (0, all));
+        assert_eq!(call(from(Some("theirs"), 1), 5), (129, 0));
+        assert_eq!(call(from(Some("ours"), 2), 5), (129, 0));
+        assert_eq!(call(from(Some("ours"), -1), 5), (42, 0));
+        assert_eq!(call(from(None, 1), 5), (42, 0));
     }
 
     #[test]
-    fn software_words_are_plain() {
+    fn software_names_are_validated() {
         for (word, legal) in [
             ("librdkafka", true),
             ("2.1-x", true),
@@ -118,10 +119,10 @@ mod tests {
             ("", false),
             ("é", false),
         ] {
-            assert_eq!(is_software_word(word), legal, "{word}");
+            assert_eq!(is_valid_software_name(word), legal, "{word}");
         }
         let nameless = ApiVersionsRequest { client_software_name: "a/b".to_owned(), ..from(None, -1) };
-        assert_eq!(ask(nameless.clone(), 3), (42, 0));
-        assert_eq!(ask(nameless, 2).0, 0, "old versions carry no name");
+        assert_eq!(call(nameless.clone(), 3), (42, 0));
+        assert_eq!(call(nameless, 2).0, 0, "old versions carry no name");
     }
 }

@@ -1,4 +1,4 @@
-//! CreatePartitions: carried to the active controller.
+//! CreatePartitions: forwarded to the active controller.
 
 use minikafka_model::ErrorCode;
 use minikafka_proto::cluster::{CreatePartitions, NewPartitions, Replicas};
@@ -6,10 +6,10 @@ use minikafka_wire::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, PartitionsTopic, TopicResult,
 };
 
-use super::outcome::{Told, of_item, told};
+use super::outcome::{ApiError, api_error, of_item};
 use crate::controller_link::Forwarder;
 
-/// Every topic is the controller's to judge.
+/// The controller does all validation.
 pub(crate) async fn handle(
     request: CreatePartitionsRequest,
     forwarder: Forwarder,
@@ -19,9 +19,9 @@ pub(crate) async fn handle(
         topics: request.topics.into_iter().map(to_grow).collect(),
         validate_only: request.validate_only,
     };
-    let results = match forwarder.ask(command, request.timeout_ms).await {
-        Ok(answer) => answer.topics.into_iter().map(|it| result(it.topic, of_item(it.outcome))).collect(),
-        Err(error) => names.into_iter().map(|name| result(name, told(&error))).collect(),
+    let results = match forwarder.forward(command, request.timeout_ms).await {
+        Ok(response) => response.topics.into_iter().map(|it| result(it.topic, of_item(it.outcome))).collect(),
+        Err(error) => names.into_iter().map(|name| result(name, api_error(&error))).collect(),
     };
     CreatePartitionsResponse { results, ..CreatePartitionsResponse::default() }
 }
@@ -32,8 +32,8 @@ fn to_grow(topic: PartitionsTopic) -> NewPartitions {
     NewPartitions { topic: topic.name, count: topic.count, assignments: replicas.collect(), assigned }
 }
 
-fn result(name: String, (code, error_message): Told) -> TopicResult {
-    // Without an error there is nothing to say.
+fn result(name: String, (code, error_message): ApiError) -> TopicResult {
+    // A successful result has no message.
     let error_message = error_message.filter(|_| code != ErrorCode::None);
     TopicResult { name, error_code: code.code(), error_message }
 }

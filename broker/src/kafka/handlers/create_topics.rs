@@ -1,4 +1,4 @@
-//! CreateTopics: carried to the active controller.
+//! CreateTopics: forwarded to the active controller.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use minikafka_wire::create_topics::{
 };
 
 use super::config_warnings::{MIN_ISR, warn_for_topic};
-use super::outcome::{code_of, told};
+use super::outcome::{api_error, code_of};
 use crate::controller_link::Forwarder;
 
-/// Topics named twice are refused here; all others are the controller's to judge.
+/// Rejects duplicate topic names and forwards the rest.
 pub(crate) async fn handle(request: CreateTopicsRequest, forwarder: Forwarder) -> CreateTopicsResponse {
     let mut count: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
@@ -54,10 +54,10 @@ async fn forwarded(
         topics: wanted.iter().map(|topic| to_create(topic)).collect(),
         validate_only: request.validate_only,
     };
-    match forwarder.ask(command, request.timeout_ms).await {
-        Ok(answer) => answer.topics.into_iter().map(created).collect(),
+    match forwarder.forward(command, request.timeout_ms).await {
+        Ok(response) => response.topics.into_iter().map(created).collect(),
         Err(error) => {
-            let (code, message) = told(&error);
+            let (code, message) = api_error(&error);
             wanted.iter().map(|topic| failed(&topic.name, code, message.clone())).collect()
         }
     }

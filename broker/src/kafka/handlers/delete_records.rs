@@ -1,4 +1,4 @@
-//! DeleteRecords: leaders begin their logs later at once, and the answer waits for the other living replicas.
+//! DeleteRecords: the leader advances its log start offset, then waits for the live followers to do the same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,26 +10,25 @@ use minikafka_wire::delete_records::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::kafka::cluster_view::ClusterView;
-use crate::kafka::error_map::Coded;
-use crate::kafka::fetch_sessions::TopicKey;
-use crate::service::Service;
+use crate::error_code::HasErrorCode;
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::replica_manager::ReplicaManager;
 
-/// One partition on its way.
+/// The progress of one partition.
 enum State {
     Done {
         code: ErrorCode,
         low: Option<Offset>,
     },
-    /// It is done once each living replica begins here or later.
+    /// Waiting for the log start offset of every live replica to reach this offset.
     Begun(TopicPartition, Offset),
 }
 
-/// Deletes, and gives what the answer waits for.
+/// Deletes the records immediately, and returns a future that waits for the followers.
 pub(crate) fn handle(
     request: DeleteRecordsRequest,
     view: &ClusterView<'_>,
-    service: &Arc<Service>,
+    replicas: &Arc<ReplicaManager>,
 ) -> impl Future<Output = DeleteRecordsResponse> + Send + 'static {
     let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = Instant::now() + wait;
@@ -39,35 +38,35 @@ pub(crate) fn handle(
         let key = TopicKey::Name(topic.name.as_str().into());
         for wanted in topic.partitions {
             let state = match view.partition(&key, wanted.partition_index) {
-                Ok(at) => begin(at, wanted.offset, service),
+                Ok(at) => begin(at, wanted.offset, replicas),
                 Err(code) => State::Done { code, low: None },
             };
             partitions.push((names.len(), wanted.partition_index, state));
         }
         names.push(topic.name);
     }
-    let service = Arc::clone(service);
+    let replicas = Arc::clone(replicas);
     async move {
-        finish(&mut partitions, deadline, &service).await;
-        answer(names, partitions)
+        finish(&mut partitions, deadline, &replicas).await;
+        response(names, partitions)
     }
 }
 
-fn begin(at: TopicPartition, offset: i64, service: &Service) -> State {
-    let Some(cell) = service.replicas.get(at) else {
+fn begin(at: TopicPartition, offset: i64, replicas: &ReplicaManager) -> State {
+    let Some(hosted) = replicas.get(at) else {
         return State::Done { code: ErrorCode::NotLeaderOrFollower, low: None };
     };
     let below = (offset != -1).then_some(Offset(offset));
-    match service.with_replica(&cell, |replica, out| replica.delete_records(below, out)) {
+    match replicas.with_replica(&hosted, |replica, out| replica.delete_records(below, out)) {
         Deletion::Begun(start) => State::Begun(at, start),
         refused => State::Done { code: refused.code(), low: None },
     }
 }
 
-async fn finish(partitions: &mut [(usize, i32, State)], deadline: Instant, service: &Arc<Service>) {
-    let mut waiting = service.wait_for_news();
+async fn finish(partitions: &mut [(usize, i32, State)], deadline: Instant, replicas: &Arc<ReplicaManager>) {
+    let mut waiting = replicas.watch_partitions();
     loop {
-        // Parked first and looked at then, so that no news is missed.
+        // Register before checking, so that no wake-up is missed.
         for (_, _, state) in partitions.iter() {
             if let State::Begun(at, _) = state {
                 waiting.park(*at, Offset(i64::MAX));
@@ -77,8 +76,8 @@ async fn finish(partitions: &mut [(usize, i32, State)], deadline: Instant, servi
         let mut open = false;
         for (_, _, state) in partitions.iter_mut() {
             let State::Begun(at, start) = state else { continue };
-            let low = service.replicas.get(*at).map(|cell| cell.lock().replica.low_watermark());
-            let leads = || service.replicas.get(*at).is_some_and(|cell| cell.lock().replica.leads());
+            let low = replicas.get(*at).map(|hosted| hosted.lock().replica.low_watermark());
+            let leads = || replicas.get(*at).is_some_and(|hosted| hosted.lock().replica.leads());
             *state = match low.flatten() {
                 Some(low) if low >= *start => State::Done { code: ErrorCode::None, low: Some(low) },
                 _ if !leads() => State::Done { code: ErrorCode::NotLeaderOrFollower, low: None },
@@ -92,12 +91,12 @@ async fn finish(partitions: &mut [(usize, i32, State)], deadline: Instant, servi
         if !open {
             return;
         }
-        // Too late is what the next look finds.
-        let _ = timeout_at(deadline, waiting.news()).await;
+        // The next iteration detects a timeout.
+        let _ = timeout_at(deadline, waiting.changed()).await;
     }
 }
 
-fn answer(names: Vec<String>, partitions: Vec<(usize, i32, State)>) -> DeleteRecordsResponse {
+fn response(names: Vec<String>, partitions: Vec<(usize, i32, State)>) -> DeleteRecordsResponse {
     let mut topics: Vec<TopicResponse> =
         names.into_iter().map(|name| TopicResponse { name, ..TopicResponse::default() }).collect();
     for (topic, partition_index, state) in partitions {

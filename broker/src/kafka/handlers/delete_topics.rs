@@ -1,17 +1,17 @@
-//! DeleteTopics: carried to the active controller.
+//! DeleteTopics: forwarded to the active controller.
 
 use minikafka_model::Uuid;
 use minikafka_proto::cluster::{DeleteTopic, DeleteTopics, DeletedTopic};
 use minikafka_wire::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse, TopicResult};
 
-use super::outcome::{code_of, told};
+use super::outcome::{api_error, code_of};
 use crate::controller_link::Forwarder;
 
-/// Names (up to version 5) or names and ids (from 6 on).
+/// Accepts topic names, and from version 6 also topic ids.
 pub(crate) async fn handle(request: DeleteTopicsRequest, forwarder: Forwarder) -> DeleteTopicsResponse {
     let by_name =
         request.topic_names.into_iter().map(|name| DeleteTopic { name: Some(name), topic_id: None });
-    // Both at once is an error, for the controller to tell.
+    // The controller rejects an entry that has both a name and an id.
     let either = request.topics.into_iter().map(|topic| DeleteTopic {
         topic_id: (topic.topic_id != Uuid::ZERO).then(|| topic.topic_id.to_bytes().to_vec().into()),
         name: topic.name,
@@ -20,10 +20,10 @@ pub(crate) async fn handle(request: DeleteTopicsRequest, forwarder: Forwarder) -
     let responses = if topics.is_empty() {
         Vec::new()
     } else {
-        match forwarder.ask(DeleteTopics { topics: topics.clone() }, request.timeout_ms).await {
-            Ok(answer) => answer.topics.into_iter().map(deleted).collect(),
+        match forwarder.forward(DeleteTopics { topics: topics.clone() }, request.timeout_ms).await {
+            Ok(response) => response.topics.into_iter().map(deleted).collect(),
             Err(error) => {
-                let (code, message) = told(&error);
+                let (code, message) = api_error(&error);
                 let failed = |topic: DeleteTopic| TopicResult {
                     name: topic.name,
                     topic_id: topic.topic_id.as_deref().map_or(Uuid::ZERO, uuid),

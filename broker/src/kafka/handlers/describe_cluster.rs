@@ -1,4 +1,4 @@
-//! DescribeCluster: the brokers.
+//! DescribeCluster: lists the brokers.
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::describe_cluster::{ClusterBroker, DescribeClusterRequest, DescribeClusterResponse};
@@ -9,7 +9,7 @@ use crate::kafka::cluster_view::ClusterView;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Answers from the metadata as this broker has it.
+/// Responds from the metadata cache.
 pub(crate) fn handle(request: &DescribeClusterRequest, view: &ClusterView<'_>) -> DescribeClusterResponse {
     let refused = |code: ErrorCode, message: String| DescribeClusterResponse {
         error_code: code.code(),
@@ -21,7 +21,8 @@ pub(crate) fn handle(request: &DescribeClusterRequest, view: &ClusterView<'_>) -
         CONTROLLERS => {
             return refused(
                 ErrorCode::MismatchedEndpointType,
-                "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER"
+                "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type \
+                 CONTROLLER"
                     .to_owned(),
             );
         }

@@ -1,4 +1,4 @@
-//! DescribeConfigs: the configs of topics and of this broker, each with its source (Kafka semantics 6.9).
+//! DescribeConfigs: lists the configs of topics and of this broker, with their sources (KIP-226).
 
 use std::collections::BTreeMap;
 
@@ -20,30 +20,30 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
-/// What an unknown kind of resource hears from Kafka.
-const NOT_A_RESOURCE: &str = "This most likely occurs because of a request being malformed by the client library or the message \
-                              was sent to an incompatible broker. See the broker logs for more details.";
+/// Kafka's message for an unknown resource type.
+const NOT_A_RESOURCE: &str = "This most likely occurs because of a request being malformed by the client \
+    library or the message was sent to an incompatible broker. See the broker logs for more details.";
 
 type Refused = (ErrorCode, String);
 
-/// What is asked for beside the values.
+/// The optional parts of the response.
 #[derive(Clone, Copy)]
 struct Extras {
     synonyms: bool,
     documentation: bool,
 }
 
-/// Answers for each resource by itself.
+/// Describes each resource independently.
 pub(crate) fn handle(
     request: DescribeConfigsRequest,
     image: &Image,
     settings: &BrokerSettings,
 ) -> DescribeConfigsResponse {
     let extras = Extras { synonyms: request.include_synonyms, documentation: request.include_documentation };
-    // A kind that Kafka does not describe fails the whole request.
+    // As in Kafka, an unknown resource type fails the entire request.
     let known = |kind| matches!(kind, TOPIC | BROKER | BROKER_LOGGER | CLIENT_METRICS | GROUP);
     let all_known = request.resources.iter().all(|resource| known(resource.resource_type));
-    let answer = |resource: wire::ConfigResource| {
+    let response = |resource: wire::ConfigResource| {
         let entries = match resource.resource_type {
             _ if !all_known => Err((ErrorCode::InvalidRequest, NOT_A_RESOURCE.to_owned())),
             TOPIC => of_topic(&resource.resource_name, image, settings, extras),
@@ -75,7 +75,7 @@ pub(crate) fn handle(
         }
     };
     DescribeConfigsResponse {
-        results: request.resources.into_iter().map(answer).collect(),
+        results: request.resources.into_iter().map(response).collect(),
         ..DescribeConfigsResponse::default()
     }
 }
@@ -130,7 +130,7 @@ fn of_broker(
     Ok(known.chain(unknown).collect())
 }
 
-/// A value that was set while brokers run, by itself. Kafka takes keys that it does not know, and treats them as secrets.
+/// Describes one dynamic value. Kafka accepts unknown keys and treats them as sensitive.
 fn set_live(key: &str, value: &str, source: ConfigSource, extras: Extras) -> ConfigEntry {
     let known = broker_key(key);
     let value = Some(value.to_owned()).filter(|_| known.is_some_and(|key| !key.is_secret()));
@@ -148,7 +148,7 @@ fn set_live(key: &str, value: &str, source: ConfigSource, extras: Extras) -> Con
     }
 }
 
-/// A broker answers for itself alone.
+/// Checks that the resource name is this broker's id.
 fn own_name(name: &str, settings: &BrokerSettings) -> Result<(), Refused> {
     let refused = |message| Err((ErrorCode::InvalidRequest, message));
     match name.parse::<i32>() {
@@ -174,7 +174,7 @@ fn of_broker_key(
     let in_map = |values: Option<&BTreeMap<String, String>>| values.and_then(|it| it.get(key.name)).cloned();
     put(in_map(dynamic.broker).as_deref(), ConfigSource::DynamicBroker);
     put(in_map(dynamic.all).as_deref(), ConfigSource::DynamicDefaultBroker);
-    // The id of a node has two names, and either gives the other.
+    // `broker.id` is an alias of `node.id`.
     let given = if key.name == "broker.id" { "node.id" } else { key.name };
     if config.is_given(given) {
         put(config.text(given), ConfigSource::StaticBroker);
@@ -222,7 +222,7 @@ fn synonyms(places: &[Synonym]) -> Vec<ConfigSynonym> {
         .collect()
 }
 
-/// There is one level for the whole process, which is told under Kafka's name of the root.
+/// Reports the single log level of the process as Kafka's `root` logger.
 fn loggers(name: &str, settings: &BrokerSettings) -> Result<Vec<ConfigEntry>, Refused> {
     own_name(name, settings)?;
     let level = tracing::level_filters::LevelFilter::current();

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: this broker's directory, and how much each replica in it takes.
+//! DescribeLogDirs: reports the log directory and the size of each replica in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,23 +10,27 @@ use minikafka_wire::describe_log_dirs::{
     LogDirTopic,
 };
 
-use crate::service::{ReplicaCell, Service};
+use crate::partition::{Logs, Partition, Partitions};
 
-/// Replicas that are not here are left out.
-pub(crate) fn handle(request: DescribeLogDirsRequest, service: &Service) -> DescribeLogDirsResponse {
+/// Omits partitions that this broker does not host.
+pub(crate) fn handle(
+    request: DescribeLogDirsRequest,
+    directory: &std::path::Path,
+    logs: &Logs,
+    partitions: &Partitions,
+) -> DescribeLogDirsResponse {
     let wanted: Option<BTreeSet<(String, i32)>> =
         request.topics.map(|topics| topics.into_iter().flat_map(names).collect());
-    let directory = &service.settings.log_dir;
     let space = VolumeSpace::of(directory);
     let bytes = |of: fn(VolumeSpace) -> u64| {
         space.as_ref().map_or(-1, |space| i64::try_from(of(*space)).unwrap_or(i64::MAX))
     };
     let mut topics: BTreeMap<Arc<str>, Vec<LogDirPartition>> = BTreeMap::new();
-    let failed = service.logs.has_failed();
-    for cell in service.replicas.all().iter().filter(|_| !failed) {
-        let name = (cell.topic.to_string(), cell.at.partition.0);
+    let failed = logs.has_failed();
+    for hosted in partitions.all().iter().filter(|_| !failed) {
+        let name = (hosted.topic.to_string(), hosted.at.partition.0);
         if wanted.as_ref().is_none_or(|wanted| wanted.contains(&name)) {
-            topics.entry(Arc::clone(&cell.topic)).or_default().extend(partition(cell));
+            topics.entry(Arc::clone(&hosted.topic)).or_default().extend(partition(hosted));
         }
     }
     let code = if failed { ErrorCode::KafkaStorageError } else { ErrorCode::None };
@@ -51,13 +55,13 @@ fn names(topic: DescribableTopic) -> impl Iterator<Item = (String, i32)> {
     topic.partitions.into_iter().map(move |partition| (topic.topic.clone(), partition))
 }
 
-/// An offline replica has no size that could be trusted.
-fn partition(cell: &ReplicaCell) -> Option<LogDirPartition> {
-    let core = cell.lock();
+/// Returns `None` for an offline replica, whose size is unreliable.
+fn partition(hosted: &Partition) -> Option<LogDirPartition> {
+    let core = hosted.lock();
     let size = core.replica.log()?.size();
     let bounds = core.replica.status().bounds?;
     Some(LogDirPartition {
-        partition_index: cell.at.partition.0,
+        partition_index: hosted.at.partition.0,
         partition_size: i64::try_from(size).unwrap_or(i64::MAX),
         offset_lag: (bounds.high_watermark.0 - bounds.log_end.0).max(0),
         is_future_key: false,

@@ -1,4 +1,4 @@
-//! DescribeQuorum: the controllers' log, as its leader sees it.
+//! DescribeQuorum: reports the active controller's view of the metadata log.
 
 use minikafka_model::{ErrorCode, Uuid};
 use minikafka_proto::cluster::{DescribeQuorum, QuorumReplica, QuorumState};
@@ -7,28 +7,28 @@ use minikafka_wire::describe_quorum::{
     ReplicaState, TopicState,
 };
 
-use super::outcome::told;
+use super::outcome::api_error;
 use crate::controller_link::Forwarder;
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// There is one topic with one partition; who asks for anything else, or more, hears that it is not here. `listener` is the name of
-/// the controllers' listener.
+/// Fails with UNKNOWN_TOPIC_OR_PARTITION unless exactly the metadata partition is requested. `listener` is
+/// the name of the controller listener.
 pub(crate) async fn handle(
     request: DescribeQuorumRequest,
     listener: String,
     forwarder: Forwarder,
 ) -> DescribeQuorumResponse {
     let empty = || Some(String::new());
-    if !is_the_log(&request.topics) {
-        let topics = request.topics.into_iter().map(not_here).collect();
+    if !is_metadata_partition(&request.topics) {
+        let topics = request.topics.into_iter().map(unknown_topic).collect();
         return DescribeQuorumResponse {
             error_message: empty(),
             topics,
             ..DescribeQuorumResponse::default()
         };
     }
-    match forwarder.ask_patiently(DescribeQuorum {}).await {
+    match forwarder.forward_with_max_timeout(DescribeQuorum {}).await {
         Ok(quorum) => DescribeQuorumResponse {
             error_message: empty(),
             nodes: quorum.voters.iter().filter_map(|voter| node(voter, &listener)).collect(),
@@ -39,7 +39,7 @@ pub(crate) async fn handle(
             ..DescribeQuorumResponse::default()
         },
         Err(error) => {
-            let (code, error_message) = told(&error);
+            let (code, error_message) = api_error(&error);
             DescribeQuorumResponse {
                 error_code: code.code(),
                 error_message,
@@ -49,13 +49,13 @@ pub(crate) async fn handle(
     }
 }
 
-fn is_the_log(topics: &[QuorumTopic]) -> bool {
+fn is_metadata_partition(topics: &[QuorumTopic]) -> bool {
     let [topic] = topics else { return false };
     let [partition] = topic.partitions.as_slice() else { return false };
     topic.topic_name == METADATA_TOPIC && partition.partition_index == 0
 }
 
-fn not_here(topic: QuorumTopic) -> TopicState {
+fn unknown_topic(topic: QuorumTopic) -> TopicState {
     let partition = |index: i32| PartitionState {
         partition_index: index,
         error_code: ErrorCode::UnknownTopicOrPartition.code(),
@@ -69,7 +69,7 @@ fn not_here(topic: QuorumTopic) -> TopicState {
 }
 
 fn state(quorum: &QuorumState) -> PartitionState {
-    // Static voters are known by their id alone; their directories are nobody's business but Raft's.
+    // Static voters are identified by node id only. Their directory ids are internal to Raft.
     let voter = |it: &QuorumReplica| ReplicaState { replica_directory_id: Uuid::ZERO, ..replica(it) };
     PartitionState {
         error_message: Some(String::new()),

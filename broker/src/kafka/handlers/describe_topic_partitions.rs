@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: topics page by page, with the replicas that may still lead (KIP-966).
+//! DescribeTopicPartitions: describes topics in pages, including eligible leader replicas (KIP-966).
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use minikafka_wire::describe_topic_partitions::{
 use super::metadata::TOPIC_OPERATIONS;
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
 
-/// `max.request.partition.size.limit` bounds a page, whatever the client asks for.
+/// `page_limit` (`max.request.partition.size.limit`) caps the page size that the client requests.
 pub(crate) fn handle(
     request: &DescribeTopicPartitionsRequest,
     view: &ClusterView<'_>,
@@ -47,7 +47,7 @@ pub(crate) fn handle(
     }
 }
 
-/// A cursor that points nowhere.
+/// Builds the response to an invalid cursor.
 fn refused(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let topics = request.topics.iter().map(|topic| TopicResult {
         error_code: ErrorCode::InvalidRequest.code(),

@@ -1,4 +1,4 @@
-//! ElectLeaders: carried to the active controller; the answer names the topics as the request does (Kafka semantics 6.7).
+//! ElectLeaders: forwarded to the active controller (KIP-460). The response keeps the request's topic order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,13 +10,14 @@ use minikafka_wire::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, ElectionResult, PartitionResult, TopicPartitions,
 };
 
-use super::outcome::{Told, of_item, told};
+use super::outcome::{ApiError, api_error, of_item};
 use crate::controller_link::Forwarder;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// Who names no partitions means all, and hears of every topic, with those partitions that something was to be done for.
+/// A null partition list means all partitions. The response then lists every topic, with only the partitions
+/// that needed an election.
 pub(crate) async fn handle(
     request: ElectLeadersRequest,
     image: Arc<Image>,
@@ -35,12 +36,12 @@ pub(crate) async fn handle(
         partitions: wanted.iter().flatten().flat_map(names).collect(),
         all: wanted.is_none(),
     };
-    let mut results: BTreeMap<(String, i32), VecDeque<Told>> = BTreeMap::new();
-    match forwarder.ask(command, request.timeout_ms).await {
-        Ok(answer) => answer.partitions.into_iter().for_each(|it| {
+    let mut results: BTreeMap<(String, i32), VecDeque<ApiError>> = BTreeMap::new();
+    match forwarder.forward(command, request.timeout_ms).await {
+        Ok(response) => response.partitions.into_iter().for_each(|it| {
             results.entry((it.topic, it.partition)).or_default().push_back(of_item(it.outcome));
         }),
-        Err(error) => return refused(wanted, &told(&error)),
+        Err(error) => return refused(wanted, &api_error(&error)),
     }
     let wanted = wanted.unwrap_or_else(|| {
         let mut all: BTreeMap<String, Vec<i32>> =
@@ -49,8 +50,8 @@ pub(crate) async fn handle(
         all.into_iter().map(|(topic, partitions)| TopicPartitions { topic, partitions }).collect()
     });
     let outcome = |topic: &str, partition: i32| {
-        let told = results.get_mut(&(topic.to_owned(), partition)).and_then(VecDeque::pop_front);
-        told.unwrap_or((ErrorCode::UnknownServerError, None))
+        let api_error = results.get_mut(&(topic.to_owned(), partition)).and_then(VecDeque::pop_front);
+        api_error.unwrap_or((ErrorCode::UnknownServerError, None))
     };
     ElectLeadersResponse {
         replica_election_results: each(wanted, outcome),
@@ -65,16 +66,16 @@ fn names(topic: &TopicPartitions) -> impl Iterator<Item = PartitionName> {
         .map(|partition| PartitionName { topic: topic.topic.clone(), partition: *partition })
 }
 
-/// The request as a whole: the code stands at the top and at each partition.
-fn refused(wanted: Option<Vec<TopicPartitions>>, told: &Told) -> ElectLeadersResponse {
+/// Fails the entire request, with the error at the top level and on each partition.
+fn refused(wanted: Option<Vec<TopicPartitions>>, api_error: &ApiError) -> ElectLeadersResponse {
     ElectLeadersResponse {
-        error_code: told.0.code(),
-        replica_election_results: each(wanted.unwrap_or_default(), |_, _| told.clone()),
+        error_code: api_error.0.code(),
+        replica_election_results: each(wanted.unwrap_or_default(), |_, _| api_error.clone()),
         ..ElectLeadersResponse::default()
     }
 }
 
-fn each(topics: Vec<TopicPartitions>, mut outcome: impl FnMut(&str, i32) -> Told) -> Vec<ElectionResult> {
+fn each(topics: Vec<TopicPartitions>, mut outcome: impl FnMut(&str, i32) -> ApiError) -> Vec<ElectionResult> {
     topics
         .into_iter()
         .map(|TopicPartitions { topic, partitions }| {

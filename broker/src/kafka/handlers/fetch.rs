@@ -1,12 +1,13 @@
-//! Fetch: consumers read records, with or without a session, waiting where there is too little.
+//! Fetch: serves records to consumers, with or without a session, and waits if too few bytes are available.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use minikafka_node::Clock;
 use minikafka_replication::{ConsumerAsk, NotServed, ReadLimit};
 use minikafka_wire::Records;
 use minikafka_wire::fetch::{
@@ -15,182 +16,203 @@ use minikafka_wire::fetch::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::kafka::answer::{Answer, Asked, CloseReason};
+use crate::diagnostics::Diagnostics;
+use crate::error_code::HasErrorCode;
 use crate::kafka::cluster_view::ClusterView;
-use crate::kafka::error_map::Coded;
-use crate::kafka::fetch_sessions::{Context, FetchSessions, Wanted, by_topic};
-use crate::service::{ReadAnswer, ReadAsk, Service};
+use crate::kafka::fetch_sessions::{Context, FetchSessions, RequestedPartition, by_topic};
+use crate::kafka::reply::{CloseReason, Reply, Responder};
+use crate::metadata_cache::MetadataCache;
+use crate::replica_manager::{ReadRequest, ReadResult, ReplicaManager};
 
-/// First version that a follower serves to consumers, with topic ids, and with the leader's address in an error.
+/// First version that allows fetching from a follower (KIP-392).
 const FOLLOWERS_SERVE: i16 = 11;
 const BY_ID: i16 = 13;
-/// First version that names the replica in a structure of its own.
+/// First version that has the replica id in `ReplicaState` (KIP-903).
 const REPLICA_STATE: i16 = 15;
 const SENDS_LEADERS: i16 = 16;
-/// Answers that clients do not take fill no more memory than this, but for one batch of each fetch.
+/// Limit on unsent response bytes over all connections. Each fetch may exceed it by one batch.
 const UNSENT_LIMIT: usize = 256 << 20;
-/// A wait of weeks is none that a client means.
-const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
+/// Upper limit on `max_wait_ms`.
+const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-/// One request on its way.
+/// The components that Fetch requests use.
+#[derive(Debug)]
+pub(crate) struct FetchHandler {
+    pub(crate) clock: Clock,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) sessions: Arc<FetchSessions>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    /// Response bytes that clients have not read yet, over all connections.
+    pub(crate) unsent: Arc<AtomicUsize>,
+    /// `fetch.max.bytes`.
+    pub(crate) max_bytes: usize,
+}
+
+/// A request in progress.
 struct Fetch {
-    asked: Asked,
+    responder: Responder,
     listener: Arc<str>,
-    service: Arc<Service>,
-    sessions: Arc<FetchSessions>,
+    handler: Arc<FetchHandler>,
     request: FetchRequest,
     context: Context,
-    /// Asks as this replica (its id is 0 or more): only a leader answers, and only to one of its followers.
+    /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     follower: Option<BrokerId>,
 }
 
-/// One round over all partitions.
+/// The result of reading every partition once.
 struct Round {
-    answers: Vec<PartitionResponse>,
-    /// Where to wait for more, for each partition that has been found.
+    responses: Vec<PartitionResponse>,
+    /// The offset to wait at, for each partition that was read.
     wait_at: Vec<(TopicPartition, Offset)>,
     bytes: usize,
-    /// An error or a divergence: answer at once.
-    at_once: bool,
+    /// Respond immediately, because of an error or a diverging epoch.
+    immediate: bool,
 }
 
-/// Reads; waits if there is less than `min_bytes` and time is left.
+/// Reads the partitions, waiting up to `max_wait_ms` for `min_bytes`.
 pub(crate) fn handle(
     request: FetchRequest,
-    asked: Asked,
+    responder: Responder,
     listener: &Arc<str>,
-    service: &Arc<Service>,
-    sessions: &Arc<FetchSessions>,
-) -> Result<Answer, CloseReason> {
-    let refused =
-        |code: ErrorCode| asked.now(&FetchResponse { error_code: code.code(), ..FetchResponse::default() });
-    let context = sessions.enter(service.clock.mono(), asked.version, &request);
+    handler: &Arc<FetchHandler>,
+) -> Result<Reply, CloseReason> {
+    let refused = |code: ErrorCode| {
+        responder.now(&FetchResponse { error_code: code.code(), ..FetchResponse::default() })
+    };
+    let context = handler.sessions.enter(handler.clock.mono(), responder.version, &request);
     if let Context::Refused(code) = context {
         return refused(code);
     }
-    let replica = match asked.version {
+    let replica = match responder.version {
         ..REPLICA_STATE => request.replica_id,
         _ => request.replica_state.replica_id,
     };
     let follower = (replica >= 0).then_some(BrokerId(replica));
-    let image = service.image.load_full();
+    let image = handler.metadata.image();
     let view = ClusterView { image: &image, listener };
-    // The isolation level counts from the first partition on that there is something to read of.
-    let readable = |it: &Wanted| view.partition(&it.topic, it.params.partition).is_ok();
+    // The isolation level is validated only if a requested partition exists.
+    let readable = |it: &RequestedPartition| view.partition(&it.topic, it.params.partition).is_ok();
     if !matches!(request.isolation_level, 0 | 1) && context.wanted().iter().any(readable) {
-        return asked.now(&failed_whole(&request, asked.version, ErrorCode::UnknownServerError));
+        return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
     let fetch = Fetch {
         follower,
-        asked,
+        responder,
         listener: Arc::clone(listener),
-        service: Arc::clone(service),
-        sessions: Arc::clone(sessions),
+        handler: Arc::clone(handler),
         request,
         context,
     };
     let round = fetch.round();
-    let wait = Duration::from_millis(u64::try_from(fetch.request.max_wait_ms).unwrap_or(0)).min(LONGEST_WAIT);
+    let wait = Duration::from_millis(u64::try_from(fetch.request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     if fetch.enough(&round) || wait.is_zero() {
-        let response = fetch.finish(round.answers);
-        return asked.now(&response);
+        let response = fetch.finish(round.responses);
+        return responder.now(&response);
     }
     let deadline = Instant::now() + wait;
-    Ok(asked.later(fetch.wait(round, deadline)))
+    Ok(responder.later(fetch.wait(round, deadline)))
 }
 
 impl Fetch {
     fn enough(&self, round: &Round) -> bool {
         let min_bytes = usize::try_from(self.request.min_bytes).unwrap_or(0);
-        round.at_once || round.bytes >= min_bytes || self.context.wanted().is_empty()
+        round.immediate || round.bytes >= min_bytes || self.context.wanted().is_empty()
     }
 
-    /// Reads every partition once, in the order asked, within the limits; the first records may exceed them (KIP-74).
+    /// Reads each partition once, in order and within the size limits. The first batch may exceed them
+    /// (KIP-74).
     fn round(&self) -> Round {
-        let image = self.service.image.load_full();
+        let image = self.handler.metadata.image();
         let view = ClusterView { image: &image, listener: &self.listener };
-        let unsent = UNSENT_LIMIT.saturating_sub(self.service.unsent.load(Ordering::Relaxed));
-        let limit = self.service.settings.fetch_max_bytes.min(unsent);
-        let most = self.request.max_bytes.min(i32::try_from(limit).unwrap_or(i32::MAX));
-        let mut round = Round { answers: Vec::new(), wait_at: Vec::new(), bytes: 0, at_once: false };
+        let unsent = UNSENT_LIMIT.saturating_sub(self.handler.unsent.load(Ordering::Relaxed));
+        let limit = self.handler.max_bytes.min(unsent);
+        let max = self.request.max_bytes.min(i32::try_from(limit).unwrap_or(i32::MAX));
+        let mut round = Round { responses: Vec::new(), wait_at: Vec::new(), bytes: 0, immediate: false };
         for wanted in self.context.wanted() {
-            let answer = match view.partition(&wanted.topic, wanted.params.partition) {
+            let response = match view.partition(&wanted.topic, wanted.params.partition) {
                 Err(code) => {
-                    round.at_once = true;
+                    round.immediate = true;
                     PartitionResponse { aborted_transactions: Some(Vec::new()), ..failed(code) }
                 }
-                Ok(at) => match self.read(&image, at, wanted, most, round.bytes) {
-                    Some(answer) => self.take_in(at, wanted, answer, &mut round),
+                Ok(at) => match self.read(&image, at, wanted, max, round.bytes) {
+                    Some(response) => self.partition_response(at, wanted, response, &mut round),
                     None => {
-                        round.at_once = true;
+                        round.immediate = true;
                         failed(ErrorCode::UnknownServerError)
                     }
                 },
             };
-            round.answers.push(PartitionResponse { partition_index: wanted.params.partition, ..answer });
+            round.responses.push(PartitionResponse { partition_index: wanted.params.partition, ..response });
         }
         round
     }
 
-    /// Reads a partition; none where there are records and a negative size is asked for.
+    /// Reads a partition. Returns `None` if records are available but the size limit is negative.
     fn read(
         &self,
         image: &Image,
         at: TopicPartition,
-        wanted: &Wanted,
-        most: i32,
+        wanted: &RequestedPartition,
+        max: i32,
         read: usize,
-    ) -> Option<ReadAnswer> {
-        let left = usize::try_from(most).unwrap_or(0).saturating_sub(read);
-        let answer = self.service.read(&self.ask(at, wanted, left, read == 0));
-        match &answer {
-            ReadAnswer::Refused(_) | ReadAnswer::NotHosted => {}
+    ) -> Option<ReadResult> {
+        let left = usize::try_from(max).unwrap_or(0).saturating_sub(read);
+        let response = self.handler.replicas.read(&self.read_params(at, wanted, left, read == 0));
+        match &response {
+            ReadResult::Refused(_) | ReadResult::NotHosted => {}
             _ if self.follower.is_some_and(|id| !follows(image, at, id)) => {
-                // With the right leader epoch, one of the two has yet to hear of the replica.
-                return Some(ReadAnswer::Refused(match LeaderEpoch(wanted.params.current_leader_epoch) {
+                // The leader epoch matches, so one of the two brokers has a stale replica assignment.
+                return Some(ReadResult::Refused(match LeaderEpoch(wanted.params.current_leader_epoch) {
                     ours if ours.0 >= 0 => NotServed::UnknownEpoch { ours },
                     _ => NotServed::NotLeader,
                 }));
             }
-            ReadAnswer::Records { bounds, .. }
-                if most.min(wanted.params.partition_max_bytes) < 0
+            ReadResult::Records { bounds, .. }
+                if max.min(wanted.params.partition_max_bytes) < 0
                     && Offset(wanted.params.fetch_offset) < bounds.high_watermark =>
             {
                 return None;
             }
-            ReadAnswer::Records { .. } | ReadAnswer::Diverging(..) | ReadAnswer::OutOfRange => {}
+            ReadResult::Records { .. } | ReadResult::Diverging(..) | ReadResult::OutOfRange => {}
         }
-        Some(answer)
+        Some(response)
     }
 
-    fn ask(&self, at: TopicPartition, wanted: &Wanted, left: usize, at_least_one: bool) -> ReadAsk {
+    fn read_params(
+        &self,
+        at: TopicPartition,
+        wanted: &RequestedPartition,
+        left: usize,
+        at_least_one: bool,
+    ) -> ReadRequest {
         let params = &wanted.params;
         let max_bytes = usize::try_from(params.partition_max_bytes).unwrap_or(0).min(left);
-        ReadAsk {
+        ReadRequest {
             at,
-            ask: ConsumerAsk {
+            params: ConsumerAsk {
                 leader_epoch: (params.current_leader_epoch >= 0)
                     .then_some(LeaderEpoch(params.current_leader_epoch)),
                 position: Offset(params.fetch_offset),
                 last_epoch: (params.last_fetched_epoch >= 0)
                     .then_some(LeaderEpoch(params.last_fetched_epoch)),
-                follower_may_serve: self.follower.is_none() && self.asked.version >= FOLLOWERS_SERVE,
+                follower_may_serve: self.follower.is_none() && self.responder.version >= FOLLOWERS_SERVE,
                 limit: ReadLimit { max_bytes, at_least_one },
             },
         }
     }
 
-    fn take_in(
+    fn partition_response(
         &self,
         at: TopicPartition,
-        wanted: &Wanted,
-        answer: ReadAnswer,
+        wanted: &RequestedPartition,
+        response: ReadResult,
         round: &mut Round,
     ) -> PartitionResponse {
-        let code = answer.code();
+        let code = response.code();
         let committed = self.request.isolation_level == 1 && self.follower.is_none();
-        match answer {
-            ReadAnswer::Records { records, bounds } => {
+        match response {
+            ReadResult::Records { records, bounds } => {
                 let records = Records::from(records);
                 round.bytes += records.len();
                 let position = Offset(wanted.params.fetch_offset).max(bounds.high_watermark);
@@ -204,8 +226,8 @@ impl Fetch {
                     ..PartitionResponse::default()
                 }
             }
-            ReadAnswer::Diverging(divergence, bounds) => {
-                round.at_once = true;
+            ReadResult::Diverging(divergence, bounds) => {
+                round.immediate = true;
                 PartitionResponse {
                     high_watermark: bounds.high_watermark.0,
                     last_stable_offset: bounds.high_watermark.0,
@@ -217,74 +239,79 @@ impl Fetch {
                     ..PartitionResponse::default()
                 }
             }
-            ReadAnswer::OutOfRange | ReadAnswer::Refused(_) | ReadAnswer::NotHosted => {
-                round.at_once = true;
+            ReadResult::OutOfRange | ReadResult::Refused(_) | ReadResult::NotHosted => {
+                round.immediate = true;
                 failed(code)
             }
         }
     }
 
-    /// Looks again whenever a partition has news, until there is enough or time is over.
+    /// Reads again whenever a partition changes, until there is enough data or the deadline passes.
     async fn wait(self, mut round: Round, deadline: Instant) -> FetchResponse {
-        let mut waiting = self.service.wait_for_news();
+        let mut waiting = self.handler.replicas.watch_partitions();
         loop {
             let mut parked = true;
             for (at, position) in &round.wait_at {
                 parked &= waiting.park(*at, *position);
             }
-            let in_time = !parked || timeout_at(deadline, waiting.news()).await.is_ok();
+            let in_time = !parked || timeout_at(deadline, waiting.changed()).await.is_ok();
             if !in_time {
-                self.service.metrics.consumer_fetch_expires.one();
+                self.handler.diagnostics.metrics.consumer_fetch_expires.one();
             }
             round = self.round();
             if !in_time || self.enough(&round) {
                 drop(waiting);
-                return self.finish(round.answers);
+                return self.finish(round.responses);
             }
             if Instant::now() >= deadline {
-                return self.finish(round.answers);
+                return self.finish(round.responses);
             }
         }
     }
 
-    /// Adds the leaders' addresses to errors and leaves out what the session has told before.
-    fn finish(&self, mut answers: Vec<PartitionResponse>) -> FetchResponse {
-        let image = self.service.image.load_full();
-        let node_endpoints = self.name_leaders(&image, &mut answers);
-        let now = self.service.clock.mono();
+    /// Adds leader addresses to errors, and omits partitions that are unchanged in the session.
+    fn finish(&self, mut responses: Vec<PartitionResponse>) -> FetchResponse {
+        let image = self.handler.metadata.image();
+        let node_endpoints = self.add_leader_hints(&image, &mut responses);
+        let now = self.handler.clock.mono();
         let wanted = self.context.wanted();
-        let keyed = |answers: Vec<PartitionResponse>| {
-            wanted.iter().map(|it| it.topic.clone()).zip(answers).collect::<Vec<_>>()
+        let keyed = |responses: Vec<PartitionResponse>| {
+            wanted.iter().map(|it| it.topic.clone()).zip(responses).collect::<Vec<_>>()
         };
-        let (session_id, answers) = match &self.context {
+        let (session_id, responses) = match &self.context {
             Context::Full(_) => {
-                let id = self.sessions.open(now, self.asked.version >= BY_ID, wanted, &answers);
-                (id, keyed(answers))
+                let id = self.handler.sessions.open(now, self.responder.version >= BY_ID, wanted, &responses);
+                (id, keyed(responses))
             }
             Context::Incremental { id, session, .. } => {
                 let mut session = session.lock();
-                let mut news = keyed(answers);
-                news.retain(|(topic, answer)| session.note(topic, answer));
-                (*id, news)
+                let mut changed = keyed(responses);
+                changed.retain(|(topic, response)| session.record_response(topic, response));
+                (*id, changed)
             }
-            Context::Sessionless(_) | Context::Refused(_) => (0, keyed(answers)),
+            Context::Sessionless(_) | Context::Refused(_) => (0, keyed(responses)),
         };
-        FetchResponse { session_id, responses: by_topic(answers), node_endpoints, ..FetchResponse::default() }
+        FetchResponse {
+            session_id,
+            responses: by_topic(responses),
+            node_endpoints,
+            ..FetchResponse::default()
+        }
     }
 
-    fn name_leaders(&self, image: &Image, answers: &mut [PartitionResponse]) -> Vec<NodeEndpoint> {
-        if self.asked.version < SENDS_LEADERS {
+    fn add_leader_hints(&self, image: &Image, responses: &mut [PartitionResponse]) -> Vec<NodeEndpoint> {
+        if self.responder.version < SENDS_LEADERS {
             return Vec::new();
         }
         let view = ClusterView { image, listener: &self.listener };
         let moved = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()];
         let mut leaders = BTreeSet::new();
-        for (wanted, answer) in self.context.wanted().iter().zip(answers) {
-            if moved.contains(&answer.error_code)
+        for (wanted, response) in self.context.wanted().iter().zip(responses) {
+            if moved.contains(&response.error_code)
                 && let Ok(at) = view.partition(&wanted.topic, wanted.params.partition)
                 && let Some((leader, epoch)) = view.leader(at)
             {
-                answer.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
+                response.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
                 leaders.insert(leader);
             }
         }
@@ -293,18 +320,18 @@ impl Fetch {
             let (host, port) = (at.host.clone(), i32::from(at.port));
             Some(NodeEndpoint { node_id: broker.id.0, host, port, rack: broker.rack.clone() })
         };
-        // A replica knows its brokers.
+        // Followers get broker addresses from the metadata.
         leaders.into_iter().filter(|_| self.follower.is_none()).filter_map(endpoint).collect()
     }
 }
 
-/// Whether a broker has a replica of the partition that follows its leader.
+/// Whether the broker is a follower of the partition.
 fn follows(image: &Image, at: TopicPartition, broker: BrokerId) -> bool {
     image.partition(at).is_some_and(|state| state.leader != Some(broker) && state.replicas.contains(&broker))
 }
 
-/// One error for the whole request. Before version 13 each partition has it too.
-fn failed_whole(request: &FetchRequest, version: i16, code: ErrorCode) -> FetchResponse {
+/// Fails the entire request. Before version 13, each partition repeats the error.
+fn failed_request(request: &FetchRequest, version: i16, code: ErrorCode) -> FetchResponse {
     let partition = |wanted: &FetchPartition| PartitionResponse {
         partition_index: wanted.partition,
         aborted_transactions: Some(Vec::new()),

@@ -1,4 +1,4 @@
-//! InitProducerId: a new id for an idempotent producer.
+//! InitProducerId: assigns an id to an idempotent producer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use minikafka_wire::init_producer_id::{InitProducerIdRequest, InitProducerIdResp
 
 use crate::controller_link::ProducerIds;
 
-/// How long a request waits for a block of ids from the controllers before it hears COORDINATOR_LOAD_IN_PROGRESS.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a request waits for an id block before it fails with COORDINATOR_LOAD_IN_PROGRESS.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Without a transactional id any broker answers, from its own block; what the client says of an id and epoch it had is not looked at,
-/// except that half of it is nonsense (42).
+/// Returns an error response if the request is invalid or transactional. The client's previous id and epoch
+/// are ignored, but must be both set or both unset.
 pub(crate) fn refusal(request: &InitProducerIdRequest) -> Option<InitProducerIdResponse> {
     let failed = |code: ErrorCode| InitProducerIdResponse {
         error_code: code.code(),
@@ -25,14 +25,14 @@ pub(crate) fn refusal(request: &InitProducerIdRequest) -> Option<InitProducerIdR
     match request.transactional_id.as_deref() {
         None => None,
         Some("") => Some(failed(ErrorCode::InvalidRequest)),
-        // There are no transactions here, so this broker coordinates none.
+        // Transactions are not supported.
         Some(_) => Some(failed(ErrorCode::NotCoordinator)),
     }
 }
 
-/// Hands out an id.
+/// Assigns an id from this broker's block.
 pub(crate) async fn handle(ids: Arc<ProducerIds>) -> InitProducerIdResponse {
-    match ids.next_within(PATIENCE).await {
+    match ids.next_within(TIMEOUT).await {
         Some(id) => InitProducerIdResponse {
             producer_id: id.0,
             producer_epoch: 0,

@@ -1,4 +1,4 @@
-//! ListConfigResources: brokers, their loggers and topics. There are neither groups nor subscriptions to client metrics.
+//! ListConfigResources: lists brokers, broker loggers and topics. Groups and client metrics are always empty.
 
 use minikafka_metadata::Image;
 use minikafka_model::ErrorCode;
@@ -8,10 +8,10 @@ use minikafka_wire::list_config_resources::{
 
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 
-/// The kinds there are, in the order in which Kafka lists them.
+/// The resource types, in Kafka's order.
 const KINDS: [i8; 5] = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
 
-/// Version 0 asks for client metrics alone.
+/// Version 0 lists only client metrics resources.
 pub(crate) fn handle(
     request: &ListConfigResourcesRequest,
     version: i16,

@@ -1,4 +1,4 @@
-//! ListOffsets: the first, the last, or the first offset at a time.
+//! ListOffsets: finds the earliest offset, the latest offset, or the first offset at or after a timestamp.
 
 use std::collections::BTreeMap;
 
@@ -8,50 +8,48 @@ use minikafka_wire::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, PartitionResponse, TopicResponse,
 };
 
-use crate::kafka::cluster_view::ClusterView;
-use crate::kafka::error_map::Coded;
-use crate::kafka::fetch_sessions::TopicKey;
-use crate::service::Service;
+use crate::error_code::HasErrorCode;
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::replica_manager::ReplicaManager;
 
-/// What a special time asks for.
-enum Asked {
+/// The meaning of the request's timestamp field.
+enum Query {
     Spec(OffsetSpec),
-    /// Of the tiers that do not exist here: no offset, no error.
+    /// A tiered storage query, which returns neither an offset nor an error.
     Tier,
-    /// 35 for the partition.
+    /// Fails the partition with UNSUPPORTED_VERSION.
     Unsupported,
 }
 
-fn asked(timestamp: i64, version: i16) -> Asked {
+fn query(timestamp: i64, version: i16) -> Query {
     match timestamp {
-        -1 => Asked::Spec(OffsetSpec::Latest),
-        -2 => Asked::Spec(OffsetSpec::Earliest),
-        -3 if version >= 7 => Asked::Spec(OffsetSpec::MaxTimestamp),
-        -4 if version >= 8 => Asked::Spec(OffsetSpec::Earliest),
-        -5 if version >= 9 => Asked::Tier,
-        -6 if version >= 11 => Asked::Tier,
-        time if time >= 0 => Asked::Spec(OffsetSpec::AtOrAfter(WallMs(time))),
-        _ => Asked::Unsupported,
+        -1 => Query::Spec(OffsetSpec::Latest),
+        -2 => Query::Spec(OffsetSpec::Earliest),
+        -3 if version >= 7 => Query::Spec(OffsetSpec::MaxTimestamp),
+        -4 if version >= 8 => Query::Spec(OffsetSpec::Earliest),
+        -5 if version >= 9 => Query::Tier,
+        -6 if version >= 11 => Query::Tier,
+        time if time >= 0 => Query::Spec(OffsetSpec::AtOrAfter(WallMs(time))),
+        _ => Query::Unsupported,
     }
 }
 
-/// Who asks, by the replica id of the request.
+/// The kind of caller, derived from the request's replica id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reader {
-    /// -1: leaders answer, up to the high watermark.
+    /// -1: served by the leader, up to the high watermark.
     Consumer,
-    /// -2: any replica answers, up to its log end.
+    /// -2: served by any replica, up to its log end offset.
     Debugger,
-    /// Any other: leaders answer, up to their log end.
+    /// Any other id: served by the leader, up to its log end offset.
     Replica,
 }
 
-/// Looks each partition up.
 pub(crate) fn handle(
     request: ListOffsetsRequest,
     version: i16,
     view: &ClusterView<'_>,
-    service: &Service,
+    replicas: &ReplicaManager,
 ) -> ListOffsetsResponse {
     let reader = match request.replica_id {
         -1 => Reader::Consumer,
@@ -73,11 +71,11 @@ pub(crate) fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let found = if known_isolation {
-                // A partition that is asked for twice is answered for once.
+                // A duplicate partition gets a single response.
                 match seen.remove(&(topic.name.clone(), wanted.partition_index)) {
                     None => continue,
                     Some(true) => failed(ErrorCode::InvalidRequest),
-                    Some(false) => look_up(&key, wanted, version, reader, view, service),
+                    Some(false) => look_up(&key, wanted, version, reader, view, replicas),
                 }
             } else {
                 failed(ErrorCode::UnknownServerError)
@@ -108,57 +106,57 @@ fn look_up(
     version: i16,
     reader: Reader,
     view: &ClusterView<'_>,
-    service: &Service,
+    replicas: &ReplicaManager,
 ) -> PartitionResponse {
-    let asked = asked(wanted.timestamp, version);
-    if matches!(asked, Asked::Unsupported) {
+    let query = query(wanted.timestamp, version);
+    if matches!(query, Query::Unsupported) {
         return failed(ErrorCode::UnsupportedVersion);
     }
     let at = match view.partition(topic, wanted.partition_index) {
         Ok(at) => at,
         Err(code) => return failed(code),
     };
-    let Some(cell) = service.replicas.get(at) else { return failed(ErrorCode::NotLeaderOrFollower) };
+    let Some(hosted) = replicas.get(at) else { return failed(ErrorCode::NotLeaderOrFollower) };
     let epoch = (wanted.current_leader_epoch != -1).then_some(LeaderEpoch(wanted.current_leader_epoch));
-    let spec = match asked {
-        Asked::Spec(spec) => spec,
-        // Whoever may not ask hears so all the same.
-        Asked::Tier | Asked::Unsupported => OffsetSpec::Earliest,
+    let spec = match query {
+        Query::Spec(spec) => spec,
+        // Query anyway, so that leadership and epoch errors are still reported.
+        Query::Tier | Query::Unsupported => OffsetSpec::Earliest,
     };
-    let (answer, log_end) = {
-        let core = cell.lock();
-        let answer = core.replica.list_offsets(epoch, spec, reader == Reader::Debugger);
-        (answer, core.replica.bounds().map(|bounds| bounds.log_end))
+    let (result, log_end) = {
+        let core = hosted.lock();
+        let result = core.replica.list_offsets(epoch, spec, reader == Reader::Debugger);
+        (result, core.replica.bounds().map(|bounds| bounds.log_end))
     };
-    if matches!(asked, Asked::Tier) && !matches!(answer, OffsetAnswer::Refused(_)) {
+    if matches!(query, Query::Tier) && !matches!(result, OffsetAnswer::Refused(_)) {
         return PartitionResponse::default();
     }
-    // A lookup by time reads the log, and does so without the lock.
-    let answer = match answer {
+    // A timestamp lookup reads the log, so it runs outside the lock.
+    let result = match result {
         OffsetAnswer::Lookup(lookup) => match lookup.run() {
-            Ok(answer) => answer,
+            Ok(result) => result,
             Err(error) => {
-                service.read_failed(&cell, &error);
+                replicas.read_failed(&hosted, &error);
                 return failed(ErrorCode::KafkaStorageError);
             }
         },
-        answer => answer,
+        result => result,
     };
-    let answer = match (&answer, log_end) {
+    let result = match (&result, log_end) {
         (OffsetAnswer::At { .. } | OffsetAnswer::NotAvailable, Some(offset))
             if reader != Reader::Consumer && spec == OffsetSpec::Latest =>
         {
-            let leader_epoch = view_epoch(&answer).or(epoch);
+            let leader_epoch = view_epoch(&result).or(epoch);
             OffsetAnswer::At { offset, timestamp: None, leader_epoch }
         }
-        _ => answer,
+        _ => result,
     };
     // Clients before version 5 do not know OFFSET_NOT_AVAILABLE.
-    let code = match answer.code() {
+    let code = match result.code() {
         ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
         code => code,
     };
-    match answer {
+    match result {
         OffsetAnswer::At { offset, timestamp, leader_epoch } => PartitionResponse {
             timestamp: timestamp.map_or(-1, |time| time.0),
             offset: offset.0,
@@ -172,8 +170,8 @@ fn look_up(
     }
 }
 
-fn view_epoch(answer: &OffsetAnswer) -> Option<LeaderEpoch> {
-    match answer {
+fn view_epoch(result: &OffsetAnswer) -> Option<LeaderEpoch> {
+    match result {
         OffsetAnswer::At { leader_epoch, .. } => *leader_epoch,
         OffsetAnswer::NotFound
         | OffsetAnswer::NotAvailable

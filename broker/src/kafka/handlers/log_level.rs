@@ -1,16 +1,16 @@
-//! The broker's loggers as a resource of IncrementalAlterConfigs. A process has one log, and it has one level: that of Kafka's `root`.
+//! The BROKER_LOGGER resource of IncrementalAlterConfigs. The process has one log level, named `root`.
 
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::set_log_level;
 use minikafka_proto::cluster::{ConfigChange, ConfigOperation};
 use tracing::level_filters::LevelFilter;
 
-use super::outcome::Told;
+use super::outcome::ApiError;
 
 const ROOT: &str = "root";
 
-/// Changes the level at once: it is this process's own and no controller knows it.
-pub(crate) fn change(name: &str, changes: &[ConfigChange], validate_only: bool, me: BrokerId) -> Told {
+/// Changes the level immediately. It is local to this process and is not stored in the metadata.
+pub(crate) fn change(name: &str, changes: &[ConfigChange], validate_only: bool, me: BrokerId) -> ApiError {
     let mut wanted = None;
     let checked = check_id(name, me).and_then(|()| {
         changes.iter().try_for_each(|change| {
@@ -18,29 +18,29 @@ pub(crate) fn change(name: &str, changes: &[ConfigChange], validate_only: bool, 
             Ok(())
         })
     });
-    if let Err(told) = checked {
-        return told;
+    if let Err(error) = checked {
+        return error;
     }
     if let Some(level) = wanted.filter(|_| !validate_only) {
         let changed = set_log_level(level);
         tracing::info!(
-            "the log level is {level} from now on ({})",
-            if changed { "changed" } else { "no log" }
+            "set the log level to {level} ({})",
+            if changed { "changed" } else { "logging is not initialized" }
         );
     }
     (ErrorCode::None, None)
 }
 
-fn check_id(name: &str, me: BrokerId) -> Result<(), Told> {
-    let told = match name.parse::<i32>() {
+fn check_id(name: &str, me: BrokerId) -> Result<(), ApiError> {
+    let error = match name.parse::<i32>() {
         Ok(id) if id == me.0 => return Ok(()),
         Ok(id) => format!("Unexpected node id. Expected {me}, but received {id}"),
         Err(_) => format!("Node id must be an integer, but it is: {name}"),
     };
-    Err((ErrorCode::InvalidRequest, Some(told)))
+    Err((ErrorCode::InvalidRequest, Some(error)))
 }
 
-fn level(change: &ConfigChange) -> Result<LevelFilter, Told> {
+fn level(change: &ConfigChange) -> Result<LevelFilter, ApiError> {
     let refused = |code, text: String| Err((code, Some(text)));
     let (key, value) = (&change.key, change.value.as_deref());
     let word = match change.operation() {
@@ -71,7 +71,8 @@ fn level(change: &ConfigChange) -> Result<LevelFilter, Told> {
         _ => refused(
             ErrorCode::InvalidConfig,
             format!(
-                "Cannot set the log level of {key} to {word} as it is not a supported log level. Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
+                "Cannot set the log level of {key} to {word} as it is not a supported log level. Valid \
+                 log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
             ),
         ),
     }

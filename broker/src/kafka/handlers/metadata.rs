@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics, leaders; makes topics that are asked for and missing, where that is allowed.
+//! Metadata: lists brokers, topics and leaders, and creates missing topics if auto-creation is enabled.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::controller_link::Forwarder;
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
 use crate::settings::BrokerSettings;
 
-/// First version that may ask for topics by id.
+/// First version that can request topics by id.
 const BY_ID: i16 = 12;
 
-/// What anybody may do with the cluster and with a topic, where there is no authorizer (bits of Kafka's AclOperation).
+/// The authorized operations without an authorizer, as bit sets of Kafka's `AclOperation`.
 pub(crate) const CLUSTER_OPERATIONS: i32 = 8096;
 pub(crate) const TOPIC_OPERATIONS: i32 = 3576;
 
-/// Answers from the metadata as this broker has it.
+/// Responds from the metadata cache.
 pub(crate) fn handle(
     request: &MetadataRequest,
     version: i16,
@@ -34,7 +34,7 @@ pub(crate) fn handle(
     let mut missing = Vec::new();
     let mut topics = match &request.topics {
         Some(wanted) if version < BY_ID && wanted.iter().any(names_by_id) => return refused(wanted),
-        // One id, and names count for nothing.
+        // If any topic has an id, all names are ignored.
         Some(wanted) if wanted.iter().any(|topic| topic.topic_id != Uuid::ZERO) => {
             by_id(wanted, version, view)
         }
@@ -49,7 +49,7 @@ pub(crate) fn handle(
     }
     if !missing.is_empty() {
         let topics = missing.into_iter().map(|name| auto_created(name, &settings.config)).collect();
-        forwarder.order(CreateTopics { topics, validate_only: false }, settings.request_timeout);
+        forwarder.forward_detached(CreateTopics { topics, validate_only: false }, settings.request_timeout);
     }
     let cluster_operations = request.include_cluster_authorized_operations;
     MetadataResponse {
@@ -81,12 +81,12 @@ fn auto_created(name: String, config: &Resolved) -> CreateTopic {
     }
 }
 
-/// Whether a topic is asked for as only newer versions may ask.
+/// Whether the topic is requested by id.
 fn names_by_id(topic: &RequestTopic) -> bool {
     topic.name.is_none() || topic.topic_id != Uuid::ZERO
 }
 
-/// The whole request asks for what this version cannot.
+/// Fails a request that uses topic ids in a version without them.
 fn refused(wanted: &[RequestTopic]) -> MetadataResponse {
     let topic = |topic: &RequestTopic| {
         failed(ErrorCode::InvalidRequest, Some(topic.name.as_deref().unwrap_or_default()), topic.topic_id)
@@ -114,7 +114,7 @@ fn by_id(wanted: &[RequestTopic], version: i16, view: &ClusterView<'_>) -> Vec<M
     unknown.chain(known).collect()
 }
 
-/// Those that exist come first.
+/// Lists existing topics first, then the errors.
 fn by_name(
     wanted: &[RequestTopic],
     version: i16,

@@ -1,4 +1,4 @@
-//! One handler for each API, or for two that belong together. A handler gets only the handles it names.
+//! One module per Kafka API, or per pair of related APIs. A handler receives only what it uses.
 
 pub(crate) mod alter_configs;
 pub(crate) mod api_versions;

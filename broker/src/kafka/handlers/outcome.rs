@@ -1,42 +1,42 @@
-//! What becomes of a client's command, as its answer says it: a code, and words where there are any.
+//! Converts the results of forwarded commands to Kafka error codes and messages.
 
 use minikafka_model::ErrorCode;
 use minikafka_proto::cluster::{Outcome, Outcomes};
 
-use crate::controller_link::NotDone;
-use crate::kafka::error_map::Coded;
+use crate::controller_link::ForwardError;
+use crate::error_code::HasErrorCode;
 
-/// A code with its words.
-pub(crate) type Told = (ErrorCode, Option<String>);
+/// An error code, which may be NONE, and an optional message.
+pub(crate) type ApiError = (ErrorCode, Option<String>);
 
-/// What a client is told of a command that came to nothing as a whole.
-pub(crate) fn told(error: &NotDone) -> Told {
+/// Converts the failure of an entire command.
+pub(crate) fn api_error(error: &ForwardError) -> ApiError {
     let message = match error {
-        // Kafka adds nothing to this code.
-        NotDone::NoTime => None,
-        NotDone::Refused { message, .. } => Some(message.clone()).filter(|text| !text.is_empty()),
-        NotDone::Call(call) => Some(call.to_string()),
+        // Kafka sends no message in this case.
+        ForwardError::ZeroTimeout => None,
+        ForwardError::Refused { message, .. } => Some(message.clone()).filter(|text| !text.is_empty()),
+        ForwardError::Call(call) => Some(call.to_string()),
     };
     (error.code(), message)
 }
 
-/// The code in an answer of the controllers; a number that is unknown here is `UNKNOWN_SERVER_ERROR`.
+/// Converts a controller's error code. An unknown number becomes `UNKNOWN_SERVER_ERROR`.
 pub(crate) fn code_of(number: i32) -> ErrorCode {
     i16::try_from(number).ok().and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// One item's outcome.
-pub(crate) fn of_item(outcome: Option<Outcome>) -> Told {
+/// Converts the result of one item.
+pub(crate) fn of_item(outcome: Option<Outcome>) -> ApiError {
     outcome.map_or((ErrorCode::UnknownServerError, None), |it| (code_of(it.error_code), it.message))
 }
 
-/// What is told of each of `count` items, in their order: its own outcome, or what befell them all.
-pub(crate) fn of_items(count: usize, answer: Result<Outcomes, NotDone>) -> Vec<Told> {
-    match answer {
-        Ok(answer) => {
-            let mut outcomes = answer.outcomes.into_iter();
+/// Returns the results of `count` items in order. If the command failed, each item gets its error.
+pub(crate) fn of_items(count: usize, response: Result<Outcomes, ForwardError>) -> Vec<ApiError> {
+    match response {
+        Ok(response) => {
+            let mut outcomes = response.outcomes.into_iter();
             (0..count).map(|_| of_item(outcomes.next())).collect()
         }
-        Err(error) => vec![told(&error); count],
+        Err(error) => vec![api_error(&error); count],
     }
 }

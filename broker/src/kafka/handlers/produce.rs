@@ -1,4 +1,4 @@
-//! Produce: the shape of each payload and `acks` are checked for the whole request, then each partition is written by itself.
+//! Produce: validates the payloads and `acks` of the request, then appends to each partition independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_model::{BrokerId, ErrorCode, Offset, TopicPartition};
+use minikafka_node::Clock;
 use minikafka_replication::{Acks, ProduceDone, ProduceRefusal, Written};
 use minikafka_wire::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, ProduceRequest, ProduceResponse, RecordError,
@@ -14,19 +15,31 @@ use minikafka_wire::produce::{
 };
 use tokio::sync::oneshot;
 
-use crate::kafka::answer::{Answer, Asked, CloseReason};
+use crate::diagnostics::{Diagnostics, FailedWrite};
+use crate::error_code::HasErrorCode;
 use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
-use crate::kafka::error_map::Coded;
 use crate::kafka::payload::{Payload, payload};
-use crate::service::{FailedWrite, ReplicaCell, Service, WriteOutcome, WriteStart};
+use crate::kafka::reply::{CloseReason, Reply, Responder};
+use crate::metadata_cache::MetadataCache;
+use crate::partition::Partition;
+use crate::replica_manager::{ReplicaManager, WriteOutcome, WriteStart};
 
-/// First version with `CurrentLeader` and `NodeEndpoints` (KIP-951), and with topic ids.
+/// First version with `CurrentLeader` and `NodeEndpoints` (KIP-951).
 const SENDS_LEADERS: i16 = 10;
 const BY_ID: i16 = 13;
 /// First version that may carry zstd.
 const ZSTD: i16 = 7;
 
-/// One partition on its way through the checks.
+/// The components that Produce requests use.
+#[derive(Debug)]
+pub(crate) struct ProduceHandler {
+    pub(crate) clock: Clock,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+}
+
+/// The progress of one partition.
 struct Slot {
     topic: usize,
     index: i32,
@@ -51,7 +64,7 @@ impl State {
         }
     }
 
-    /// What did not fit, for the log and the events.
+    /// Describes the failure for logs and events.
     fn why(&self) -> String {
         match self {
             State::Failed(_, Some(message)) => message.clone(),
@@ -62,37 +75,37 @@ impl State {
     }
 }
 
-/// What the checks of the whole request mean by an error that carries no message.
+/// Describes a validation error that has no message on the wire.
 const fn reason(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
             "there is no such topic or partition"
         }
-        ErrorCode::InvalidTopicException => "only Kafka itself writes to its internal topics",
+        ErrorCode::InvalidTopicException => "clients cannot write to internal topics",
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
-        ErrorCode::InvalidRecord => "the payload is not exactly one batch of format 2",
+        ErrorCode::InvalidRecord => "the payload is not exactly one v2 record batch",
         ErrorCode::UnsupportedCompressionType => "zstd needs version 7 of Produce",
         ErrorCode::InvalidProducerIdMapping | ErrorCode::TransactionalIdAuthorizationFailed => {
-            "the batch is transactional, and there are no transactions here"
+            "the batch is transactional, but transactions are not supported"
         }
         ErrorCode::NotLeaderOrFollower => "the broker stopped while the write waited",
-        _ => "the request as a whole does not fit",
+        _ => "the request is invalid",
     }
 }
 
-/// Begins the writes; the answer waits for what `acks` asks for.
+/// Appends the batches. The response waits for the acknowledgements that `acks` requires.
 pub(crate) fn handle(
     request: ProduceRequest,
-    asked: Asked,
+    responder: Responder,
     listener: &str,
-    service: &Arc<Service>,
-) -> Result<Answer, CloseReason> {
-    let image = service.image.load_full();
+    handler: &Arc<ProduceHandler>,
+) -> Result<Reply, CloseReason> {
+    let image = handler.metadata.image();
     let view = ClusterView { image: &image, listener };
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     let names: Vec<(String, minikafka_model::Uuid)> =
         request.topic_data.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
-    let mut slots = admit(request, asked.version, &view);
+    let mut slots = validate(request, responder.version, &view);
     let acks = match acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -108,7 +121,7 @@ pub(crate) fn handle(
             continue;
         };
         slot.state = match (acks, slot.at) {
-            (Some(acks), Some(at)) => match service.write(at, records, acks, timeout) {
+            (Some(acks), Some(at)) => match handler.replicas.write(at, records, acks, timeout) {
                 WriteStart::Done(outcome) => State::Ended(outcome),
                 WriteStart::Waiting(waiting) => State::Waiting(waiting),
             },
@@ -116,35 +129,37 @@ pub(crate) fn handle(
         };
     }
     if acks == Some(Acks::None) {
-        return without_answer(&slots, &names, service);
+        return finish_without_response(&slots, &names, handler);
     }
-    let finish = Finish { asked, names, listener: listener.into(), service: Arc::clone(service) };
+    let builder =
+        ResponseBuilder { responder, names, listener: listener.into(), handler: Arc::clone(handler) };
     if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
-        return Ok(asked.later(finish.wait(slots)));
+        return Ok(responder.later(builder.wait(slots)));
     }
-    let done = slots.into_iter().map(|slot| finish.ended(slot)).collect();
-    asked.now(&finish.answer(done))
+    let done = slots.into_iter().map(|slot| builder.ended(slot)).collect();
+    responder.now(&builder.response(done))
 }
 
-/// The checks that come before any replica is looked at (Kafka semantics 1.2, rows 1 to 8).
-fn admit(request: ProduceRequest, version: i16, view: &ClusterView<'_>) -> Vec<Slot> {
+/// Runs the checks that need no replica, in Kafka's order.
+fn validate(request: ProduceRequest, version: i16, view: &ClusterView<'_>) -> Vec<Slot> {
     let mut slots = Vec::new();
-    let mut gate = Gate { known_id: request.transactional_id.is_some(), open: true, refused: None };
+    let mut scan =
+        TransactionScan { known_id: request.transactional_id.is_some(), open: true, refused: None };
     for (topic, data) in request.topic_data.into_iter().enumerate() {
         let key = topic_key(version >= BY_ID, &data.name, data.topic_id);
         for partition in data.partition_data {
             let at = view.partition(&key, partition.index);
             let payload = payload(partition.records);
-            gate.look(&payload);
+            scan.inspect(&payload);
             let state = match (at, payload) {
                 (Err(code), _) => State::Failed(code, None),
                 (Ok(_), Payload::Batch(records, header)) => {
                     if version < ZSTD && header.is_unknown_codec() {
-                        gate.refuse(ErrorCode::UnknownServerError, None);
+                        scan.refuse(ErrorCode::UnknownServerError, None);
                         State::Failed(ErrorCode::UnknownServerError, None)
                     } else if version < ZSTD && header.is_zstd() {
                         State::Failed(ErrorCode::UnsupportedCompressionType, None)
-                    } else if header.is_transactional() && gate.known_id {
+                    } else if header.is_transactional() && scan.known_id {
                         State::Failed(ErrorCode::InvalidProducerIdMapping, None)
                     } else if view.topic(&key).is_ok_and(|topic| is_internal(&topic.name)) {
                         State::Failed(ErrorCode::InvalidTopicException, None)
@@ -161,31 +176,31 @@ fn admit(request: ProduceRequest, version: i16, view: &ClusterView<'_>) -> Vec<S
         }
     }
     refuse_repeated(&mut slots);
-    if let Some((code, message)) = gate.refused {
+    if let Some((code, message)) = scan.refused {
         slots.iter_mut().for_each(|slot| slot.state = State::Failed(code, message.clone()));
     }
     slots
 }
 
-/// Kafka looks for a transactional batch before it looks at anything else: at the first batch of each payload, until it has found one.
-/// A payload that it cannot read on the way fails the whole request, whichever topics it is for.
-struct Gate {
+/// Before any other check, Kafka scans the first batch of each payload until it finds a transactional one. An
+/// unreadable payload during that scan fails the entire request.
+struct TransactionScan {
     known_id: bool,
-    /// Whether it still looks.
+    /// Whether the scan is still running.
     open: bool,
     refused: Option<(ErrorCode, Option<String>)>,
 }
 
-impl Gate {
-    fn look(&mut self, payload: &Payload) {
+impl TransactionScan {
+    fn inspect(&mut self, payload: &Payload) {
         if !self.open {
             return;
         }
         match payload {
-            Payload::Unreadable(words) => {
+            Payload::Unreadable(message) => {
                 self.open = false;
-                // Whatever was found in a partition before is not reached.
-                self.refused = Some((ErrorCode::CorruptMessage, Some(words.clone())));
+                // Overrides errors of earlier partitions, because Kafka scans before it checks them.
+                self.refused = Some((ErrorCode::CorruptMessage, Some(message.clone())));
             }
             Payload::Batch(_, header) if header.is_transactional() => {
                 self.open = false;
@@ -197,39 +212,44 @@ impl Gate {
         }
     }
 
-    /// A partition fails the whole request, unless something else does.
+    /// Fails the entire request, unless it has already failed.
     fn refuse(&mut self, code: ErrorCode, message: Option<String>) {
         self.refused.get_or_insert((code, message));
     }
 }
 
-/// The same partition twice in one request: Kafka drops the earlier records in silence; here nothing of it is written.
+/// Rejects all entries of a partition that appears twice. Kafka silently drops the earlier records instead.
 fn refuse_repeated(slots: &mut [Slot]) {
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<TopicPartition> =
         slots.iter().filter_map(|slot| slot.at).filter(|at| !seen.insert(*at)).collect();
     for slot in slots.iter_mut().filter(|slot| slot.at.is_some_and(|at| repeated.contains(&at))) {
-        let message = "The same partition stands more than once in this request.".to_owned();
+        let message = "The same partition appears more than once in this request.".to_owned();
         slot.state = State::Failed(ErrorCode::InvalidRecord, Some(message));
     }
 }
 
-/// With acks 0 there is no answer; any error closes the connection, which is the only sign a client can get.
-fn without_answer(
+/// Finishes an acks=0 request. There is no response, so an error is signalled by closing the connection.
+fn finish_without_response(
     slots: &[Slot],
     names: &[(String, minikafka_model::Uuid)],
-    service: &Service,
-) -> Result<Answer, CloseReason> {
+    handler: &ProduceHandler,
+) -> Result<Reply, CloseReason> {
     for slot in slots {
         let code = slot.state.code();
         if code != ErrorCode::None {
-            let failed =
-                FailedWrite { topic: &names[slot.topic].0, partition: slot.index, at: slot.at, code };
-            service.write_failed(&failed, || slot.state.why());
+            let hosted = slot.at.and_then(|at| handler.replicas.get(at));
+            let failed = FailedWrite {
+                topic: &names[slot.topic].0,
+                partition: slot.index,
+                hosted: hosted.as_deref(),
+                code,
+            };
+            handler.diagnostics.write_failed(&failed, || slot.state.why());
             return Err(CloseReason::AcksZero(format!("partition {}: {code}", slot.index)));
         }
     }
-    Ok(Answer::Nothing)
+    Ok(Reply::Nothing)
 }
 
 fn failed(code: ErrorCode, message: Option<String>) -> PartitionResponse {
@@ -251,7 +271,7 @@ fn written(code: ErrorCode, written: &Written) -> PartitionResponse {
     }
 }
 
-fn outcome_answer(outcome: &WriteOutcome, partition: &dyn Display) -> PartitionResponse {
+fn partition_response(outcome: &WriteOutcome, partition: &dyn Display) -> PartitionResponse {
     let code = outcome.code();
     match outcome {
         WriteOutcome::Written(it) => written(code, it),
@@ -273,79 +293,80 @@ fn outcome_answer(outcome: &WriteOutcome, partition: &dyn Display) -> PartitionR
     }
 }
 
-fn with_log_start(answer: PartitionResponse, log_start: Offset) -> PartitionResponse {
-    PartitionResponse { log_start_offset: log_start.0, ..answer }
+fn with_log_start(response: PartitionResponse, log_start: Offset) -> PartitionResponse {
+    PartitionResponse { log_start_offset: log_start.0, ..response }
 }
 
 fn record_error((index, message): (i32, String)) -> RecordError {
     RecordError { batch_index: index, batch_index_error_message: Some(message) }
 }
 
-/// Puts the answers together.
-struct Finish {
-    asked: Asked,
+/// Builds the response.
+struct ResponseBuilder {
+    responder: Responder,
     names: Vec<(String, minikafka_model::Uuid)>,
     listener: Arc<str>,
-    service: Arc<Service>,
+    handler: Arc<ProduceHandler>,
 }
 
-impl Finish {
+impl ResponseBuilder {
     fn ended(&self, slot: Slot) -> (usize, Option<TopicPartition>, PartitionResponse) {
-        self.tell_failure(&slot);
-        let answer = match slot.state {
+        self.report_failure(&slot);
+        let response = match slot.state {
             State::Failed(code, message) => failed(code, message),
             State::Ended(outcome) => {
-                // Messages about records name the topic, also to a client that asked by id.
-                let cell = slot.at.and_then(|at| self.service.replicas.get(at));
-                let name = cell.as_ref().map_or(self.names[slot.topic].0.as_str(), |cell| &cell.topic);
-                let mut answer = outcome_answer(&outcome, &format_args!("{name}-{}", slot.index));
-                if let Some(cell) = &cell {
-                    answer.error_message = self.explained(cell, &outcome, answer.error_message);
+                // Record errors contain the topic name even if the request used an id.
+                let hosted = slot.at.and_then(|at| self.handler.replicas.get(at));
+                let name = hosted.as_ref().map_or(self.names[slot.topic].0.as_str(), |hosted| &hosted.topic);
+                let mut response = partition_response(&outcome, &format_args!("{name}-{}", slot.index));
+                if let Some(hosted) = &hosted {
+                    response.error_message = self.explained(hosted, &outcome, response.error_message);
                 }
-                match (&outcome, cell.as_ref().and_then(|cell| cell.lock().replica.bounds())) {
-                    // What is found within a batch is told together with the log start.
+                match (&outcome, hosted.as_ref().and_then(|hosted| hosted.lock().replica.bounds())) {
+                    // Errors found inside a batch include the log start offset.
                     (WriteOutcome::Refused(ProduceRefusal::Batch(refusal)), Some(bounds))
                         if refusal.shows_log_start() =>
                     {
-                        with_log_start(answer, bounds.log_start)
+                        with_log_start(response, bounds.log_start)
                     }
-                    _ => answer,
+                    _ => response,
                 }
             }
             State::Payload(_) | State::Waiting(_) => failed(ErrorCode::UnknownServerError, None),
         };
-        (slot.topic, slot.at, PartitionResponse { index: slot.index, ..answer })
+        (slot.topic, slot.at, PartitionResponse { index: slot.index, ..response })
     }
 
-    fn tell_failure(&self, slot: &Slot) {
+    fn report_failure(&self, slot: &Slot) {
         let code = slot.state.code();
         if code == ErrorCode::None {
             return;
         }
-        // A client that asks by topic id is told of by the topic's name all the same.
-        let cell = slot.at.and_then(|at| self.service.replicas.get(at));
-        let topic = cell.as_ref().map_or(self.names[slot.topic].0.as_str(), |cell| &cell.topic);
-        let failed = FailedWrite { topic, partition: slot.index, at: slot.at, code };
-        self.service.write_failed(&failed, || slot.state.why());
+        // Events contain the topic name even if the request used an id.
+        let hosted = slot.at.and_then(|at| self.handler.replicas.get(at));
+        let topic = hosted.as_ref().map_or(self.names[slot.topic].0.as_str(), |hosted| &hosted.topic);
+        let failed = FailedWrite { topic, partition: slot.index, hosted: hosted.as_deref(), code };
+        self.handler.diagnostics.write_failed(&failed, || slot.state.why());
     }
 
-    /// Time-outs say who lacks the record; both they and error 19 say so where the controllers cannot change the ISR either.
+    /// Names the lagging replicas in a timeout. Timeouts and NOT_ENOUGH_REPLICAS also mention unreachable
+    /// controllers, because the ISR cannot change without them.
     fn explained(
         &self,
-        cell: &ReplicaCell,
+        hosted: &Partition,
         outcome: &WriteOutcome,
         message: Option<String>,
     ) -> Option<String> {
         let message = match outcome {
             WriteOutcome::Waited(ProduceDone::TimedOut(written)) => {
-                let now = self.service.clock.mono();
-                let late = cell.lock().replica.late(now, written.last_offset);
+                let now = self.handler.clock.mono();
+                let late = hosted.lock().replica.late(now, written.last_offset);
                 late.map(|late| format!("Not committed in time: {late}."))
             }
             WriteOutcome::Refused(ProduceRefusal::NotEnoughReplicas(_)) => message,
             _ => return message,
         };
-        let silent = self.service.silent_controllers().map(|silent| format!(" {silent}"));
+        let silent = self.handler.diagnostics.silent_controllers().map(|silent| format!(" {silent}"));
         message.map(|message| message + &silent.unwrap_or_default())
     }
 
@@ -355,17 +376,17 @@ impl Finish {
             if let State::Waiting(waiting) = slot.state {
                 slot.state = match waiting.await {
                     Ok(outcome) => State::Ended(WriteOutcome::Waited(outcome)),
-                    // The replica is gone with its waiters: the broker stops.
+                    // The sender is dropped only when the broker stops.
                     Err(_) => State::Failed(ErrorCode::NotLeaderOrFollower, None),
                 };
             }
             done.push(self.ended(slot));
         }
-        self.answer(done)
+        self.response(done)
     }
 
-    fn answer(&self, done: Vec<(usize, Option<TopicPartition>, PartitionResponse)>) -> ProduceResponse {
-        let image = self.service.image.load();
+    fn response(&self, done: Vec<(usize, Option<TopicPartition>, PartitionResponse)>) -> ProduceResponse {
+        let image = self.handler.metadata.load();
         let view = ClusterView { image: &image, listener: &self.listener };
         let mut responses: Vec<TopicResponse> = self
             .names
@@ -376,26 +397,26 @@ impl Finish {
                 partition_responses: Vec::new(),
             })
             .collect();
-        // A topic that stands there twice is answered for once.
+        // A duplicate topic gets a single response entry.
         let mut places = BTreeMap::new();
         let place: Vec<usize> =
             self.names.iter().enumerate().map(|(at, name)| *places.entry(name).or_insert(at)).collect();
-        let (mut leaders, mut answered) = (BTreeSet::new(), BTreeSet::new());
-        for (topic, at, mut answer) in done {
-            // So is a partition, and nothing was written to one that was named twice.
-            if !answered.insert((place[topic], answer.index)) {
+        let (mut leaders, mut seen) = (BTreeSet::new(), BTreeSet::new());
+        for (topic, at, mut response) in done {
+            // So does a duplicate partition, to which nothing was written.
+            if !seen.insert((place[topic], response.index)) {
                 continue;
             }
-            if self.asked.version >= SENDS_LEADERS
-                && answer.error_code == ErrorCode::NotLeaderOrFollower.code()
+            if self.responder.version >= SENDS_LEADERS
+                && response.error_code == ErrorCode::NotLeaderOrFollower.code()
                 && let Some((leader, epoch)) = at.and_then(|at| view.leader(at))
             {
-                answer.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
+                response.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
                 leaders.insert(leader);
             }
-            responses[place[topic]].partition_responses.push(answer);
+            responses[place[topic]].partition_responses.push(response);
         }
-        // A topic without partitions is not answered for, as in Kafka.
+        // As in Kafka, topics without partitions are omitted.
         responses.retain(|topic| !topic.partition_responses.is_empty());
         let node_endpoints = leaders.into_iter().filter_map(|id| endpoint(&view, id)).collect();
         ProduceResponse { responses, node_endpoints, ..ProduceResponse::default() }

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments and ListPartitionReassignments: carried to the active controller (Kafka semantics 6.8).
+//! AlterPartitionReassignments and ListPartitionReassignments: forwarded to the active controller (KIP-455).
 
 use minikafka_model::ErrorCode;
 use minikafka_proto::cluster::{
@@ -12,24 +12,24 @@ use minikafka_wire::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartition, OngoingTopic,
 };
 
-use super::outcome::{Told, of_items, told};
+use super::outcome::{ApiError, api_error, of_items};
 use crate::controller_link::Forwarder;
 
-/// Starts and cancels reassignments, each by itself.
+/// Starts or cancels each reassignment independently.
 pub(crate) async fn alter(
     request: AlterPartitionReassignmentsRequest,
     forwarder: Forwarder,
 ) -> AlterPartitionReassignmentsResponse {
     let topics = request.topics;
     let allowed = request.allow_replication_factor_change;
-    let partitions: Vec<Reassignment> = topics.iter().flat_map(asked).collect();
+    let partitions: Vec<Reassignment> = topics.iter().flat_map(reassignments).collect();
     let count = partitions.len();
     let command = ReassignPartitions { partitions, allow_replication_factor_change: allowed };
-    let answer = forwarder.ask(command, request.timeout_ms).await;
-    let (code, message) = answer.as_ref().err().map_or((ErrorCode::None, None), told);
-    // Where no topic is named, Kafka answers with what stands in its messages from the start.
+    let result = forwarder.forward(command, request.timeout_ms).await;
+    let (code, message) = result.as_ref().err().map_or((ErrorCode::None, None), api_error);
+    // For a request without topics, Kafka returns the schema's default values.
     let error_message = if topics.is_empty() { message.or(Some(String::new())) } else { message };
-    let mut outcomes = of_items(count, answer).into_iter();
+    let mut outcomes = of_items(count, result).into_iter();
     AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: allowed || topics.is_empty(),
         error_code: code.code(),
@@ -39,14 +39,14 @@ pub(crate) async fn alter(
     }
 }
 
-fn asked(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
+fn reassignments(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
     topic.partitions.iter().map(|it| Reassignment {
         at: Some(PartitionName { topic: topic.name.clone(), partition: it.partition_index }),
         replicas: it.replicas.clone().map(|brokers| Replicas { brokers }),
     })
 }
 
-fn response(topic: ReassignableTopic, outcomes: &mut impl Iterator<Item = Told>) -> TopicResponse {
+fn response(topic: ReassignableTopic, outcomes: &mut impl Iterator<Item = ApiError>) -> TopicResponse {
     let partitions = topic
         .partitions
         .iter()
@@ -60,7 +60,7 @@ fn response(topic: ReassignableTopic, outcomes: &mut impl Iterator<Item = Told>)
     TopicResponse { name: topic.name, partitions }
 }
 
-/// The reassignments under way. Kafka heeds no time-out here.
+/// Lists ongoing reassignments. As in Kafka, the request's timeout is ignored.
 pub(crate) async fn list(
     request: ListPartitionReassignmentsRequest,
     forwarder: Forwarder,
@@ -73,13 +73,13 @@ pub(crate) async fn list(
             .into_iter()
             .map(move |partition| PartitionName { topic: name.clone(), partition })
     });
-    match forwarder.ask_patiently(ListReassignments { partitions: named.collect(), all }).await {
-        Ok(answer) => ListPartitionReassignmentsResponse {
-            topics: by_topic(answer.partitions),
+    match forwarder.forward_with_max_timeout(ListReassignments { partitions: named.collect(), all }).await {
+        Ok(result) => ListPartitionReassignmentsResponse {
+            topics: by_topic(result.partitions),
             ..ListPartitionReassignmentsResponse::default()
         },
         Err(error) => {
-            let (code, error_message) = told(&error);
+            let (code, error_message) = api_error(&error);
             ListPartitionReassignmentsResponse {
                 error_code: code.code(),
                 error_message,
@@ -89,7 +89,7 @@ pub(crate) async fn list(
     }
 }
 
-/// The answer comes in the order of the topics.
+/// Groups partitions, which the controller returns ordered by topic.
 fn by_topic(partitions: Vec<OngoingReassignment>) -> Vec<OngoingTopic> {
     let mut topics: Vec<OngoingTopic> = Vec::new();
     for it in partitions {

@@ -1,4 +1,4 @@
-//! UpdateFeatures: carried to the active controller; all features change or none.
+//! UpdateFeatures: forwarded to the active controller, which applies all updates or none.
 
 use minikafka_model::ErrorCode;
 use minikafka_proto::cluster::{self, UpdateFeatures};
@@ -6,13 +6,13 @@ use minikafka_wire::update_features::{
     FeatureResult, FeatureUpdate, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
-use super::outcome::told;
+use super::outcome::api_error;
 use crate::controller_link::Forwarder;
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 
-/// Kafka heeds no time-out here.
+/// As in Kafka, the request's timeout is ignored.
 pub(crate) async fn handle(
     request: UpdateFeaturesRequest,
     version: i16,
@@ -23,8 +23,8 @@ pub(crate) async fn handle(
         updates: request.feature_updates.into_iter().map(|it| update(it, version)).collect(),
         validate_only: request.validate_only,
     };
-    let answer = forwarder.ask_patiently(command).await;
-    let (code, error_message) = answer.as_ref().err().map_or((ErrorCode::None, None), told);
+    let response = forwarder.forward_with_max_timeout(command).await;
+    let (code, error_message) = response.as_ref().err().map_or((ErrorCode::None, None), api_error);
     let changed = if code == ErrorCode::None { names } else { Vec::new() };
     UpdateFeaturesResponse {
         error_code: code.code(),

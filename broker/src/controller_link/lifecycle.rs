@@ -1,0 +1,273 @@
+//! Drives [`BrokerLifecycle`]: registration, heartbeats, fencing and controlled shutdown.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_metadata::Image;
+use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, MetadataOffset};
+use minikafka_node::{Clock, FaultKind};
+use minikafka_proto::cluster::{HeartbeatRequest, Listener, RegisterBrokerRequest};
+use minikafka_replication::{
+    BrokerLifecycle, Heartbeat, HeartbeatAnswer, LifecycleConfig, LifecycleEffect, OwnRegistration, ShutDown,
+};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::controllers::{Client, Controllers, response_error, with_deadline};
+use crate::diagnostics::Diagnostics;
+use crate::event::{NodeEvent, reason_of};
+use crate::settings::BrokerSettings;
+use crate::status::BrokerEpochCell;
+
+/// The contents of this broker's registration request.
+#[derive(Debug, Clone)]
+pub(crate) struct Registration {
+    pub(crate) incarnation: IncarnationId,
+    pub(crate) listeners: Vec<Listener>,
+    pub(crate) rack: Option<String>,
+    pub(crate) directory: DirectoryId,
+    /// From the clean-shutdown marker.
+    pub(crate) previous_epoch: Option<BrokerEpoch>,
+}
+
+/// How the lifecycle ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LifecycleEnd {
+    /// The process may exit.
+    ShutDown(ShutDown),
+    /// Registration timed out. Holds the last error, if a controller responded.
+    GiveUp(Option<ErrorCode>),
+}
+
+/// Performs the effects of the lifecycle state machine on the link thread.
+pub(crate) struct LifecycleManager {
+    me: BrokerId,
+    core: RefCell<BrokerLifecycle>,
+    registration: Registration,
+    controllers: Arc<Controllers>,
+    clock: Clock,
+    diagnostics: Arc<Diagnostics>,
+    epoch: Arc<BrokerEpochCell>,
+    heartbeat_interval: Duration,
+    session_timeout: Duration,
+    /// Notified when the next timer deadline may have changed.
+    changed: Notify,
+    /// Notified once both the registration response and its metadata record have arrived.
+    seen: Notify,
+    unfenced: watch::Sender<bool>,
+    end: watch::Sender<Option<LifecycleEnd>>,
+}
+
+/// Where the lifecycle manager publishes its state.
+pub(crate) struct LifecycleOutputs {
+    pub(crate) epoch: Arc<BrokerEpochCell>,
+    pub(crate) unfenced: watch::Sender<bool>,
+    pub(crate) end: watch::Sender<Option<LifecycleEnd>>,
+}
+
+impl LifecycleManager {
+    pub(crate) fn new(
+        registration: Registration,
+        controllers: Arc<Controllers>,
+        settings: &BrokerSettings,
+        clock: Clock,
+        diagnostics: Arc<Diagnostics>,
+        outputs: LifecycleOutputs,
+    ) -> Rc<LifecycleManager> {
+        let LifecycleOutputs { epoch, unfenced, end } = outputs;
+        let config = LifecycleConfig {
+            heartbeat_interval: settings.heartbeat_interval,
+            session_timeout: settings.session_timeout,
+            registration_timeout: settings.registration_timeout,
+            shutdown_timeout: settings.shutdown_timeout,
+        };
+        Rc::new(LifecycleManager {
+            me: settings.id,
+            core: RefCell::new(BrokerLifecycle::new(config, clock.mono())),
+            heartbeat_interval: settings.heartbeat_interval,
+            session_timeout: settings.session_timeout,
+            registration,
+            controllers,
+            clock,
+            diagnostics,
+            epoch,
+            changed: Notify::new(),
+            seen: Notify::new(),
+            unfenced,
+            end,
+        })
+    }
+
+    /// Ticks the state machine until the lifecycle ends.
+    pub(crate) async fn run(self: &Rc<Self>) {
+        loop {
+            self.input(|core, now, out| core.tick(now, out));
+            if self.end.borrow().is_some() {
+                return;
+            }
+            let wake = self.core.borrow().next_wake();
+            let deadline = wake.map(|at| self.clock.instant(at));
+            tokio::select! {
+                () = self.changed.notified() => {}
+                () = sleep_until(deadline.unwrap_or_else(|| Instant::now() + self.session_timeout)) => {}
+            }
+        }
+    }
+
+    /// The epoch of this process's registration, once the controller has responded.
+    pub(crate) fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        self.epoch.get()
+    }
+
+    /// Applies an input and reschedules the timer.
+    fn step<T>(
+        self: &Rc<Self>,
+        input: impl FnOnce(&mut BrokerLifecycle, minikafka_model::Mono, &mut Vec<LifecycleEffect>) -> T,
+    ) -> T {
+        let response = self.input(input);
+        self.changed.notify_one();
+        response
+    }
+
+    fn input<T>(
+        self: &Rc<Self>,
+        input: impl FnOnce(&mut BrokerLifecycle, minikafka_model::Mono, &mut Vec<LifecycleEffect>) -> T,
+    ) -> T {
+        let mut out = Vec::new();
+        let response = input(&mut self.core.borrow_mut(), self.clock.mono(), &mut out);
+        for effect in out {
+            self.perform(effect);
+        }
+        response
+    }
+
+    fn perform(self: &Rc<Self>, effect: LifecycleEffect) {
+        match effect {
+            LifecycleEffect::Register { attempt } => {
+                let lifecycle = Rc::clone(self);
+                tokio::task::spawn_local(async move { lifecycle.register(attempt).await });
+            }
+            LifecycleEffect::SendHeartbeat(heartbeat) => {
+                let lifecycle = Rc::clone(self);
+                tokio::task::spawn_local(async move { lifecycle.send_heartbeat(heartbeat).await });
+            }
+            LifecycleEffect::Registered { broker_epoch } => {
+                self.epoch.set(broker_epoch);
+                self.diagnostics.emit(NodeEvent::Registration { broker_epoch });
+            }
+            LifecycleEffect::SeesItself => self.seen.notify_one(),
+            LifecycleEffect::RegistrationFailed { attempt, code } => {
+                self.diagnostics.emit(NodeEvent::RegistrationRefused { attempt, reason: reason_of(code) });
+            }
+            LifecycleEffect::GiveUp { last } => {
+                self.end.send_replace(Some(LifecycleEnd::GiveUp(last)));
+            }
+            LifecycleEffect::HeartbeatRefused { code } => {
+                self.diagnostics.emit(NodeEvent::HeartbeatRefused { reason: code.to_string() });
+            }
+            LifecycleEffect::Unfenced => {
+                self.diagnostics.emit(NodeEvent::Unfenced);
+                self.unfenced.send_replace(true);
+            }
+            LifecycleEffect::Fenced => {
+                self.diagnostics.emit(NodeEvent::Fenced);
+                self.unfenced.send_replace(false);
+            }
+            LifecycleEffect::ShutDownNow(why) => {
+                self.end.send_replace(Some(LifecycleEnd::ShutDown(why)));
+            }
+        }
+    }
+
+    async fn register(self: Rc<Self>, attempt: u64) {
+        let within = self.heartbeat_interval.max(Duration::from_secs(1));
+        let it = &self.registration;
+        let request = RegisterBrokerRequest {
+            caller: self.controllers.caller(),
+            incarnation_id: it.incarnation.0.to_bytes().to_vec().into(),
+            listeners: it.listeners.clone(),
+            rack: it.rack.clone(),
+            log_dirs: vec![it.directory.0.to_bytes().to_vec().into()],
+            previous_broker_epoch: it.previous_epoch.map(|epoch| epoch.0),
+            timeout_ms: i64::try_from(within.as_millis()).unwrap_or(i64::MAX),
+        };
+        let call =
+            async |mut client: Client| client.register_broker(with_deadline(request.clone(), within)).await;
+        let response =
+            self.controllers.call(Some(FaultKind::Heartbeats), Instant::now() + within, call).await;
+        let response = match response {
+            Ok(response) => match response_error(response.status.as_ref()) {
+                None => Ok(BrokerEpoch(response.broker_epoch)),
+                Some((code, message)) => {
+                    tracing::warn!(
+                        "broker {}: the controller rejected the registration: {code}: {message}",
+                        self.me
+                    );
+                    self.epoch.set_refused(Some(message));
+                    Err(Some(code))
+                }
+            },
+            Err(_) => {
+                self.epoch.set_refused(None);
+                Err(None)
+            }
+        };
+        self.step(|core, now, out| core.registered(now, attempt, response, out));
+    }
+
+    async fn send_heartbeat(self: Rc<Self>, heartbeat: Heartbeat) {
+        // Long enough to find another controller, and short enough to retry within the session.
+        let within = (self.session_timeout / 2).max(Duration::from_millis(200));
+        let request = HeartbeatRequest {
+            caller: self.controllers.caller(),
+            broker_epoch: heartbeat.broker_epoch.0,
+            metadata_offset: heartbeat.metadata_offset.map_or(-1, |offset| offset.0),
+            want_fence: heartbeat.want_fence,
+            want_shutdown: heartbeat.want_shut_down,
+            offline_log_dirs: Vec::new(),
+        };
+        let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
+        let response =
+            self.controllers.call(Some(FaultKind::Heartbeats), Instant::now() + within, call).await;
+        let response = match response {
+            Ok(response) => match response_error(response.status.as_ref()) {
+                None => Ok(HeartbeatAnswer {
+                    caught_up: response.is_caught_up,
+                    fenced: response.is_fenced,
+                    should_shut_down: response.should_shut_down,
+                }),
+                Some((code, _)) => Err(Some(code)),
+            },
+            Err(_) => Err(None),
+        };
+        self.step(|core, now, out| core.heartbeat_answered(now, response, out));
+    }
+
+    /// Completes once this process has seen its own registration. Only the metadata loader may wait on it.
+    pub(crate) async fn sees_itself(&self) {
+        self.seen.notified().await;
+    }
+
+    /// Records the applied offset. Returns whether the image contains this process's registration.
+    pub(crate) fn metadata(self: &Rc<Self>, offset: MetadataOffset, image: &Image) -> bool {
+        let own = image
+            .broker(self.me)
+            .map(|broker| OwnRegistration { broker_epoch: broker.epoch, fenced: broker.fenced });
+        self.step(|core, now, out| {
+            core.metadata(now, offset, own, out);
+            core.sees_itself()
+        })
+    }
+
+    /// Requests unfencing. Called once the metadata is applied and the listeners are open.
+    pub(crate) fn ready(self: &Rc<Self>) {
+        self.step(|core, now, out| core.ready(now, out));
+    }
+
+    /// Starts a controlled shutdown.
+    pub(crate) fn shut_down(self: &Rc<Self>) {
+        self.step(|core, now, out| core.shut_down(now, out));
+    }
+}

@@ -1,0 +1,80 @@
+//! Records what the broker does: events, metrics, write traces and follower timings.
+//!
+//! The `explain` and `http` modules read these records. No replication decision uses them.
+
+mod followers;
+mod tracer;
+mod write_failures;
+
+use std::time::Duration;
+
+use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_node::{Clock, EventOrder, EventRing};
+
+use crate::event::{Event, NodeEvent, SilentControllers};
+use crate::metrics::BrokerMetrics;
+
+pub(crate) use followers::StreamTimes;
+pub(crate) use write_failures::FailedWrite;
+
+/// Controllers report progress every 500 ms, so this much silence means that they are unreachable.
+const CONTROLLER_SILENCE_LIMIT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct Diagnostics {
+    pub(crate) events: EventRing<Event>,
+    pub(crate) metrics: BrokerMetrics,
+    pub(crate) tracer: tracer::Tracer,
+    pub(crate) followers: followers::Followers,
+    limiter: write_failures::FailureLimiter,
+    clock: Clock,
+}
+
+impl Diagnostics {
+    pub(crate) fn new(id: BrokerId, clock: Clock, order: EventOrder) -> Diagnostics {
+        Diagnostics {
+            events: EventRing::new(EventRing::<Event>::CAPACITY, order),
+            metrics: BrokerMetrics::default(),
+            tracer: tracer::Tracer::new(id, clock),
+            followers: followers::Followers::default(),
+            limiter: write_failures::FailureLimiter::default(),
+            clock,
+        }
+    }
+
+    /// Returns how long the controllers have been silent, if long enough to count as unreachable.
+    pub(crate) fn silent_controllers(&self) -> Option<SilentControllers> {
+        let silence = self.metrics.controller_silence(self.clock.mono())?;
+        (silence > CONTROLLER_SILENCE_LIMIT).then(|| SilentControllers {
+            controllers_silent_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
+        })
+    }
+
+    /// Logs an event and stores it in the event ring.
+    pub(crate) fn emit(&self, event: impl Into<Event>) {
+        self.events.tell(self.clock.wall(), event.into());
+    }
+
+    /// Counts a failed write and emits a rate-limited event. `why` is called only if an event is emitted.
+    pub(crate) fn write_failed(&self, failed: &FailedWrite<'_>, why: impl FnOnce() -> String) {
+        self.metrics.write_failed(failed.code);
+        if let Some(hosted) = failed.hosted {
+            hosted.traffic.failed_writes.one();
+        }
+        // The replica reports these itself, and names the missing followers.
+        if matches!(failed.code, ErrorCode::NotEnoughReplicas | ErrorCode::RequestTimedOut) {
+            return;
+        }
+        let now = self.clock.mono();
+        if let Some(times) = self.limiter.due(failed.topic, failed.partition, failed.code, now) {
+            self.emit(NodeEvent::WriteRefused {
+                topic: failed.topic.to_owned(),
+                partition: failed.partition,
+                code: failed.code.code(),
+                reason: failed.code.name(),
+                times,
+                why: why(),
+            });
+        }
+    }
+}

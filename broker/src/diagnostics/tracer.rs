@@ -1,0 +1,243 @@
+//! Records the steps of traced writes, which are batches that contain a `traceparent` record header.
+//!
+//! While no batch is being traced, the cost is one atomic load per replica input.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use minikafka_explain::{Step, What};
+use minikafka_model::{BrokerId, ErrorCode, Mono, Offset, Ticket, TopicPartition, TraceId};
+use minikafka_node::Clock;
+use minikafka_proto::replica::TracedBatch;
+use minikafka_replication::Produced;
+use parking_lot::Mutex;
+
+use crate::error_code::HasErrorCode;
+use crate::partition::Partition;
+
+/// Maximum number of stored steps, over all traces.
+const MAX_STEPS: usize = 8192;
+/// Maximum number of batches traced at once. The oldest is evicted.
+const MAX_BATCHES: usize = 256;
+/// How long an unacknowledged batch is traced.
+const MAX_AGE: Duration = Duration::from_secs(60);
+
+/// The recorded steps and the batches still being traced.
+#[derive(Debug)]
+pub(crate) struct Tracer {
+    id: BrokerId,
+    clock: Clock,
+    watched: AtomicUsize,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    steps: VecDeque<(TraceId, Step)>,
+    batches: VecDeque<Batch>,
+}
+
+/// A traced batch in the log of a local leader.
+#[derive(Debug)]
+struct Batch {
+    trace: TraceId,
+    at: TopicPartition,
+    base: Offset,
+    last: Offset,
+    since: Mono,
+    /// The Produce request that is waiting for the batch.
+    ticket: Option<Ticket>,
+    /// The followers that the batch was sent to.
+    sent: BTreeSet<BrokerId>,
+    acknowledged: BTreeSet<BrokerId>,
+    /// The in-sync followers that must acknowledge the batch.
+    wanted: BTreeSet<BrokerId>,
+    committed: bool,
+}
+
+impl Tracer {
+    pub(super) fn new(id: BrokerId, clock: Clock) -> Tracer {
+        Tracer { id, clock, watched: AtomicUsize::new(0), inner: Mutex::default() }
+    }
+
+    /// Whether any batch is being traced.
+    pub(crate) fn any(&self) -> bool {
+        self.watched.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns the recorded steps of a trace.
+    pub(crate) fn steps(&self, trace: TraceId) -> Vec<Step> {
+        let inner = self.inner.lock();
+        inner.steps.iter().filter(|(of, _)| *of == trace).map(|(_, step)| step.clone()).collect()
+    }
+
+    /// Calls `visit` on each traced batch of a partition, stores the resulting steps and drops finished
+    /// batches.
+    fn visit(
+        &self,
+        at: TopicPartition,
+        now: Mono,
+        mut visit: impl FnMut(&mut Batch) -> Vec<(TraceId, Step)>,
+    ) {
+        let mut inner = self.inner.lock();
+        let Inner { steps, batches } = &mut *inner;
+        for batch in batches.iter_mut().filter(|batch| batch.at == at) {
+            steps.extend(visit(batch));
+        }
+        let over = |batch: &Batch| {
+            let done =
+                batch.committed && batch.ticket.is_none() && batch.wanted.is_subset(&batch.acknowledged);
+            done || now.since(batch.since) > MAX_AGE
+        };
+        batches.retain(|batch| !over(batch));
+        self.watched.store(batches.len(), Ordering::Relaxed);
+        let surplus = steps.len().saturating_sub(MAX_STEPS);
+        steps.drain(..surplus);
+    }
+
+    fn step(&self, hosted: &Partition, what: What) -> Step {
+        Step {
+            time_us: self.clock.wall_us(),
+            node: format!("broker {}", self.id),
+            topic: hosted.topic.to_string(),
+            partition: hosted.at.partition.0,
+            what,
+        }
+    }
+
+    /// Records a step, whether or not its batch is being tracked.
+    pub(crate) fn record(&self, hosted: &Partition, trace: TraceId, what: What) {
+        let step = self.step(hosted, what);
+        self.inner.lock().steps.push_back((trace, step));
+    }
+
+    /// Records the result of an append. Must be called before the append's effects are performed.
+    pub(crate) fn record_produce(
+        &self,
+        hosted: &Partition,
+        trace: TraceId,
+        produced: &Produced,
+        ticket: Ticket,
+    ) {
+        let (written, waits) = match produced {
+            Produced::Done(written) => (*written, false),
+            Produced::Waiting(written) => (*written, true),
+            Produced::Refused(refusal) => {
+                let error = refusal.code().name().to_owned();
+                self.record(hosted, trace, What::Refused { error, why: refusal.to_string() });
+                return;
+            }
+        };
+        let isr = hosted.lock().replica.status().isr;
+        let batch = Batch {
+            trace,
+            at: hosted.at,
+            base: written.base_offset,
+            last: written.last_offset,
+            since: self.clock.mono(),
+            ticket: waits.then_some(ticket),
+            sent: BTreeSet::new(),
+            acknowledged: BTreeSet::new(),
+            wanted: isr.iter().copied().filter(|id| *id != self.id).collect(),
+            committed: false,
+        };
+        let appended = What::Appended {
+            base_offset: written.base_offset,
+            last_offset: written.last_offset,
+            duplicate: written.duplicate,
+            isr,
+        };
+        self.record(hosted, trace, appended);
+        if !waits {
+            self.record(hosted, trace, What::Answered { error: None });
+        }
+        let mut inner = self.inner.lock();
+        if inner.batches.len() == MAX_BATCHES {
+            inner.batches.pop_front();
+        }
+        inner.batches.push_back(batch);
+        self.watched.store(inner.batches.len(), Ordering::Relaxed);
+        drop(inner);
+        let high_watermark = hosted.lock().replica.bounds().map(|bounds| bounds.high_watermark);
+        self.record_high_watermark(hosted, high_watermark);
+    }
+
+    /// Records the commit of batches below the high watermark.
+    pub(crate) fn record_high_watermark(&self, hosted: &Partition, high_watermark: Option<Offset>) {
+        let Some(high_watermark) = high_watermark else { return };
+        self.visit(hosted.at, self.clock.mono(), |batch| {
+            if batch.committed || high_watermark <= batch.last {
+                return Vec::new();
+            }
+            batch.committed = true;
+            vec![(batch.trace, self.step(hosted, What::Committed { high_watermark }))]
+        });
+    }
+
+    /// Records a follower's acknowledgement of the batches below `log_end`.
+    pub(crate) fn record_acknowledgement(
+        &self,
+        hosted: &Partition,
+        follower: BrokerId,
+        log_end: Offset,
+        time_us: i64,
+    ) {
+        self.visit(hosted.at, self.clock.mono(), |batch| {
+            if log_end > batch.last && batch.acknowledged.insert(follower) {
+                vec![(batch.trace, Step { time_us, ..self.step(hosted, What::AcknowledgedBy { follower }) })]
+            } else {
+                Vec::new()
+            }
+        });
+    }
+
+    /// Records that `position..end` was sent to a follower. Returns the traced batches in that range.
+    pub(crate) fn record_sent(
+        &self,
+        hosted: &Partition,
+        follower: BrokerId,
+        position: Offset,
+        end: Offset,
+    ) -> Vec<TracedBatch> {
+        let mut traced = Vec::new();
+        self.visit(hosted.at, self.clock.mono(), |batch| {
+            if batch.last < position || batch.base >= end {
+                return Vec::new();
+            }
+            traced.push(TracedBatch {
+                trace_id: batch.trace.0.to_be_bytes().to_vec().into(),
+                last_offset: batch.last.0,
+            });
+            if batch.sent.insert(follower) {
+                vec![(batch.trace, self.step(hosted, What::FetchedBy { follower, position }))]
+            } else {
+                Vec::new()
+            }
+        });
+        traced
+    }
+
+    /// Records that the local follower appended these batches.
+    pub(crate) fn record_replicated(&self, hosted: &Partition, traced: &[TracedBatch]) {
+        let Some(bounds) = hosted.lock().replica.bounds() else { return };
+        for batch in traced.iter().filter(|batch| bounds.log_end.0 > batch.last_offset) {
+            if let Some(id) = batch.trace_id.first_chunk() {
+                let what = What::Replicated { follower: self.id, log_end: bounds.log_end };
+                self.record(hosted, TraceId(u128::from_be_bytes(*id)), what);
+            }
+        }
+    }
+
+    /// Records the response to a delayed write.
+    pub(crate) fn record_response(&self, hosted: &Partition, ticket: Ticket, code: ErrorCode) {
+        self.visit(hosted.at, self.clock.mono(), |batch| {
+            if batch.ticket != Some(ticket) {
+                return Vec::new();
+            }
+            batch.ticket = None;
+            let error = (code != ErrorCode::None).then(|| code.name().to_owned());
+            vec![(batch.trace, self.step(hosted, What::Answered { error }))]
+        });
+    }
+}

@@ -1,0 +1,70 @@
+//! Rate-limits events about failed writes. The first failure is reported immediately, followed by at most one
+//! event per second for each partition and error, with a count.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_model::{ErrorCode, Mono};
+use parking_lot::Mutex;
+
+use crate::partition::Partition;
+
+/// Minimum interval between events for the same partition and error.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of tracked partition and error pairs.
+const MAX_KEYS: usize = 1024;
+
+/// Topic, partition and error.
+type Key = (String, i32, ErrorCode);
+
+/// The time of the last event for each key, and the number of failures since.
+#[derive(Debug, Default)]
+pub(crate) struct FailureLimiter {
+    reported: Mutex<BTreeMap<Key, (Mono, u64)>>,
+}
+
+impl FailureLimiter {
+    /// Counts a failure. If an event is due, returns the number of failures since the last one.
+    pub(super) fn due(&self, topic: &str, partition: i32, code: ErrorCode, now: Mono) -> Option<u64> {
+        let mut reported = self.reported.lock();
+        if reported.len() >= MAX_KEYS {
+            reported.retain(|_, (last, _)| now.since(*last) < MIN_INTERVAL);
+            if reported.len() >= MAX_KEYS {
+                return None;
+            }
+        }
+        let (last, since) = reported.entry((topic.to_owned(), partition, code)).or_insert((Mono(0), 0));
+        *since += 1;
+        if *last != Mono(0) && now.since(*last) < MIN_INTERVAL {
+            return None;
+        }
+        *last = now;
+        Some(std::mem::take(since))
+    }
+}
+
+/// A failed write to one partition.
+#[derive(Debug)]
+pub(crate) struct FailedWrite<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
+    /// The local replica, if there is one.
+    pub(crate) hosted: Option<&'a Partition>,
+    pub(crate) code: ErrorCode,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_are_reported_immediately_then_once_per_second() {
+        let limiter = FailureLimiter::default();
+        let due = |code, ms: u64| limiter.due("t", 0, code, Mono(1 + ms * 1000));
+        assert_eq!(due(ErrorCode::MessageTooLarge, 0), Some(1));
+        assert_eq!(due(ErrorCode::MessageTooLarge, 10), None);
+        assert_eq!(due(ErrorCode::NotLeaderOrFollower, 10), Some(1), "another error");
+        assert_eq!(due(ErrorCode::MessageTooLarge, 999), None);
+        assert_eq!(due(ErrorCode::MessageTooLarge, 1000), Some(3));
+    }
+}

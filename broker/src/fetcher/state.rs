@@ -1,0 +1,82 @@
+//! The state of a fetcher thread that outlives its streams.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use minikafka_model::{BrokerId, TopicPartition};
+use minikafka_node::{Clock, Faults};
+
+use super::inbox::{Command, Inbox};
+use crate::diagnostics::Diagnostics;
+use crate::event::NodeEvent;
+use crate::metadata_cache::MetadataCache;
+use crate::metrics::FetcherMetrics;
+use crate::replica_manager::ReplicaManager;
+use crate::settings::BrokerSettings;
+use crate::status::BrokerEpochCell;
+
+/// What all fetcher threads share.
+#[derive(Debug)]
+pub(crate) struct FetcherContext {
+    pub(crate) id: BrokerId,
+    pub(crate) cluster: minikafka_model::ClusterId,
+    pub(crate) directory: minikafka_model::DirectoryId,
+    pub(crate) epoch: Arc<BrokerEpochCell>,
+    pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) clock: Clock,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) faults: Arc<Faults>,
+}
+
+pub(super) struct Fetcher {
+    pub(super) context: Arc<FetcherContext>,
+    pub(super) source: BrokerId,
+    pub(super) index: usize,
+    pub(super) inbox: Arc<Inbox>,
+    pub(super) traffic: Arc<FetcherMetrics>,
+    pub(super) partitions: BTreeSet<TopicPartition>,
+    last_event: String,
+}
+
+impl Fetcher {
+    pub(super) fn new(
+        context: Arc<FetcherContext>,
+
+        source: BrokerId,
+        index: usize,
+        inbox: Arc<Inbox>,
+        traffic: Arc<FetcherMetrics>,
+    ) -> Fetcher {
+        let (partitions, last_event) = (BTreeSet::new(), String::new());
+        Fetcher { context, source, index, inbox, traffic, partitions, last_event }
+    }
+
+    /// Updates the set of assigned partitions.
+    pub(super) fn apply_commands(&mut self, commands: &[Command]) {
+        for command in commands {
+            match command {
+                Command::Fetch(at) => {
+                    self.partitions.insert(*at);
+                }
+                Command::Remove(at) => {
+                    self.partitions.remove(at);
+                }
+                Command::Stop => {}
+            }
+        }
+    }
+
+    /// Emits a stream event, unless it repeats the previous one.
+    pub(super) fn report(&mut self, reason: &str) {
+        if self.last_event != reason {
+            reason.clone_into(&mut self.last_event);
+            self.context.diagnostics.emit(NodeEvent::FetcherStream {
+                source: self.source,
+                fetcher: u32::try_from(self.index).unwrap_or(u32::MAX),
+                reason: reason.to_owned(),
+            });
+        }
+    }
+}

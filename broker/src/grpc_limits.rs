@@ -1,0 +1,11 @@
+//! Transport limits that both ends of a replication stream use.
+
+use std::time::Duration;
+
+/// How long a peer has for a reply. A ping queues behind megabytes of records on a slow link, so this is
+/// generous. It only frees resources: the ISR does not depend on it.
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(60);
+/// HTTP/2 window and frame sizes. The defaults cost at least 20% of replication throughput.
+pub(crate) const STREAM_WINDOW: u32 = 8 << 20;
+pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
+pub(crate) const FRAME: u32 = 1 << 20;

@@ -1,0 +1,177 @@
+//! Computes the broker's gauges at scrape time, in one pass over the replicas.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use minikafka_metadata::Image;
+use minikafka_model::metric::broker as list;
+use minikafka_node::{Clock, Scrape};
+use minikafka_replication::{ReplicaStatus, RoleName};
+
+use crate::diagnostics::Diagnostics;
+use crate::fetcher::ReplicaFetcherManager;
+use crate::kafka::FetchSessions;
+use crate::metadata_cache::MetadataCache;
+use crate::partition::{Logs, Partition, Partitions};
+use crate::replica_manager::Purgatory;
+
+/// The client id under which Kafka reports metrics of all fetchers together.
+const REPLICA: &str = "Replica";
+
+/// Sums over all replicas.
+#[derive(Debug, Default)]
+struct Sums {
+    partitions: usize,
+    led: usize,
+    offline: usize,
+    under_replicated: usize,
+    under_min_isr: usize,
+    at_min_isr: usize,
+    reassigning: usize,
+    producers: usize,
+    largest_lag: u64,
+    failed: usize,
+}
+
+/// The components that the gauges are read from.
+#[derive(Debug)]
+pub(crate) struct Gauges {
+    pub(crate) clock: Clock,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) purgatory: Arc<Purgatory>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+    pub(crate) sessions: Arc<FetchSessions>,
+}
+
+impl Gauges {
+    /// Adds all broker metrics. `state` is the number of Kafka's `BrokerState`.
+    pub(crate) fn scrape(&self, state: u8, scrape: &mut Scrape) {
+        let image = self.metadata.load();
+        let mut sums = Sums::default();
+        for hosted in self.partitions.all() {
+            replica(&hosted, &image, &mut sums, scrape);
+        }
+        scrape.put(&list::BROKER_STATE, &[], state);
+        scrape.put(&list::PARTITIONS, &[], sums.partitions);
+        scrape.put(&list::LEADERS, &[], sums.led);
+        scrape.put(&list::OFFLINE_REPLICAS, &[], sums.offline);
+        scrape.put(&list::UNDER_REPLICATED, &[], sums.under_replicated);
+        scrape.put(&list::UNDER_MIN_ISR, &[], sums.under_min_isr);
+        scrape.put(&list::AT_MIN_ISR, &[], sums.at_min_isr);
+        scrape.put(&list::REASSIGNING, &[], sums.reassigning);
+        scrape.put(&list::PRODUCER_IDS, &[], sums.producers);
+        scrape.put(&list::MAX_LAG, &[&REPLICA], sums.largest_lag);
+        scrape.put(&list::FAILED_PARTITIONS, &[&REPLICA], sums.failed);
+        scrape.put(&list::UNDER_REPAIR, &[], self.logs.repairs_in_progress());
+        scrape.put(&list::SCRUB_PASSES, &[], self.logs.scrub_passes());
+        scrape.put(&list::SCRUBBED_BYTES, &[], self.logs.scrubbed_bytes());
+        self.fetchers(scrape);
+        self.waiting(scrape);
+        self.metadata(&image, scrape);
+        self.diagnostics.metrics.scrape(scrape);
+    }
+
+    fn fetchers(&self, scrape: &mut Scrape) {
+        let mut dead = 0;
+        for thread in self.fetchers.snapshot() {
+            dead += usize::from(thread.ended);
+            let client = format!("ReplicaFetcherThread-{}-{}", thread.index, thread.source);
+            scrape.put(&list::FETCHER_BYTES, &[&client, &thread.source], thread.traffic.bytes.get());
+            scrape.put(&list::FETCHER_REQUESTS, &[&client, &thread.source], thread.traffic.requests.get());
+            let busy = Duration::from_nanos(thread.traffic.busy_ns.get());
+            scrape.seconds(&list::FETCHER_BUSY, &[&client, &thread.source], busy);
+        }
+        scrape.put(&list::DEAD_THREADS, &[&REPLICA], dead);
+    }
+
+    fn waiting(&self, scrape: &mut Scrape) {
+        scrape.put(&list::PURGATORY, &[&"Produce"], self.purgatory.writes_waiting());
+        scrape.put(&list::PURGATORY, &[&"Fetch"], self.purgatory.fetches_waiting());
+        let (sessions, partitions) = self.sessions.size();
+        scrape.put(&list::FETCH_SESSIONS, &[], sessions);
+        scrape.put(&list::FETCH_SESSION_PARTITIONS, &[], partitions);
+    }
+
+    fn metadata(&self, image: &Image, scrape: &mut Scrape) {
+        let (metrics, now) = (&self.diagnostics.metrics, self.clock.now());
+        if let Some(offset) = image.offset() {
+            scrape.put(&list::METADATA_OFFSET, &[], offset.0);
+        }
+        let committed = metrics.metadata_time.load(Ordering::Relaxed);
+        if committed > 0 {
+            scrape.put(&list::METADATA_TIMESTAMP, &[], committed);
+            scrape.put(&list::METADATA_LAG, &[], (now.wall.0 - committed).max(0));
+        }
+        if let Some(silence) = metrics.controller_silence(now.mono) {
+            scrape.seconds(&list::CONTROLLER_SILENCE, &[], silence);
+        }
+    }
+}
+
+fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scrape) {
+    let (status, log) = {
+        let core = hosted.lock();
+        let log = core.replica.log();
+        let facts = log.map(|log| (log.size(), log.segment_count(), log.producers().entries().len()));
+        (core.replica.status(), facts)
+    };
+    let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
+    sums.partitions += 1;
+    match status.role {
+        RoleName::Leader => led(hosted, &status, image, sums, scrape),
+        RoleName::Follower | RoleName::Offline => {
+            for metric in [
+                &list::PARTITION_UNDER_REPLICATED,
+                &list::PARTITION_UNDER_MIN_ISR,
+                &list::PARTITION_AT_MIN_ISR,
+                &list::PARTITION_IN_SYNC,
+                &list::PARTITION_REPLICAS,
+            ] {
+                scrape.put(metric, &labels, 0);
+            }
+        }
+    }
+    sums.offline += usize::from(status.offline_reason.is_some());
+    sums.failed += usize::from(status.leader.is_some() && status.not_fetching.is_some());
+    if let Some(lag) = status.lag {
+        sums.largest_lag = sums.largest_lag.max(lag);
+        scrape.put(&list::FOLLOWER_LAG, &[&REPLICA, &hosted.topic, &hosted.at.partition], lag);
+    }
+    if let Some(bounds) = status.bounds {
+        scrape.put(&list::LOG_START, &labels, bounds.log_start.0);
+        scrape.put(&list::LOG_END, &labels, bounds.log_end.0);
+        scrape.put(&list::HIGH_WATERMARK, &labels, bounds.high_watermark.0);
+    }
+    if let Some(epoch) = status.leader_epoch {
+        scrape.put(&list::LEADER_EPOCH, &labels, epoch.0);
+    }
+    if let Some((size, segments, producers)) = log {
+        sums.producers += producers;
+        scrape.put(&list::LOG_SIZE, &labels, size);
+        scrape.put(&list::LOG_SEGMENTS, &labels, segments);
+    }
+}
+
+fn led(hosted: &Partition, status: &ReplicaStatus, image: &Image, sums: &mut Sums, scrape: &mut Scrape) {
+    let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
+    let state = image.partition(hosted.at);
+    let assigned = state.map_or(0, |state| state.replicas.len());
+    // Replicas that a reassignment is adding do not make a partition under-replicated.
+    let wanted = state.map_or(0, |state| state.replicas.len() - state.adding.len());
+    let (in_sync, min_isr) = (status.isr.len(), status.min_isr.unwrap_or(0));
+    let (lacks, below, at) = (wanted > in_sync, in_sync < min_isr, in_sync == min_isr);
+    sums.led += 1;
+    sums.under_replicated += usize::from(lacks);
+    sums.under_min_isr += usize::from(below);
+    sums.at_min_isr += usize::from(at);
+    sums.reassigning += usize::from(state.is_some_and(|state| state.is_reassigning()));
+    scrape.put(&list::PARTITION_UNDER_REPLICATED, &labels, i64::from(lacks));
+    scrape.put(&list::PARTITION_UNDER_MIN_ISR, &labels, i64::from(below));
+    scrape.put(&list::PARTITION_AT_MIN_ISR, &labels, i64::from(at));
+    scrape.put(&list::PARTITION_IN_SYNC, &labels, in_sync);
+    scrape.put(&list::PARTITION_REPLICAS, &labels, assigned);
+}

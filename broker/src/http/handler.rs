@@ -1,0 +1,117 @@
+//! Connects the broker to the node's HTTP server.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minikafka_explain::Question;
+use minikafka_model::TraceId;
+use minikafka_node::{Inquired, Inquiry, Scrape, Surface};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::sync::watch;
+
+use super::gauges::Gauges;
+use super::state::StateReader;
+use crate::diagnostics::Diagnostics;
+use crate::explain::Explainer;
+use crate::partition::Logs;
+use crate::settings::BrokerSettings;
+use crate::status::BrokerEpochCell;
+
+/// Serves the broker's endpoints.
+#[derive(Debug)]
+pub(crate) struct BrokerHttp {
+    pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) gauges: Gauges,
+    pub(crate) state: StateReader,
+    pub(crate) explainer: Explainer,
+    pub(crate) registered: Arc<BrokerEpochCell>,
+    pub(crate) unfenced: watch::Receiver<bool>,
+    pub(crate) stopping: minikafka_node::Shutdown,
+}
+
+impl Surface for BrokerHttp {
+    fn not_ready_because(&self) -> Vec<String> {
+        let mut reasons = Vec::new();
+        if self.stopping.requested() {
+            reasons.push(format!("broker {} is stopping", self.settings.id));
+        } else if self.registered.get().is_none() {
+            let why = self.registered.refused().map_or_else(
+                || "no active controller has responded".to_owned(),
+                |refused| format!("the active controller rejected it: {refused}"),
+            );
+            reasons.push(format!("broker {} is not registered yet: {why}", self.settings.id));
+        } else if !*self.unfenced.borrow() {
+            reasons.push(format!(
+                "broker {} is fenced: it has not caught up with the metadata, or its heartbeats do not \
+                 reach the controller",
+                self.settings.id
+            ));
+        }
+        if self.logs.has_failed() {
+            reasons.push("the log directory is offline".to_owned());
+        }
+        reasons
+    }
+
+    fn state(&self) -> Value {
+        let fenced = !*self.unfenced.borrow();
+        serde_json::to_value(self.state.read(self.registered.get(), fenced)).unwrap_or_default()
+    }
+
+    fn events(&self, after: u64, max: usize) -> Vec<Value> {
+        let events = self.diagnostics.events.after(after, max);
+        events.iter().filter_map(|event| serde_json::to_value(event).ok()).collect()
+    }
+
+    fn config(&self) -> Value {
+        let entries = self.settings.config.entries().map(|(key, value)| ConfigEntry {
+            name: key.name,
+            value: value.text().filter(|_| !key.is_secret()),
+            source: value.source().to_string(),
+        });
+        serde_json::to_value(ConfigResponse { config: entries.collect() }).unwrap_or_default()
+    }
+
+    fn ask(&self, inquiry: Inquiry, query: BTreeMap<String, String>) -> Inquired {
+        match inquiry {
+            Inquiry::Explain => {
+                let explainer = self.explainer.clone();
+                Box::pin(async move { Ok(explainer.explain(Question::from_words(&query)?).await) })
+            }
+            Inquiry::Trace => {
+                let explainer = self.explainer.clone();
+                let id = query.get("id").map_or("", String::as_str).parse::<TraceId>();
+                Box::pin(async move { Ok(explainer.trace(id.map_err(|error| error.to_string())?).await) })
+            }
+        }
+    }
+
+    fn metrics(&self, scrape: &mut Scrape) {
+        // Kafka's `BrokerState`: PENDING_CONTROLLED_SHUTDOWN, STARTING, RECOVERY and RUNNING.
+        let state = if self.stopping.requested() {
+            6
+        } else if self.registered.get().is_none() {
+            1
+        } else if !*self.unfenced.borrow() {
+            2
+        } else {
+            3
+        };
+        self.gauges.scrape(state, scrape);
+    }
+}
+
+#[derive(Serialize)]
+struct ConfigResponse<'a> {
+    config: Vec<ConfigEntry<'a>>,
+}
+
+#[derive(Serialize)]
+struct ConfigEntry<'a> {
+    name: &'a str,
+    value: Option<&'a str>,
+    source: String,
+}

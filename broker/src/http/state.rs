@@ -1,0 +1,153 @@
+//! Builds the response of `/v1/state`. The field names are a public interface.
+
+use std::sync::Arc;
+
+use minikafka_log_manager::RepairStatus;
+use minikafka_model::{BrokerEpoch, BrokerId};
+use minikafka_node::Clock;
+use minikafka_replication::RoleName;
+use serde::Serialize;
+
+use crate::fetcher::ReplicaFetcherManager;
+use crate::metadata_cache::MetadataCache;
+use crate::partition::{Logs, Partition, Partitions};
+use crate::replica_manager::Purgatory;
+
+#[derive(Serialize)]
+pub(super) struct StateResponse {
+    broker: BrokerState,
+    scrub_passes: u64,
+    replicas: Vec<ReplicaState>,
+    fetchers: Vec<FetcherState>,
+}
+
+#[derive(Serialize)]
+struct BrokerState {
+    id: i32,
+    cluster_id: String,
+    broker_epoch: Option<i64>,
+    fenced: bool,
+    metadata_offset: Option<i64>,
+    waiting_writes: usize,
+}
+
+#[derive(Serialize)]
+struct ReplicaState {
+    topic: String,
+    topic_id: String,
+    partition: i32,
+    role: RoleName,
+    leader: Option<i32>,
+    log_start_offset: Option<i64>,
+    log_end_offset: Option<i64>,
+    high_watermark: Option<i64>,
+    leader_epoch: Option<i32>,
+    partition_epoch: Option<i32>,
+    isr: Vec<i32>,
+    isr_change_in_flight: bool,
+    takes_writes: bool,
+    waiting_writes: usize,
+    not_fetching: Option<String>,
+    offline_reason: Option<String>,
+    repair: Option<RepairStatus>,
+    followers: Vec<FollowerState>,
+}
+
+#[derive(Serialize)]
+struct FollowerState {
+    broker: i32,
+    log_end_offset: Option<i64>,
+    caught_up_ms_ago: Option<u64>,
+    asked_ms_ago: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct FetcherState {
+    thread: String,
+    source: i32,
+    partitions: usize,
+}
+
+/// Reads the state of the replicas and the fetchers.
+#[derive(Debug)]
+pub(crate) struct StateReader {
+    pub(crate) id: BrokerId,
+    pub(crate) clock: Clock,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) purgatory: Arc<Purgatory>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+}
+
+impl StateReader {
+    pub(super) fn read(&self, epoch: Option<BrokerEpoch>, fenced: bool) -> StateResponse {
+        let replicas = self.partitions.all().iter().map(|hosted| self.replica(hosted)).collect();
+        let fetchers = self.fetchers.snapshot().into_iter().map(|it| FetcherState {
+            thread: format!("fetcher-{}-{}", it.source, it.index),
+            source: it.source.0,
+            partitions: it.partitions,
+        });
+        let image = self.metadata.load();
+        let broker = BrokerState {
+            id: self.id.0,
+            cluster_id: image.cluster().0.clone(),
+            broker_epoch: epoch.map(|epoch| epoch.0),
+            fenced,
+            metadata_offset: image.offset().map(|offset| offset.0),
+            waiting_writes: self.purgatory.writes_waiting(),
+        };
+        StateResponse {
+            broker,
+            scrub_passes: self.logs.scrub_passes(),
+            replicas,
+            fetchers: fetchers.collect(),
+        }
+    }
+
+    fn replica(&self, hosted: &Partition) -> ReplicaState {
+        let status = hosted.lock().replica.status();
+        let now = self.clock.mono();
+        let followers = status
+            .followers
+            .iter()
+            .map(|(broker, progress)| FollowerState {
+                broker: broker.0,
+                log_end_offset: progress.acknowledged.map(|end| end.0),
+                caught_up_ms_ago: progress.caught_up.map(|at| now.since(at).as_millis() as u64),
+                asked_ms_ago: progress.asked.map(|at| now.since(at).as_millis() as u64),
+            })
+            .collect();
+        // A leader reports its own ISR. Other replicas report the ISR from the metadata.
+        let isr: Vec<i32> = match status.role {
+            RoleName::Leader => status.isr.iter().map(|id| id.0).collect(),
+            RoleName::Follower | RoleName::Offline => {
+                let image = self.metadata.load();
+                image
+                    .partition(hosted.at)
+                    .map(|state| state.isr.iter().map(|id| id.0).collect())
+                    .unwrap_or_default()
+            }
+        };
+        ReplicaState {
+            topic: hosted.topic.to_string(),
+            topic_id: hosted.at.topic.to_string(),
+            partition: hosted.at.partition.0,
+            role: status.role,
+            leader: status.leader.map(|id| id.0),
+            log_start_offset: status.bounds.map(|bounds| bounds.log_start.0),
+            log_end_offset: status.bounds.map(|bounds| bounds.log_end.0),
+            high_watermark: status.bounds.map(|bounds| bounds.high_watermark.0),
+            leader_epoch: status.leader_epoch.map(|epoch| epoch.0),
+            partition_epoch: status.partition_epoch.map(|epoch| epoch.0),
+            isr,
+            isr_change_in_flight: status.isr_change.is_some(),
+            takes_writes: status.takes_writes,
+            waiting_writes: status.waiting_writes,
+            not_fetching: status.not_fetching,
+            offline_reason: status.offline_reason,
+            repair: self.logs.repair_status(hosted.at),
+            followers,
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The result of a handler: an immediate response, a delayed one, none, or a closed connection.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use minikafka_wire::{Frame, Response, WireError, encode_response};
+
+/// How the broker responds to a request.
+pub(crate) enum Reply {
+    /// The response is ready.
+    Now(Frame),
+    /// The synchronous part is done and the request is waiting. Responses are still sent in request order.
+    Later(Pin<Box<dyn Future<Output = Result<Frame, CloseReason>> + Send>>),
+    /// The client expects no response (Produce with acks=0).
+    Nothing,
+}
+
+/// Why the broker closes a connection. The reason is logged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CloseReason {
+    /// The request cannot be decoded.
+    #[error("{0}")]
+    Malformed(String),
+    /// The API key or version is unsupported. Kafka closes the connection too.
+    #[error("{0}")]
+    NotServed(String),
+    /// A Produce with acks=0 failed, and closing is the only way to signal that.
+    #[error("a write with acks=0 failed: {0}")]
+    AcksZero(String),
+    /// The response cannot be encoded.
+    #[error("cannot encode a response: {0}")]
+    Unwritable(String),
+}
+
+impl From<WireError> for CloseReason {
+    fn from(error: WireError) -> CloseReason {
+        CloseReason::Malformed(error.to_string())
+    }
+}
+
+/// The request header fields needed to encode a response.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Responder {
+    pub(crate) correlation_id: i32,
+    pub(crate) version: i16,
+}
+
+impl Responder {
+    /// Encodes the response.
+    pub(crate) fn frame<R: Response>(self, response: &R) -> Result<Frame, CloseReason> {
+        encode_response(self.correlation_id, self.version, response)
+            .map_err(|error| CloseReason::Unwritable(error.to_string()))
+    }
+
+    /// Responds immediately.
+    pub(crate) fn now<R: Response>(self, response: &R) -> Result<Reply, CloseReason> {
+        self.frame(response).map(Reply::Now)
+    }
+
+    /// Responds when the future completes.
+    pub(crate) fn later<R, F>(self, response: F) -> Reply
+    where
+        R: Response + Send,
+        F: Future<Output = R> + Send + 'static,
+    {
+        Reply::Later(Box::pin(async move { self.frame(&response.await) }))
+    }
+}

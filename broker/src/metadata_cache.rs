@@ -1,0 +1,45 @@
+//! The broker's copy of the cluster metadata. Readers never block.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use minikafka_metadata::Image;
+
+#[derive(Debug)]
+pub(crate) struct MetadataCache {
+    latest: ArcSwap<Image>,
+    for_clients: ArcSwap<Image>,
+}
+
+impl MetadataCache {
+    pub(crate) fn new(image: Image) -> MetadataCache {
+        let image = Arc::new(image);
+        MetadataCache { latest: ArcSwap::from(Arc::clone(&image)), for_clients: ArcSwap::from(image) }
+    }
+
+    /// Returns the latest image.
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.latest.load_full()
+    }
+
+    /// Borrows the latest image. Cheaper than [`MetadataCache::image`] for a short read.
+    pub(crate) fn load(&self) -> arc_swap::Guard<Arc<Image>> {
+        self.latest.load()
+    }
+
+    /// Returns the image for Metadata responses. It names this broker as a leader only once the local replica
+    /// has become the leader.
+    pub(crate) fn client_image(&self) -> Arc<Image> {
+        self.for_clients.load_full()
+    }
+
+    /// Replaces the latest image, without changing Metadata responses yet.
+    pub(crate) fn update(&self, image: &Image) {
+        self.latest.store(Arc::new(image.clone()));
+    }
+
+    /// Makes Metadata responses use the latest image.
+    pub(crate) fn publish_to_clients(&self) {
+        self.for_clients.store(self.image());
+    }
+}

@@ -1,0 +1,60 @@
+//! Publishes new metadata and hands it to the log manager.
+
+use std::sync::Arc;
+
+use minikafka_log_manager::{MetadataWentBack, RegisteredImage};
+use minikafka_metadata::{ConfigResource, Delta, Image};
+use minikafka_model::Mono;
+use minikafka_model::config::Dynamic;
+
+use crate::metadata_cache::MetadataCache;
+use crate::partition::Logs;
+use crate::replica_manager::ReplicaManager;
+use crate::settings::BrokerSettings;
+
+#[derive(Debug)]
+pub(crate) struct MetadataPublisher {
+    pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) logs: Arc<Logs>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+}
+
+impl MetadataPublisher {
+    /// Publishes metadata from before this broker's registration. The replicas do not act on it, because it
+    /// describes an earlier incarnation (KAFKA-10527).
+    pub(crate) fn publish_unregistered(&self, image: &Image) {
+        self.metadata.update(image);
+        self.metadata.publish_to_clients();
+    }
+
+    /// Applies metadata to the replicas. `delta` is `None` for the first image, which opens the logs.
+    pub(crate) fn apply(
+        &self,
+        image: RegisteredImage,
+        delta: Option<&Delta>,
+    ) -> Result<(), MetadataWentBack> {
+        self.metadata.update(&image);
+        let of = |resource| image.configs(resource).map(|values| &**values);
+        let dynamic = Dynamic {
+            broker: of(ConfigResource::Broker(self.settings.id)),
+            all: of(ConfigResource::ClusterDefault),
+        };
+        if delta.is_none() {
+            self.settings.config.overridden(dynamic).into_iter().for_each(|note| tracing::warn!("{note}"));
+        }
+        let broker_level = |resource: &ConfigResource| !matches!(resource, ConfigResource::Topic(_));
+        let changed =
+            delta.map_or(dynamic.broker.or(dynamic.all).is_some(), |it| it.configs.iter().any(broker_level));
+        if changed {
+            let threads = self.settings.config.int_now("num.replica.fetchers", dynamic);
+            self.replicas.fetcher_updates.put_threads(usize::try_from(threads).unwrap_or(1).max(1));
+        }
+        self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))
+    }
+
+    /// Records that all committed metadata was applied at `now`.
+    pub(crate) fn mark_current(&self, now: Mono) {
+        self.logs.metadata_is_current(now);
+    }
+}

@@ -1,0 +1,91 @@
+//! Performs the effects of replicas, in order and never under their locks.
+
+use std::sync::Arc;
+
+use minikafka_log_manager::Runtime;
+use minikafka_model::LeaderEpoch;
+use minikafka_replication::{Effect, Next, ProduceDone};
+use minikafka_storage::EpochCheckpoint;
+
+use super::replicas::ReplicaManager;
+use crate::event::BrokerEvent;
+use crate::partition::Partition;
+
+/// Threads that write the epoch checkpoints of one metadata change.
+const CHECKPOINT_THREADS: usize = 8;
+
+impl ReplicaManager {
+    /// Performs the effects of one replica. If batches were waiting for an epoch checkpoint, returns what the
+    /// fetcher does next.
+    pub(crate) fn perform(&self, hosted: &Arc<Partition>, effects: Vec<Effect>) -> Option<Next> {
+        let mut next = None;
+        for effect in effects {
+            if let Effect::WriteEpochs { leader_epoch, checkpoint } = effect {
+                next = Some(self.write_epochs(hosted, leader_epoch, &checkpoint));
+            } else {
+                self.perform_one(hosted, effect);
+            }
+        }
+        next
+    }
+
+    /// Performs the effects of many replicas, writing their epoch checkpoints in parallel.
+    pub(super) fn perform_all(&self, all: Vec<(Arc<Partition>, Vec<Effect>)>) {
+        let mut to_write = Vec::new();
+        for (hosted, effects) in all {
+            for effect in effects {
+                if let Effect::WriteEpochs { leader_epoch, checkpoint } = effect {
+                    to_write.push((Arc::clone(&hosted), leader_epoch, checkpoint));
+                } else {
+                    self.perform_one(&hosted, effect);
+                }
+            }
+        }
+        self.parallel(&to_write, CHECKPOINT_THREADS, |(hosted, epoch, file)| {
+            self.write_epochs(hosted, *epoch, file)
+        });
+    }
+
+    fn write_epochs(
+        &self,
+        hosted: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        checkpoint: &EpochCheckpoint,
+    ) -> Next {
+        let (next, effects) = self.logs.write_epochs(self, hosted, epoch, checkpoint);
+        // The held batches may start a further epoch, whose checkpoint then decides.
+        self.perform(hosted, effects).unwrap_or(next)
+    }
+
+    fn perform_one(&self, hosted: &Partition, effect: Effect) {
+        match effect {
+            Effect::Produced { ticket, done } => {
+                if let ProduceDone::TimedOut(_) = done {
+                    self.diagnostics.metrics.produce_expires.one();
+                }
+                if self.diagnostics.tracer.any() {
+                    self.diagnostics.tracer.record_response(hosted, ticket, done.code());
+                }
+                self.purgatory.written(ticket, done);
+            }
+            Effect::WakeFetch { ticket } => self.purgatory.wake_fetch(ticket),
+            Effect::WakeStream { stream } => self.purgatory.wake_stream(stream, hosted.at),
+            Effect::ProposeIsr(proposal) => self.isr_queue.put(hosted.at, proposal),
+            Effect::WithdrawIsr => self.isr_queue.withdraw(hosted.at),
+            Effect::AskChanged => self.fetcher_updates.put(hosted.at),
+            Effect::Emit(event) => {
+                self.diagnostics.metrics.count_replica_event(&event);
+                let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+                let silent = if event.is_about_isr() { self.diagnostics.silent_controllers() } else { None };
+                self.diagnostics.emit(BrokerEvent::Replica { topic, partition, event, silent });
+            }
+            Effect::SaveEpochs(_)
+            | Effect::SyncDue(_)
+            | Effect::RemoveFiles(_)
+            | Effect::LogFailed { .. } => {
+                self.logs.schedule(self, hosted.at, &hosted.settings(), effect);
+            }
+            Effect::WriteEpochs { .. } => unreachable!("written by the callers"),
+        }
+    }
+}

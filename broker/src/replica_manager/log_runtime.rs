@@ -1,0 +1,107 @@
+//! Gives the log manager the broker's locks, clocks and threads.
+
+use std::sync::Arc;
+
+use minikafka_log_manager::{LogEvent, NewReplica, Runtime, TopicSettings};
+use minikafka_model::{Now, TopicPartition};
+use minikafka_replication::{Effect, IsrProposal, Replica};
+use minikafka_storage::Reach;
+
+use super::replicas::ReplicaManager;
+use crate::event::NodeEvent;
+use crate::partition::Partition;
+
+impl Runtime for ReplicaManager {
+    type Handle = Arc<Partition>;
+
+    fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    fn random(&self) -> u128 {
+        rand::random()
+    }
+
+    fn add(&self, replicas: Vec<NewReplica>) -> Vec<Self::Handle> {
+        let partitions = replicas.into_iter().map(|NewReplica { topic, replica, settings }| {
+            let traffic = self.diagnostics.metrics.topic(&topic);
+            Arc::new(Partition::new(topic, replica, settings, traffic))
+        });
+        let partitions: Vec<_> = partitions.collect();
+        self.partitions.add(partitions.iter().cloned());
+        partitions
+    }
+
+    fn remove(&self, partitions: &[TopicPartition]) {
+        self.partitions.remove(partitions);
+    }
+
+    fn configure(&self, hosted: &Self::Handle, settings: Arc<TopicSettings>) {
+        hosted.set_settings(settings);
+    }
+
+    fn lock<T>(
+        &self,
+        hosted: &Self::Handle,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> (T, Vec<Effect>) {
+        self.input(hosted, input)
+    }
+
+    fn perform(&self, effects: Vec<(Self::Handle, Vec<Effect>)>) {
+        self.perform_all(effects);
+    }
+
+    fn leaders_ready(&self) {
+        self.metadata.publish_to_clients();
+    }
+
+    fn resign(&self, at: TopicPartition, resignation: IsrProposal) {
+        self.isr_queue.put_if_absent(at, resignation);
+    }
+
+    fn wake(&self) {
+        self.maintenance_due.notify_one();
+    }
+
+    fn emit(&self, event: LogEvent) {
+        self.diagnostics.metrics.count_log_event(&event);
+        match event {
+            // Routine, and frequent enough to push everything else out of the event ring.
+            LogEvent::SegmentDeleted { .. } => tracing::info!("{event}"),
+            event => self.diagnostics.emit(event),
+        }
+    }
+
+    fn directory_failed(&self, reason: &str) {
+        self.diagnostics.emit(NodeEvent::LogDirectoryOffline { reason: reason.to_owned() });
+        for hosted in self.partitions.all() {
+            let reason = format!("its log directory failed: {reason}");
+            self.with_replica(&hosted, |replica, out| replica.fail(reason, Reach::Replica, out));
+        }
+        self.directory_failed.notify_one();
+    }
+
+    fn parallel<T: Sync, U: Send>(
+        &self,
+        items: &[T],
+        threads: usize,
+        work: impl Fn(&T) -> U + Sync,
+    ) -> Vec<U> {
+        let run = |chunk: &[T]| chunk.iter().map(&work).collect::<Vec<U>>();
+        if items.len() <= 1 || threads <= 1 {
+            return run(items);
+        }
+        std::thread::scope(|scope| {
+            let spawn =
+                |chunk| std::thread::Builder::new().spawn_scoped(scope, move || run(chunk)).or(Err(chunk));
+            let workers: Vec<_> = items.chunks(items.len().div_ceil(threads)).map(spawn).collect();
+            let results = workers.into_iter().flat_map(|worker| match worker {
+                Ok(worker) => worker.join().expect("a log worker thread panicked"),
+                // The system has no thread to spare.
+                Err(chunk) => run(chunk),
+            });
+            results.collect()
+        })
+    }
+}

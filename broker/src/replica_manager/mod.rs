@@ -1,0 +1,19 @@
+//! Runs the replicas of this broker: appends, reads, delayed requests and timers.
+//!
+//! The replication rules (high watermark, ISR, truncation) are in `minikafka_replication`. This module
+//! supplies the locks and the clock, and performs the effects that the state machines return.
+
+mod append;
+mod effects;
+mod fetcher_updates;
+mod isr_queue;
+mod log_runtime;
+mod purgatory;
+mod read;
+mod replicas;
+mod timers;
+
+pub(crate) use append::{WriteOutcome, WriteStart};
+pub(crate) use purgatory::{Purgatory, StreamWakes};
+pub(crate) use read::{ReadRequest, ReadResult};
+pub(crate) use replicas::ReplicaManager;

@@ -1,0 +1,136 @@
+//! Reads records below the high watermark for consumers, and waits for new ones.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
+use minikafka_replication::{Bounds, ConsumerAnswer, ConsumerAsk, Divergence, NotServed};
+use minikafka_storage::LogError;
+use tokio::sync::Notify;
+
+use super::replicas::ReplicaManager;
+use crate::error_code::HasErrorCode;
+use crate::partition::Partition;
+
+/// One partition of a consumer's fetch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadRequest {
+    pub(crate) at: TopicPartition,
+    pub(crate) params: ConsumerAsk,
+}
+
+/// The result of reading one partition.
+#[derive(Debug)]
+pub(crate) enum ReadResult {
+    /// Zero or more batches.
+    Records { records: Vec<Bytes>, bounds: Bounds },
+    /// The consumer has read records that this log does not contain.
+    Diverging(Divergence, Bounds),
+    /// The offset is outside the log.
+    OutOfRange,
+    /// The replica cannot serve the request.
+    Refused(NotServed),
+    /// This broker hosts no replica of the partition.
+    NotHosted,
+}
+
+impl ReplicaManager {
+    /// Reads without waiting. The read is planned under the replica's lock and runs outside it.
+    pub(crate) fn read(&self, request: &ReadRequest) -> ReadResult {
+        let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
+        let result = hosted.lock().replica.consumer_fetch(&request.params);
+        let result = self.execute_read(&hosted, result);
+        hosted.traffic.reads.one();
+        match &result {
+            ReadResult::Records { records, .. } => {
+                hosted.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum());
+            }
+            ReadResult::Diverging(..) => {}
+            ReadResult::OutOfRange | ReadResult::Refused(_) | ReadResult::NotHosted => {
+                hosted.traffic.failed_reads.one();
+            }
+        }
+        result
+    }
+
+    fn execute_read(&self, hosted: &Arc<Partition>, result: ConsumerAnswer) -> ReadResult {
+        match result {
+            ConsumerAnswer::Read { plan, bounds } => match plan.run() {
+                Ok(read) => ReadResult::Records { records: read.batches, bounds },
+                Err(error) => {
+                    self.read_failed(hosted, &error);
+                    ReadResult::Refused(NotServed::Offline)
+                }
+            },
+            ConsumerAnswer::Empty { bounds } => ReadResult::Records { records: Vec::new(), bounds },
+            ConsumerAnswer::Diverging(divergence, bounds) => ReadResult::Diverging(divergence, bounds),
+            ConsumerAnswer::OutOfRange(_) => ReadResult::OutOfRange,
+            ConsumerAnswer::Refused(refused) => ReadResult::Refused(refused),
+        }
+    }
+
+    /// Reports a failed read: damage starts a repair, and a disk error takes the directory offline.
+    pub(crate) fn read_failed(&self, hosted: &Arc<Partition>, error: &LogError) {
+        self.logs.replica_error(self, hosted, error);
+    }
+
+    /// Creates a watcher for partition changes. Dropping it unregisters it from the replicas.
+    pub(crate) fn watch_partitions(self: &Arc<Self>) -> PartitionWatcher {
+        let ticket = self.purgatory.ticket();
+        PartitionWatcher {
+            replicas: Arc::clone(self),
+            ticket,
+            changed: self.purgatory.fetch(ticket),
+            parked: Vec::new(),
+        }
+    }
+}
+
+/// Wakes a delayed Fetch or DeleteRecords request when one of its partitions changes.
+pub(crate) struct PartitionWatcher {
+    replicas: Arc<ReplicaManager>,
+    ticket: Ticket,
+    changed: Arc<Notify>,
+    parked: Vec<Arc<Partition>>,
+}
+
+impl PartitionWatcher {
+    /// Watches for the high watermark to pass `position` or for a role change. Returns false if the caller
+    /// should read again immediately.
+    pub(crate) fn park(&mut self, at: TopicPartition, position: Offset) -> bool {
+        let Some(hosted) = self.replicas.get(at) else { return false };
+        let parked = hosted.lock().replica.park(self.ticket, position);
+        self.parked.push(hosted);
+        parked
+    }
+
+    /// Waits for a change, then stops watching all partitions.
+    pub(crate) async fn changed(&mut self) {
+        self.changed.notified().await;
+        self.unwatch();
+    }
+
+    fn unwatch(&mut self) {
+        for hosted in self.parked.drain(..) {
+            hosted.lock().replica.forget(self.ticket);
+        }
+    }
+}
+
+impl Drop for PartitionWatcher {
+    fn drop(&mut self) {
+        self.unwatch();
+        self.replicas.purgatory.forget_fetch(self.ticket);
+    }
+}
+
+impl HasErrorCode for ReadResult {
+    fn code(&self) -> ErrorCode {
+        match self {
+            ReadResult::Records { .. } | ReadResult::Diverging(..) => ErrorCode::None,
+            ReadResult::OutOfRange => ErrorCode::OffsetOutOfRange,
+            ReadResult::Refused(refused) => HasErrorCode::code(refused),
+            ReadResult::NotHosted => ErrorCode::NotLeaderOrFollower,
+        }
+    }
+}

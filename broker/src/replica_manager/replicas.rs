@@ -1,0 +1,147 @@
+//! Passes inputs and timer ticks to the replica state machines.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use minikafka_model::{Mono, TopicPartition};
+use minikafka_node::{Clock, Faults, Shutdown};
+use minikafka_replication::{Effect, Replica};
+use tokio::sync::Notify;
+use tokio::time::sleep_until;
+
+use super::fetcher_updates::FetcherUpdates;
+use super::isr_queue::IsrQueue;
+use super::purgatory::Purgatory;
+use super::timers::Timers;
+use crate::diagnostics::Diagnostics;
+use crate::metadata_cache::MetadataCache;
+use crate::partition::{Logs, Partition, Partitions};
+
+/// Drives the replicas of this broker.
+#[derive(Debug)]
+pub(crate) struct ReplicaManager {
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) purgatory: Arc<Purgatory>,
+    pub(crate) isr_queue: IsrQueue,
+    pub(crate) fetcher_updates: FetcherUpdates,
+    pub(super) clock: Clock,
+    pub(super) logs: Arc<Logs>,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) diagnostics: Arc<Diagnostics>,
+    pub(super) faults: Arc<Faults>,
+    pub(super) maintenance_due: Notify,
+    pub(super) directory_failed: Notify,
+    timers: Timers,
+}
+
+impl ReplicaManager {
+    /// Creates a manager without replicas. The log manager adds them as metadata arrives.
+    pub(crate) fn new(
+        clock: Clock,
+        logs: Arc<Logs>,
+        metadata: Arc<MetadataCache>,
+        diagnostics: Arc<Diagnostics>,
+        faults: Arc<Faults>,
+    ) -> ReplicaManager {
+        ReplicaManager {
+            partitions: Arc::default(),
+            purgatory: Arc::default(),
+            isr_queue: IsrQueue::default(),
+            fetcher_updates: FetcherUpdates::default(),
+            clock,
+            logs,
+            metadata,
+            diagnostics,
+            faults,
+            maintenance_due: Notify::new(),
+            directory_failed: Notify::new(),
+            timers: Timers::default(),
+        }
+    }
+
+    /// Returns the partition if this broker hosts a replica of it.
+    pub(crate) fn get(&self, at: TopicPartition) -> Option<Arc<Partition>> {
+        self.partitions.get(at)
+    }
+
+    /// Completes when the log manager has new background work.
+    pub(crate) async fn wait_for_maintenance(&self) {
+        self.maintenance_due.notified().await;
+    }
+
+    /// Completes when the log directory has failed.
+    pub(crate) async fn wait_for_directory_failure(&self) {
+        self.directory_failed.notified().await;
+    }
+
+    /// Applies an input to a replica, then performs its effects after releasing the lock.
+    pub(crate) fn with_replica<T>(
+        &self,
+        hosted: &Arc<Partition>,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> T {
+        let (result, effects) = self.input(hosted, input);
+        self.perform(hosted, effects);
+        result
+    }
+
+    /// Applies an input to a replica. The caller must perform the returned effects.
+    pub(crate) fn input<T>(
+        &self,
+        hosted: &Arc<Partition>,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> (T, Vec<Effect>) {
+        let mut effects = Vec::new();
+        let mut core = hosted.lock();
+        let locked = Instant::now();
+        let result = input(&mut core.replica, &mut effects);
+        let wake = core.replica.next_wake();
+        // An early tick is harmless, and moving the timer on each write would cost more than the write.
+        let rearm = match (core.armed, wake) {
+            (Some(armed), Some(wake)) => wake < armed,
+            (None, Some(_)) => true,
+            (_, None) => false,
+        };
+        if rearm {
+            self.timers.arm(hosted.at, core.armed, wake);
+            core.armed = wake;
+        }
+        let next_segment =
+            core.replica.writable_log().is_some_and(minikafka_storage::Log::needs_next_segment);
+        let watched =
+            self.diagnostics.tracer.any().then(|| core.replica.bounds().map(|bounds| bounds.high_watermark));
+        drop(core);
+        self.diagnostics.metrics.lock_hold.took(locked.elapsed());
+        if next_segment {
+            self.logs.prepare_next_segment(self, hosted.at);
+        }
+        if let Some(high_watermark) = watched {
+            self.diagnostics.tracer.record_high_watermark(hosted, high_watermark);
+        }
+        (result, effects)
+    }
+
+    /// Ticks the replicas until `stop`. Ticks expire waiting writes and shrink the ISR.
+    pub(crate) async fn run_timers(&self, stop: &Shutdown) {
+        const IDLE: Duration = Duration::from_secs(3600);
+        loop {
+            let next = self.tick_due().map(|at| self.clock.instant(at));
+            tokio::select! {
+                () = sleep_until(next.unwrap_or_else(|| tokio::time::Instant::now() + IDLE)) => {}
+                () = self.timers.earlier() => {}
+                () = stop.wait() => return,
+            }
+        }
+    }
+
+    /// Ticks the replicas whose timers have expired, and returns the next deadline.
+    fn tick_due(&self) -> Option<Mono> {
+        let now = self.clock.mono();
+        for at in self.timers.take_due(now) {
+            let Some(hosted) = self.partitions.get(at) else { continue };
+            hosted.lock().armed = None;
+            self.with_replica(&hosted, |replica, out| replica.tick(now, out));
+        }
+        self.timers.next()
+    }
+}

@@ -1,0 +1,129 @@
+//! The `Replica` gRPC service. It checks the follower's handshake and spawns one task per stream.
+
+use std::sync::Arc;
+
+use minikafka_model::LeaderEpoch;
+use minikafka_proto::replica::replica_server::Replica;
+use minikafka_proto::replica::{
+    FetchRequest, FetchResponse, Hello, ReplicaOffsetsRequest, ReplicaOffsetsResponse,
+};
+use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
+use minikafka_replication::NotServed;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::stream;
+use crate::error_code::HasErrorCode;
+use crate::event::NodeEvent;
+use crate::grpc_limits::PEER_TIMEOUT;
+use crate::metadata_cache::MetadataCache;
+
+/// Capacity of a stream's outgoing queue.
+const RESPONSE_QUEUE: usize = 8;
+/// Serves followers.
+#[derive(Debug, Clone)]
+pub(crate) struct ReplicaService {
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) leader: Arc<stream::LeaderContext>,
+}
+
+impl ReplicaService {
+    /// Checks that the caller has this cluster's id, the same protocol level and a current broker epoch.
+    fn check_peer(&self, hello: &Hello) -> Result<PeerBroker, String> {
+        let peer = PeerBroker::try_from(hello).map_err(|error: Malformed| error.to_string())?;
+        let image = self.metadata.load();
+        if peer.cluster != *image.cluster() {
+            return Err(format!(
+                "broker {} belongs to cluster {}, broker {} to cluster {}",
+                peer.broker,
+                peer.cluster,
+                self.leader.id,
+                image.cluster()
+            ));
+        }
+        if peer.protocol_level != PROTOCOL_LEVEL {
+            return Err(format!(
+                "broker {} uses protocol level {}, broker {} level {PROTOCOL_LEVEL}",
+                peer.broker, peer.protocol_level, self.leader.id
+            ));
+        }
+        match image.broker(peer.broker) {
+            // Only an older epoch is stale. A newer one may not have reached this broker's metadata yet.
+            Some(known) if peer.broker_epoch < known.epoch => Err(format!(
+                "broker {} sent stale broker epoch {}, but is registered with epoch {}",
+                peer.broker, peer.broker_epoch, known.epoch
+            )),
+            Some(_) | None => Ok(peer),
+        }
+    }
+
+    fn refuse(&self, broker: i32, reason: String) -> Status {
+        self.leader
+            .diagnostics
+            .emit(NodeEvent::StreamRefused { peer: format!("broker {broker}"), reason: reason.clone() });
+        Status::failed_precondition(reason)
+    }
+}
+
+#[tonic::async_trait]
+impl Replica for ReplicaService {
+    type FetchStream = ReceiverStream<Result<FetchResponse, Status>>;
+
+    async fn fetch(
+        &self,
+        request: Request<Streaming<FetchRequest>>,
+    ) -> Result<Response<Self::FetchStream>, Status> {
+        let mut requests = request.into_inner();
+        let first = tokio::time::timeout(PEER_TIMEOUT, requests.message())
+            .await
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the first message"))??;
+        let first = first.ok_or_else(|| Status::invalid_argument("the stream has no messages"))?;
+        let hello =
+            first.hello.as_ref().ok_or_else(|| Status::invalid_argument("the first message has no hello"))?;
+        let peer = self.check_peer(hello).map_err(|reason| self.refuse(hello.broker_id, reason))?;
+        let (responses, receiver) = mpsc::channel(RESPONSE_QUEUE);
+        let stream = stream::FollowerStream::open(Arc::clone(&self.leader), &peer, responses);
+        tokio::spawn(stream.serve(first, requests));
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn list_offsets(
+        &self,
+        request: Request<ReplicaOffsetsRequest>,
+    ) -> Result<Response<ReplicaOffsetsResponse>, Status> {
+        let request = request.into_inner();
+        let caller = request.caller.as_ref().ok_or_else(|| Status::invalid_argument("caller is missing"))?;
+        self.check_peer(caller).map_err(|reason| self.refuse(caller.broker_id, reason))?;
+        Ok(Response::new(self.bounds(&request)))
+    }
+}
+
+impl ReplicaService {
+    fn bounds(&self, request: &ReplicaOffsetsRequest) -> ReplicaOffsetsResponse {
+        let epoch = LeaderEpoch(request.current_leader_epoch);
+        let key = minikafka_proto::replica::PartitionKey {
+            topic_id: request.topic_id.clone(),
+            partition: request.partition,
+        };
+        let bounds = match minikafka_model::TopicPartition::try_from(&key) {
+            Ok(at) => match self.leader.replicas.get(at) {
+                Some(hosted) => hosted.lock().replica.bounds_for_follower(epoch),
+                None => Err(NotServed::NotLeader),
+            },
+            Err(_) => Err(NotServed::NotLeader),
+        };
+        match bounds {
+            Ok(bounds) => ReplicaOffsetsResponse {
+                error_code: 0,
+                log_start_offset: bounds.log_start.0,
+                log_end_offset: bounds.log_end.0,
+                leader_epoch: epoch.0,
+            },
+            Err(refused) => ReplicaOffsetsResponse {
+                error_code: i32::from(HasErrorCode::code(&refused).code()),
+                ..ReplicaOffsetsResponse::default()
+            },
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Starts and stops a broker.
+//!
+//! Start order: log directory, ports, network threads, controller link, HTTP, log maintenance. The listeners
+//! open once the metadata has caught up, and then the broker asks to be unfenced.
+//!
+//! Stop order: controlled shutdown, network threads, fetchers, controller link, log maintenance, logs and the
+//! clean-shutdown marker, HTTP.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use minikafka_node::{
+    Clock, DirLock, Faults, HttpThread, PanicScope, ReadyFile, Shutdown, Surface, block_on_thread, platform,
+};
+use minikafka_replication::ShutDown;
+use tokio::sync::watch;
+
+use super::components::Components;
+use super::error::StartError;
+use super::network::{NetworkThread, start_network};
+use super::registration::registration;
+use crate::controller_link::{ControllerLink, Forwarder, LifecycleEnd, LinkParts, ProducerIds};
+use crate::diagnostics::Diagnostics;
+use crate::event::{NodeEvent, reason_of};
+use crate::fetcher::ReplicaFetcherManager;
+use crate::http::BrokerHttp;
+use crate::log_maintenance::LogMaintenance;
+use crate::replica_manager::ReplicaManager;
+use crate::settings::BrokerSettings;
+use crate::status::{BrokerEpochCell, ListenerState};
+
+/// Extra time beyond the controlled shutdown timeout, after which the broker stops regardless.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+
+/// Why a broker stopped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BrokerEnd {
+    /// A shutdown was requested.
+    Stopped,
+    /// The log directory failed, registration timed out, or the metadata could not be applied.
+    Failed(String),
+}
+
+/// The addresses that a broker is bound to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerAddresses {
+    /// The Kafka listeners, by name.
+    pub listeners: BTreeMap<String, SocketAddr>,
+    /// The HTTP address, if the broker runs its own HTTP server.
+    pub http: Option<SocketAddr>,
+}
+
+/// A running broker. One process may run several.
+#[derive(Debug)]
+pub struct Broker {
+    addresses: BrokerAddresses,
+    settings: Arc<BrokerSettings>,
+    replicas: Arc<ReplicaManager>,
+    diagnostics: Arc<Diagnostics>,
+    maintenance: LogMaintenance,
+    http_handler: Arc<BrokerHttp>,
+    fetchers: Arc<ReplicaFetcherManager>,
+    epoch: Arc<BrokerEpochCell>,
+    link: ControllerLink,
+    network: JoinHandle<()>,
+    listener_state: watch::Receiver<ListenerState>,
+    maintenance_thread: JoinHandle<()>,
+    http: Option<HttpThread>,
+    _dir_lock: Option<DirLock>,
+    /// Stops the network threads. `stop_background` stops log maintenance and HTTP.
+    stop_network: Shutdown,
+    stop_background: Shutdown,
+    stopping: Shutdown,
+    panics: PanicScope,
+}
+
+impl Broker {
+    /// Starts a broker and returns once its ports are bound. Use [`Broker::wait_ready`] to wait until it
+    /// serves requests.
+    ///
+    /// # Errors
+    /// Fails if the log directory, a port, the ready file or a thread is unavailable.
+    pub fn start(settings: BrokerSettings) -> Result<Broker, StartError> {
+        platform::raise_open_file_limit();
+        let panics = PanicScope::current_or_new();
+        let _entered = panics.enter();
+        let clock = Clock::new();
+        let settings = Arc::new(settings);
+        let (logs, dir_lock) = crate::log_dir::open(&settings, clock.mono())?;
+        let components = Components::new(Arc::clone(&settings), clock, Arc::new(logs));
+
+        let (forwarder, forwards) = Forwarder::pair(settings.request_timeout);
+        let producer_ids = Arc::new(ProducerIds::default());
+        let (stop_network, stop_background, stopping) = (Shutdown::new(), Shutdown::new(), Shutdown::new());
+        let dispatch = Arc::new(components.kafka_apis(forwarder, Arc::clone(&producer_ids)));
+        let (caught_up, metadata_ready) = watch::channel(false);
+        let NetworkThread { thread: network, listeners, listener_state } =
+            start_network(&components, dispatch, metadata_ready, &stop_network)?;
+        let link = ControllerLink::start(LinkParts {
+            controllers: components.controllers(),
+            publisher: Arc::new(components.metadata_publisher()),
+            registration: registration(&settings, components.logs.identity(), &listeners),
+            settings: Arc::clone(&components.settings),
+            replicas: Arc::clone(&components.replicas),
+            diagnostics: Arc::clone(&components.diagnostics),
+            epoch: Arc::clone(&components.epoch),
+            fetchers: Arc::clone(&components.fetchers),
+            clock,
+            producer_ids,
+            forwards,
+            caught_up,
+            listener_state: listener_state.clone(),
+        })?;
+        let http_handler = Arc::new(components.http_handler(link.unfenced.clone(), stopping.clone()));
+        let http = start_http(&settings, Arc::clone(&http_handler), &stop_background)?;
+        let maintenance = components.log_maintenance();
+        let task = maintenance.clone().run(stop_background.clone());
+        let maintenance_thread = block_on_thread("log-maintenance", move || task)?;
+
+        let addresses = BrokerAddresses { listeners, http: http.as_ref().map(|it| it.address) };
+        write_ready_file(&settings, &addresses)?;
+        let Components { replicas, diagnostics, fetchers, epoch, .. } = components;
+        Ok(Broker {
+            addresses,
+            settings,
+            replicas,
+            diagnostics,
+            maintenance,
+            http_handler,
+            fetchers,
+            epoch,
+            link,
+            network,
+            listener_state,
+            maintenance_thread,
+            http,
+            _dir_lock: dir_lock,
+            stop_network,
+            stop_background,
+            stopping,
+            panics,
+        })
+    }
+
+    /// Returns the bound addresses.
+    pub fn addresses(&self) -> &BrokerAddresses {
+        &self.addresses
+    }
+
+    /// Returns the HTTP handler, for a process that serves several roles from one HTTP server.
+    pub fn surface(&self) -> Arc<dyn Surface> {
+        Arc::clone(&self.http_handler) as Arc<dyn Surface>
+    }
+
+    /// Returns the fault injection table.
+    pub fn faults(&self) -> Arc<Faults> {
+        Arc::clone(&self.settings.fault_table)
+    }
+
+    /// Waits until the controller has unfenced this broker.
+    ///
+    /// # Errors
+    /// Returns the reason if the broker fails first.
+    pub async fn wait_ready(&self) -> Result<(), String> {
+        let mut unfenced = self.link.unfenced.clone();
+        tokio::select! {
+            biased;
+            why = self.failed() => Err(why),
+            ready = unfenced.wait_for(|unfenced| *unfenced) => match ready {
+                Ok(_) => Ok(()),
+                Err(_) => Err("the controller link has stopped".to_owned()),
+            },
+        }
+    }
+
+    /// Waits for a fatal error and returns it. After a panic the broker has already stopped serving.
+    pub async fn failed(&self) -> String {
+        let mut end = self.link.end.clone();
+        let mut broken = self.link.broken.clone();
+        let mut listeners = self.listener_state.clone();
+        tokio::select! {
+            biased;
+            panic = self.panics.wait() => panic,
+            () = self.replicas.wait_for_directory_failure() => {
+                "the log directory is offline and the broker has no other".to_owned()
+            }
+            Ok(why) = broken.wait_for(Option::is_some) => {
+                format!("cannot load the cluster metadata: {}", why.as_deref().unwrap_or_default())
+            }
+            Ok(failed) = listeners.wait_for(|it| matches!(it, ListenerState::Failed(_))) => match &*failed {
+                ListenerState::Failed(why) => why.clone(),
+                ListenerState::Closed | ListenerState::Open => String::new(),
+            },
+            Ok(end) = end.wait_for(|end| matches!(end, Some(LifecycleEnd::GiveUp(_)))) => match *end {
+                Some(LifecycleEnd::GiveUp(last)) => format!(
+                    "no controller accepted the registration within {:?} \
+                     (initial.broker.registration.timeout.ms); last error: {}",
+                    self.settings.registration_timeout,
+                    reason_of(last)
+                ),
+                Some(LifecycleEnd::ShutDown(_)) | None => String::new(),
+            },
+        }
+    }
+
+    /// Hands over leadership and ISR membership, subject to a timeout. The broker keeps serving requests.
+    pub async fn controlled_shutdown(&self) {
+        self.stopping.request();
+        if !self.settings.controlled_shutdown {
+            return;
+        }
+        tracing::info!("Starting controlled shutdown");
+        self.link.shut_down();
+        let mut end = self.link.end.clone();
+        let max = self.settings.shutdown_timeout + SHUTDOWN_GRACE;
+        let ended = tokio::time::timeout(max, end.wait_for(Option::is_some)).await;
+        let reason = match ended.ok().and_then(Result::ok).and_then(|end| *end) {
+            Some(LifecycleEnd::ShutDown(ShutDown::Granted)) => {
+                "Controlled shutdown request returned successfully"
+            }
+            Some(LifecycleEnd::ShutDown(ShutDown::NotRegistered)) => "the broker was not registered",
+            Some(LifecycleEnd::ShutDown(ShutDown::NoController)) => {
+                "no controller responded; stopping without handing over leadership"
+            }
+            Some(LifecycleEnd::ShutDown(ShutDown::TimedOut)) | Some(LifecycleEnd::GiveUp(_)) | None => {
+                "timed out; stopping without handing over leadership"
+            }
+        };
+        self.diagnostics.emit(NodeEvent::Shutdown { reason: reason.to_owned() });
+    }
+
+    /// Stops the broker. Blocks until every thread has exited and the logs are closed.
+    pub fn stop(self) {
+        let Broker {
+            fetchers,
+            epoch,
+            link,
+            network,
+            maintenance_thread,
+            http,
+            stop_network,
+            stop_background,
+            ..
+        } = self;
+        stop_network.request();
+        join("network", network);
+        fetchers.stop();
+        link.stop();
+        stop_background.request();
+        join("log-maintenance", maintenance_thread);
+        // After a panic the state in memory is not trusted: the next start recovers as after a crash.
+        if self.panics.message().is_none() {
+            self.maintenance.close_logs(epoch.get());
+        }
+        if let Some(http) = http {
+            http.join();
+        }
+        tracing::info!("[BrokerServer id={}] shut down completed", self.settings.id);
+    }
+}
+
+fn join(name: &str, thread: JoinHandle<()>) {
+    if thread.join().is_err() {
+        tracing::error!("the thread {name} has panicked");
+    }
+}
+
+fn start_http(
+    settings: &BrokerSettings,
+    handler: Arc<BrokerHttp>,
+    stop: &Shutdown,
+) -> Result<Option<HttpThread>, StartError> {
+    let Some(address) = &settings.http else { return Ok(None) };
+    let faults = settings.faults.then(|| Arc::clone(&settings.fault_table));
+    Ok(Some(HttpThread::start(address, handler, faults, stop.clone())?))
+}
+
+fn write_ready_file(settings: &BrokerSettings, addresses: &BrokerAddresses) -> Result<(), StartError> {
+    let Some(path) = &settings.ready_file else { return Ok(()) };
+    let listeners = addresses.listeners.iter().map(|(name, at)| (name.clone(), at.to_string())).collect();
+    let file = ReadyFile {
+        role: "broker".to_owned(),
+        id: settings.id.0,
+        pid: std::process::id(),
+        listeners,
+        http: addresses.http.map(|at| at.to_string()),
+    };
+    Ok(file.write(path)?)
+}

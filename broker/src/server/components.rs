@@ -1,0 +1,198 @@
+//! Creates the broker's components and gives each handler and task the ones that it uses.
+
+use std::sync::Arc;
+
+use minikafka_metadata::Image;
+use minikafka_model::BrokerId;
+use minikafka_node::{Clock, Faults, Shutdown};
+use tokio::sync::watch;
+
+use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
+use crate::diagnostics::Diagnostics;
+use crate::explain::Explainer;
+use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
+use crate::http::{BrokerHttp, Gauges, StateReader};
+use crate::kafka::{FetchHandler, FetchSessions, KafkaApis, ProduceHandler};
+use crate::log_maintenance::LogMaintenance;
+use crate::metadata_cache::MetadataCache;
+use crate::metadata_publisher::MetadataPublisher;
+use crate::partition::Logs;
+use crate::replica_manager::ReplicaManager;
+use crate::rpc::{LeaderContext, ReplicaService};
+use crate::settings::BrokerSettings;
+use crate::status::BrokerEpochCell;
+
+/// The shared components. This value exists only while the broker starts.
+pub(super) struct Components {
+    pub(super) id: BrokerId,
+    pub(super) settings: Arc<BrokerSettings>,
+    pub(super) clock: Clock,
+    pub(super) faults: Arc<Faults>,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) diagnostics: Arc<Diagnostics>,
+    pub(super) logs: Arc<Logs>,
+    pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) epoch: Arc<BrokerEpochCell>,
+    pub(super) fetchers: Arc<ReplicaFetcherManager>,
+    pub(super) sessions: Arc<FetchSessions>,
+}
+
+impl Components {
+    pub(super) fn new(settings: Arc<BrokerSettings>, clock: Clock, logs: Arc<Logs>) -> Components {
+        let (id, identity) = (settings.id, logs.identity());
+        let faults = Arc::clone(&settings.fault_table);
+        let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
+        let diagnostics = Arc::new(Diagnostics::new(id, clock, settings.event_order.clone()));
+        let replicas = Arc::new(ReplicaManager::new(
+            clock,
+            Arc::clone(&logs),
+            Arc::clone(&metadata),
+            Arc::clone(&diagnostics),
+            Arc::clone(&faults),
+        ));
+        let epoch = Arc::new(BrokerEpochCell::default());
+        let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::new(FetcherContext {
+            id,
+            cluster: identity.cluster.clone(),
+            directory: identity.directory,
+            clock,
+            epoch: Arc::clone(&epoch),
+            settings: Arc::clone(&settings),
+            metadata: Arc::clone(&metadata),
+            replicas: Arc::clone(&replicas),
+            diagnostics: Arc::clone(&diagnostics),
+            faults: Arc::clone(&faults),
+        })));
+        let sessions = Arc::new(FetchSessions::new(settings.fetch_session_slots));
+        Components {
+            id,
+            settings,
+            clock,
+            faults,
+            metadata,
+            diagnostics,
+            logs,
+            replicas,
+            epoch,
+            fetchers,
+            sessions,
+        }
+    }
+
+    pub(super) fn kafka_apis(&self, forwarder: Forwarder, producer_ids: Arc<ProducerIds>) -> KafkaApis {
+        let produce = Arc::new(ProduceHandler {
+            clock: self.clock,
+            metadata: Arc::clone(&self.metadata),
+            replicas: Arc::clone(&self.replicas),
+            diagnostics: Arc::clone(&self.diagnostics),
+        });
+        let fetch = Arc::new(FetchHandler {
+            clock: self.clock,
+            metadata: Arc::clone(&self.metadata),
+            replicas: Arc::clone(&self.replicas),
+            sessions: Arc::clone(&self.sessions),
+            diagnostics: Arc::clone(&self.diagnostics),
+            unsent: Arc::default(),
+            max_bytes: self.settings.fetch_max_bytes,
+        });
+        KafkaApis {
+            settings: Arc::clone(&self.settings),
+            metadata: Arc::clone(&self.metadata),
+            replicas: Arc::clone(&self.replicas),
+            logs: Arc::clone(&self.logs),
+            diagnostics: Arc::clone(&self.diagnostics),
+            produce,
+            fetch,
+            forwarder,
+            producer_ids,
+        }
+    }
+
+    pub(super) fn replica_service(&self) -> ReplicaService {
+        let leader = Arc::new(LeaderContext {
+            id: self.id,
+            clock: self.clock,
+            replicas: Arc::clone(&self.replicas),
+            diagnostics: Arc::clone(&self.diagnostics),
+            faults: Arc::clone(&self.faults),
+            max_outstanding: self.settings.replica_fetch_outstanding,
+        });
+        ReplicaService { metadata: Arc::clone(&self.metadata), leader }
+    }
+
+    pub(super) fn controllers(&self) -> Controllers {
+        let identity = self.logs.identity();
+        let voters =
+            self.settings.controllers.iter().map(|it| Voter { id: it.id, address: it.address.clone() });
+        Controllers::new(
+            voters.collect(),
+            &identity.cluster,
+            self.id,
+            identity.directory,
+            Arc::clone(&self.faults),
+        )
+    }
+
+    pub(super) fn metadata_publisher(&self) -> MetadataPublisher {
+        MetadataPublisher {
+            settings: Arc::clone(&self.settings),
+            metadata: Arc::clone(&self.metadata),
+            logs: Arc::clone(&self.logs),
+            replicas: Arc::clone(&self.replicas),
+        }
+    }
+
+    pub(super) fn log_maintenance(&self) -> LogMaintenance {
+        LogMaintenance {
+            clock: self.clock,
+            logs: Arc::clone(&self.logs),
+            replicas: Arc::clone(&self.replicas),
+        }
+    }
+
+    pub(super) fn explainer(&self) -> Explainer {
+        Explainer {
+            id: self.id,
+            settings: Arc::clone(&self.settings),
+            clock: self.clock,
+            metadata: Arc::clone(&self.metadata),
+            logs: Arc::clone(&self.logs),
+            diagnostics: Arc::clone(&self.diagnostics),
+            fetchers: Arc::clone(&self.fetchers),
+            partitions: Arc::clone(&self.replicas.partitions),
+        }
+    }
+
+    pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
+        let gauges = Gauges {
+            clock: self.clock,
+            metadata: Arc::clone(&self.metadata),
+            logs: Arc::clone(&self.logs),
+            diagnostics: Arc::clone(&self.diagnostics),
+            fetchers: Arc::clone(&self.fetchers),
+            sessions: Arc::clone(&self.sessions),
+            partitions: Arc::clone(&self.replicas.partitions),
+            purgatory: Arc::clone(&self.replicas.purgatory),
+        };
+        let state = StateReader {
+            id: self.id,
+            clock: self.clock,
+            metadata: Arc::clone(&self.metadata),
+            logs: Arc::clone(&self.logs),
+            fetchers: Arc::clone(&self.fetchers),
+            partitions: Arc::clone(&self.replicas.partitions),
+            purgatory: Arc::clone(&self.replicas.purgatory),
+        };
+        BrokerHttp {
+            settings: Arc::clone(&self.settings),
+            logs: Arc::clone(&self.logs),
+            diagnostics: Arc::clone(&self.diagnostics),
+            gauges,
+            state,
+            explainer: self.explainer(),
+            registered: Arc::clone(&self.epoch),
+            unfenced,
+            stopping,
+        }
+    }
+}

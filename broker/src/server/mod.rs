@@ -1,0 +1,10 @@
+//! Assembles, starts and stops a broker.
+
+mod broker;
+mod components;
+mod error;
+mod network;
+mod registration;
+
+pub use broker::{Broker, BrokerAddresses, BrokerEnd};
+pub use error::StartError;

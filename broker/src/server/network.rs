@@ -1,0 +1,81 @@
+//! The network threads, which serve Kafka and gRPC connections and run the replica timers.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use minikafka_node::{Shutdown, block_on_threads};
+use tokio::sync::watch;
+
+use super::components::Components;
+use super::error::StartError;
+use crate::explain::Explainer;
+use crate::kafka::{Acceptor, BoundListener, KafkaApis, accept_all};
+use crate::rpc::{CONNECTIONS, ReplicaService, serve_grpc};
+use crate::status::ListenerState;
+
+/// The network thread, its bound addresses and the state of its listeners.
+pub(super) struct NetworkThread {
+    pub(super) thread: JoinHandle<()>,
+    pub(super) listeners: BTreeMap<String, SocketAddr>,
+    pub(super) listener_state: watch::Receiver<ListenerState>,
+}
+
+/// Binds the listeners and starts the network runtime, which has one thread on small machines.
+pub(super) fn start_network(
+    components: &Components,
+    dispatch: Arc<KafkaApis>,
+    metadata_ready: watch::Receiver<bool>,
+    stop: &Shutdown,
+) -> Result<NetworkThread, StartError> {
+    let settings = &components.settings;
+    let mut bound = Vec::new();
+    for listener in &settings.listeners {
+        bound.push(BoundListener::bind(listener)?);
+    }
+    let listeners = bound.iter().map(|it| (it.name.clone(), it.address)).collect();
+    let (sender, listener_state) = watch::channel(ListenerState::Closed);
+    let (service, explainer) = (components.replica_service(), components.explainer());
+    let open = open_listeners(bound, dispatch, service, explainer, metadata_ready, sender, stop.clone());
+    let (replicas, fetchers) = (Arc::clone(&components.replicas), Arc::clone(&components.fetchers));
+    let stop = stop.clone();
+    let thread = block_on_threads("network", settings.front_threads, move || async move {
+        tokio::spawn(fetchers.retry_unassigned());
+        tokio::spawn(open);
+        replicas.run_timers(&stop).await;
+    })?;
+    Ok(NetworkThread { thread, listeners, listener_state })
+}
+
+/// Opens the listeners once the metadata has caught up.
+async fn open_listeners(
+    bound: Vec<BoundListener>,
+    dispatch: Arc<KafkaApis>,
+    service: ReplicaService,
+    explainer: Explainer,
+    mut metadata_ready: watch::Receiver<bool>,
+    listener_state: watch::Sender<ListenerState>,
+    stop: Shutdown,
+) {
+    if metadata_ready.wait_for(|ready| *ready).await.is_err() {
+        // The controller link stopped first.
+        return;
+    }
+    let (grpc, connections) = tokio::sync::mpsc::channel(CONNECTIONS);
+    tokio::spawn(serve_grpc(service, explainer, connections, stop.clone()));
+    for listener in bound {
+        let inter_broker = listener.name == dispatch.settings.inter_broker_listener;
+        let acceptor = Arc::new(Acceptor::new(Arc::clone(&dispatch), inter_broker.then(|| grpc.clone())));
+        let (name, address) = (listener.name.clone(), listener.address);
+        match listener.open() {
+            Ok(listener) => drop(tokio::spawn(accept_all(listener, acceptor, stop.clone()))),
+            Err(error) => {
+                listener_state.send_replace(ListenerState::Failed(error.to_string()));
+                return;
+            }
+        }
+        tracing::info!("Awaiting socket connections on {address} ({name}).");
+    }
+    listener_state.send_replace(ListenerState::Open);
+}

@@ -1,0 +1,63 @@
+//! Builds the registration that the broker sends to the controller.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use minikafka_log_manager::DirectoryIdentity;
+use minikafka_model::{IncarnationId, Uuid};
+use minikafka_node::platform;
+use minikafka_proto::cluster::Listener;
+
+use crate::controller_link::Registration;
+use crate::settings::BrokerSettings;
+
+pub(super) fn registration(
+    settings: &BrokerSettings,
+    identity: &DirectoryIdentity,
+    bound: &BTreeMap<String, SocketAddr>,
+) -> Registration {
+    Registration {
+        incarnation: incarnation(),
+        listeners: advertised(settings, bound),
+        rack: settings.rack.clone(),
+        directory: identity.directory,
+        previous_epoch: identity.previous_epoch,
+    }
+}
+
+fn incarnation() -> IncarnationId {
+    let drawn = std::iter::repeat_with(|| Uuid::from_random(rand::random())).flatten().next();
+    IncarnationId(drawn.unwrap_or_default())
+}
+
+/// Returns the advertised address of each bound listener.
+fn advertised(settings: &BrokerSettings, bound: &BTreeMap<String, SocketAddr>) -> Vec<Listener> {
+    let one = |name: &String, at: &SocketAddr| {
+        let configured = settings.listeners.iter().find(|it| it.name == *name);
+        let (host, port) = match configured.and_then(|it| it.advertised.clone()) {
+            Some((host, port)) => (host, if port == 0 { at.port() } else { port }),
+            None => {
+                let host = configured
+                    .map(|it| it.bind.0.clone())
+                    .filter(|host| !host.is_empty() && !at.ip().is_unspecified());
+                (host.unwrap_or_else(advertised_host), at.port())
+            }
+        };
+        Listener {
+            name: name.clone(),
+            host,
+            port: u32::from(port),
+            security_protocol: "PLAINTEXT".to_owned(),
+        }
+    };
+    bound.iter().map(|(name, at)| one(name, at)).collect()
+}
+
+/// The host to advertise for a listener on all interfaces: the machine's name, as in Kafka.
+fn advertised_host() -> String {
+    platform::canonical_host_name().unwrap_or_else(|| {
+        let host = platform::host_name();
+        tracing::warn!("advertising the host name {host}, which does not resolve; set advertised.listeners");
+        host
+    })
+}
