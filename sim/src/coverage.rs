@@ -36,6 +36,7 @@ kinds! {
         ControllerDamage,
         ControllerWipe,
         LastReplicaDamage,
+        LastReplicaPowerLoss,
         ClusterRestart,
         BrokersBeforeControllers,
         LeaderRestartWithWritesInFlight,
@@ -114,7 +115,10 @@ impl Coverage {
             timeouts: of(Event::WriteTimedOut),
             quorum_elections: of(Event::QuorumElection),
             faults: self.faults.values().sum(),
-            power_losses: self.faults.get(&Fault::BrokerPowerLoss).copied().unwrap_or(0),
+            power_losses: [Fault::BrokerPowerLoss, Fault::LastReplicaPowerLoss]
+                .iter()
+                .filter_map(|it| self.faults.get(it))
+                .sum(),
         }
     }
 }

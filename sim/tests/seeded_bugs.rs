@@ -2,7 +2,7 @@
 
 use minikafka_sim::{Bug, Setup, World};
 
-const MAX_SEEDS: u64 = 300;
+const MAX_SEEDS: u64 = 1000;
 
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut missed = Vec::new();

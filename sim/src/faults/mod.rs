@@ -129,6 +129,7 @@ impl Injector {
                 self.impair_controller(fault)
             }
             Fault::LastReplicaDamage => self.damage_last_replica(),
+            Fault::LastReplicaPowerLoss => self.power_off_last_replica(),
             Fault::ClusterRestart => self.restart_cluster(Duration::ZERO),
             Fault::BrokersBeforeControllers => self.restart_cluster(ms(2500)),
             Fault::LeaderRestartWithWritesInFlight => self.restart_leader_with_writes_in_flight(),

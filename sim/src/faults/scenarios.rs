@@ -9,8 +9,9 @@ use crate::admin::{self, ARCHIVE, EVENTS};
 use crate::checker::MAX_STALENESS;
 use crate::client::Client;
 use crate::context::Checked;
+use crate::coverage::Fault;
 use crate::message::Node;
-use crate::setup::ms;
+use crate::setup::{Power, ms};
 
 impl Injector {
     /// A topic's first partition with its leader and followers, if all of them are undisturbed.
@@ -53,6 +54,15 @@ impl Injector {
         followers.into_iter().for_each(|follower| self.pause(follower, ms(3500)));
         self.wait(ms(1600))?;
         self.restart(leader, ms(100))
+    }
+
+    /// Only the ELR keeps the leader from returning with a shorter log and truncating the others (KIP-966).
+    pub(super) fn power_off_last_replica(&mut self) -> Checked<bool> {
+        let roles = self.any_roles().filter(|_| self.cx.setup.power == Power::FailsInStorms);
+        let Some((_, followers)) = roles else { return Ok(false) };
+        followers.into_iter().for_each(|follower| self.pause(follower, self.cx.millis(2000..4500)));
+        self.wait(ms(1600))?;
+        self.impair_broker(Fault::BrokerPowerLoss)
     }
 
     /// On an idle partition the progress of the follower's previous incarnation still looks sufficient.
