@@ -10,7 +10,8 @@ use minikafka_model::{
 use minikafka_replication::Severity;
 use minikafka_storage::{
     Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, Log, LogConfig,
-    LogDirectory, LogError, META_PROPERTIES, OpenMode, PartitionFolder, RECOVERY_POINT_CHECKPOINT, Reach,
+    LogDirectory, LogError, META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionFolder,
+    RECOVERY_POINT_CHECKPOINT, Reach,
 };
 
 use crate::event::LogEvent;
@@ -85,10 +86,8 @@ impl Store {
         let mut trusted = true;
         let (directory, contents) = loop {
             match LogDirectory::open(&disk, path, cluster, broker.0) {
-                // Only the directory's identity is indispensable.
-                Err(DirectoryError::Log(ref error @ LogError::Malformed { path: ref file, .. }))
-                    if !file.ends_with(META_PROPERTIES) =>
-                {
+                Err(DirectoryError::Log(error)) => {
+                    let Some(file) = dispensable_file(&error) else { return Err(error.into()) };
                     let renamed = disk.rename(file, &file.with_added_extension("malformed"));
                     renamed.map_err(io_error(DiskOp::Rename, file))?;
                     // Without recovery points a shortened log would pass as complete.
@@ -227,6 +226,16 @@ impl Store {
             Err(error) if error.reach() == Reach::Replica => Ok(Opened::Unusable { reason }),
             Err(error) => Err(error),
         }
+    }
+}
+
+/// The unreadable file behind `error`, if the broker can start without it.
+fn dispensable_file(error: &LogError) -> Option<&Path> {
+    match error {
+        LogError::Malformed { path, .. } if !path.ends_with(META_PROPERTIES) => Some(path),
+        // One flipped bit gives this. A release with a new format must also raise it in `meta.properties`.
+        LogError::NewerFormat { path, .. } if path.ends_with(PARTITION_METADATA) => Some(path),
+        _ => None,
     }
 }
 

@@ -122,8 +122,9 @@ impl Segment {
 
     /// Cuts the file to the size of the segment.
     pub(crate) fn cut_file(&self) -> Result<(), LogError> {
-        self.cuts.fetch_add(1, Ordering::AcqRel);
-        self.log.set_len(self.size()).at(DiskOp::SetLen, &self.path)
+        self.log.set_len(self.size()).at(DiskOp::SetLen, &self.path)?;
+        // Otherwise a power loss brings the old records back, below a high watermark checkpointed since.
+        self.log.sync().at(DiskOp::Sync, &self.path)
     }
 
     pub(crate) fn unreadable(&self, place: Place, why: impl Into<String>) -> LogError {

@@ -144,3 +144,12 @@ fn the_epoch_file_is_never_set_back() {
     let text = disk.content(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
     assert_eq!(text, b"0\n4\n1 0\n2 30\n5 60\n8 90\n");
 }
+
+#[test]
+fn a_power_loss_does_not_undo_a_truncation() {
+    let (disk, mut log) = filled();
+    log.sync().unwrap();
+    log.truncate_to(Offset(87), now()).unwrap();
+    disk.power_loss(crate::Unsynced::Lost);
+    assert_eq!(open(&disk, unclean(90)).0.end_offset(), Offset(87));
+}
