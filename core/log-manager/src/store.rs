@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, DirectoryId, Offset, TopicId, TopicPartition, WallMs,
+    BrokerEpoch, BrokerId, ClusterId, DirectoryId, Offset, PartitionIndex, TopicId, TopicPartition, WallMs,
 };
 use minikafka_replication::Severity;
 use minikafka_storage::{
@@ -111,7 +111,34 @@ impl Store {
             damaged: directory.damaged_copies()?,
             events,
         };
-        Ok((Store { disk, directory, identity }, inventory))
+        let store = Store { disk, directory, identity };
+        // A deletion on a full disk leaves its checkpoint entries, which would pass for a lost directory.
+        let deleted = inventory.deleted.iter().filter_map(|path| name_before_deletion(path));
+        for name in deleted.filter(|name| !inventory.partitions.contains_key(name)) {
+            store
+                .update_checkpoints(Some(&name))
+                .or_else(|error| if error.is_resource_exhaustion() { Ok(()) } else { Err(error) })?;
+        }
+        Ok((store, inventory))
+    }
+
+    /// Drops a partition from the checkpoints, at least in memory, and writes those that are out of date.
+    pub(crate) fn update_checkpoints(&self, dropped: Option<&CheckpointName>) -> Result<(), LogError> {
+        [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark, Checkpoint::LogStart]
+            .map(|it| self.directory.save(it, dropped.map(|name| (name.clone(), None))))
+            .into_iter()
+            .collect()
+    }
+
+    /// Removes a directory that was set aside. While the checkpoints cannot be written it is only emptied:
+    /// that frees its space, and its name tells the next start that the partition was deleted.
+    pub(crate) fn remove_directory(&self, path: &Path) -> Result<(), LogError> {
+        let Err(error) = self.update_checkpoints(None) else { return self.directory.remove_folder(path) };
+        for entry in self.disk.list(path).map_err(io_error(DiskOp::List, path))? {
+            let file = path.join(entry.name);
+            self.disk.remove_file(&file).map_err(io_error(DiskOp::Remove, &file))?;
+        }
+        Err(error)
     }
 
     /// Whether the checkpoints show that a partition of this name had records here.
@@ -227,6 +254,12 @@ impl Store {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Parses `TOPIC-PARTITION.ID-delete`.
+fn name_before_deletion(path: &Path) -> Option<CheckpointName> {
+    let (topic, partition) = path.file_stem()?.to_str()?.rsplit_once('-')?;
+    Some((topic.to_owned(), PartitionIndex(partition.parse().ok()?)))
 }
 
 /// The unreadable file behind `error`, if the broker can start without it.

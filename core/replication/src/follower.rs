@@ -241,6 +241,7 @@ impl Online {
         }
         match fetched.answer {
             FetchedAnswer::Data { records, high_watermark, log_start } => {
+                self.drop_unverifiable(log_start, now.wall, out)?;
                 let (batches, bad) = self.usable(records, out);
                 let next = self.append(now, Received { batches, high_watermark, log_start }, out)?;
                 Ok(if bad { self.back_off(now.mono) } else { next })

@@ -68,6 +68,25 @@ impl Online {
         Ok(())
     }
 
+    /// Empties a log that ends where the leader's starts and has an uncommitted tail from an earlier epoch.
+    /// The leader cannot tell whether that tail diverged, and a crash could lower the log start and expose it.
+    pub(crate) fn drop_unverifiable(
+        &mut self,
+        leader_start: Offset,
+        now: WallMs,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), LogError> {
+        if self.log.end_offset() == leader_start
+            && self.high_watermark < leader_start
+            && self.log.last_epoch() < Some(self.leader_epoch())
+        {
+            let cut = self.log.truncate_fully_at(leader_start, now)?;
+            self.after_cut(cut, out);
+            self.high_watermark = leader_start;
+        }
+        Ok(())
+    }
+
     fn after_cut(&mut self, cut: Truncated, out: &mut Vec<Effect>) {
         out.extend(cut.epochs.map(Effect::SaveEpochs));
         if !cut.removal.is_empty() {

@@ -183,10 +183,14 @@ impl<H: Clone> LogManager<H> {
                 Departure::Delete(delay) => directory.delete_partition(topic, *partition, id).map(|path| {
                     lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
                 }),
-                Departure::Stray => directory.set_stray(topic, *partition, id).map(|path| {
-                    let path = path.display().to_string();
-                    rt.emit(LogEvent::StrayLog { topic: topic.clone(), partition: partition.0, path });
-                }),
+                Departure::Stray => self
+                    .store
+                    .update_checkpoints(Some(&(topic.clone(), *partition)))
+                    .and_then(|()| directory.set_stray(topic, *partition, id))
+                    .map(|path| {
+                        let path = path.display().to_string();
+                        rt.emit(LogEvent::StrayLog { topic: topic.clone(), partition: partition.0, path });
+                    }),
             };
             renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
         });

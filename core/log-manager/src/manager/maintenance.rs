@@ -171,7 +171,7 @@ impl<H: Clone> LogManager<H> {
         for garbage in due {
             let result = match &garbage {
                 Garbage::Files(removal) => removal.run(&*self.store.disk),
-                Garbage::Directory(path) => self.store.directory.remove_folder(path),
+                Garbage::Directory(path) => self.store.remove_directory(path),
             };
             if let Err(error) = result {
                 self.warn(rt, error.to_string());

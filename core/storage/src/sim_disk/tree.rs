@@ -118,6 +118,10 @@ impl Tree {
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let node = self.live.get(from).cloned().ok_or(io::ErrorKind::NotFound)?;
         if from != to {
+            if node == Node::Directory {
+                // Pending changes are kept by path, and must not land in a later directory of this name.
+                self.sync_dir(from);
+            }
             self.change(NameChange::Rename(from.to_owned(), to.to_owned(), node));
         }
         Ok(())

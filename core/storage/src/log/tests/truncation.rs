@@ -150,6 +150,6 @@ fn a_power_loss_does_not_undo_a_truncation() {
     let (disk, mut log) = filled();
     log.sync().unwrap();
     log.truncate_to(Offset(87), now()).unwrap();
-    disk.power_loss(crate::Unsynced::Lost);
+    disk.power_loss(Unsynced::Lost);
     assert_eq!(open(&disk, unclean(90)).0.end_offset(), Offset(87));
 }
