@@ -22,5 +22,5 @@ def test_ctrl_c_at_a_terminal_is_a_controlled_shutdown(tmp_path):
         os.close(keyboard)
         os.close(terminal)
     said = (tmp_path / "log").read_text()
-    assert code == 0 and "SIGINT: stopping in order" in said and "second SIGINT" not in said, (code, said[-2000:])
+    assert code == 0 and "SIGINT: shutting down" in said and "second SIGINT" not in said, (code, said[-2000:])
     assert (tmp_path / "data" / ".kafka_cleanshutdown").exists()

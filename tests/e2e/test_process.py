@@ -35,7 +35,7 @@ def test_a_panic_in_an_http_handler_exits(command, tmp_path):
     [
         (1, "heartbeats", "controller-io"),
         (2, "heartbeats", "controller-link"),
-        (2, "replication", "front-door"),
+        (2, "replication", "network"),
         (3, "fetching", "fetcher-2-0"),
     ],
 )

@@ -46,7 +46,7 @@ def test_without_controllers_the_message_says_that_nothing_can_change(whole, top
 
     def told():
         code, _, message = raw.produce(topic, b"x", timeout=500)
-        return code == 7 and "No controller has been heard for" in message and "an ISR change has waited" in message and message
+        return code == 7 and "No controller has responded for" in message and "an ISR change has waited" in message and message
     eventually("the message of error 7 names the controllers", told, LAG * 2 + 5)
 
 
