@@ -1,11 +1,11 @@
-# minikafka from source. Two images:
-#   docker build --target full -t minikafka .         Debian with bash, Kafka's tool names and start scripts; what compose uses
-#   docker build --target slim -t minikafka:slim .    the static binary and nothing else
-# Both take KAFKA_* variables as Apache's image does; with none they are one node that is broker and controller, Kafka at 9092.
+# Builds two images from source:
+#   docker build --target full -t minikafka .         Debian with bash, Kafka's tool names and start scripts
+#   docker build --target slim -t minikafka:slim .    only the static binary
+# Both accept KAFKA_* variables, like Apache's image. The default is one combined node on port 9092.
 ARG RUST_IMAGE=rust:1.95-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
-# The manifests alone: this stage runs at every edit, but what it gives changes only with a manifest.
+# This stage runs after every edit, but its output changes only when a manifest does.
 FROM ${RUST_IMAGE} AS manifests
 WORKDIR /src
 COPY . .
@@ -13,7 +13,7 @@ RUN docker/skeleton /skeleton
 
 FROM ${RUST_IMAGE} AS build
 WORKDIR /src
-# The dependencies: a layer that stays until a manifest or the lock file changes.
+# The dependency layer stays cached until a manifest or the lock file changes.
 COPY --from=manifests /skeleton .
 RUN docker/build-static --dependencies
 COPY . .
@@ -25,7 +25,7 @@ COPY --from=build /full /
 RUN echo 'kafka:x:1000:0:minikafka:/var/lib/kafka:/bin/bash' >>/etc/passwd
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="minikafka" \
-      org.opencontainers.image.description="A mini Kafka cluster that speaks Kafka's protocol and says why" \
+      org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -34,14 +34,14 @@ WORKDIR /opt/kafka
 VOLUME /var/lib/kafka/data
 EXPOSE 9092
 HEALTHCHECK --interval=2s --timeout=5s --start-period=120s --retries=5 CMD ["/usr/bin/minikafka", "health"]
-# No entry point, as Apache's image has none: whoever gives a command gets that command.
+# No ENTRYPOINT, as in Apache's image, so that a given command runs unchanged.
 CMD ["/etc/kafka/docker/run"]
 
 FROM scratch AS slim
 COPY --from=build /slim /
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="minikafka" \
-      org.opencontainers.image.description="A mini Kafka cluster that speaks Kafka's protocol and says why" \
+      org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.licenses="Apache-2.0"
 USER 1000:0

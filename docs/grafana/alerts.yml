@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Every name is one of docs/metrics.md; a test reads them.
+# Prometheus alert rules. A test checks the metric names against docs/metrics.md.
 groups:
   - name: minikafka
     rules:
@@ -19,7 +19,7 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have fewer in-sync replicas than min.insync.replicas: writes with acks=all are refused with error 19."
+          summary: "{{ $value }} partitions have fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected with NOT_ENOUGH_REPLICAS."
       - alert: UncleanElection
         expr: sum(increase(kafka_controller_controllerstats_uncleanleaderelections_total[5m])) > 0
         for: 0s
@@ -31,13 +31,13 @@ groups:
         for: 10s
         labels: {severity: warning}
         annotations:
-          summary: "A broker has not heard the controllers for {{ $value }} s: its ISRs cannot change, and it will be fenced."
+          summary: "A broker has had no response from the controllers for {{ $value }} s: its ISRs cannot change, and it will be fenced."
       - alert: HighWatermarkStands
         expr: max by (topic, partition) (kafka_log_log_logendoffset) - max by (topic, partition) (minikafka_partition_high_watermark) > 0 and max by (topic, partition) (changes(minikafka_partition_high_watermark[1m])) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Records are written to {{ $labels.topic }}-{{ $labels.partition }} and none is committed: ask `minikafka explain`."
+          summary: "Records are written to {{ $labels.topic }}-{{ $labels.partition }} and none is committed: run `minikafka explain`."
       - alert: UnderReplicated
         expr: sum(kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 1m
@@ -49,4 +49,4 @@ groups:
         for: 0s
         labels: {severity: critical}
         annotations:
-          summary: "The log directory of a broker failed."
+          summary: "A broker has an offline replica."
