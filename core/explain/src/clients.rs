@@ -1,4 +1,4 @@
-//! What stock clients print for an outcome. Several causes look the same from there, which is why one asks the cluster.
+//! The errors that standard clients print for each outcome. Different causes often give the same error.
 
 use minikafka_model::ErrorCode;
 
@@ -8,7 +8,7 @@ const CONFLUENT: &str = "confluent-kafka";
 const KAFKA_PYTHON: &str = "kafka-python";
 const JAVA: &str = "Java";
 
-/// What each client prints, if it is not simply told of a success.
+/// Returns each client's error message, or nothing if the write succeeds.
 pub(crate) fn print(outcome: Outcome, code: Option<ErrorCode>) -> Vec<(&'static str, String)> {
     let expired = || {
         vec![
@@ -25,17 +25,33 @@ pub(crate) fn print(outcome: Outcome, code: Option<ErrorCode>) -> Vec<(&'static 
         (Outcome::Unsent, _) => expired(),
         (Outcome::ConnectionClosed, _) => vec![
             (CONFLUENT, "_TRANSPORT: Local: Broker transport failure, then _MSG_TIMED_OUT".to_owned()),
-            (KAFKA_PYTHON, "KafkaConnectionError, then KafkaTimeoutError: Expiring 1 record(s) ...".to_owned()),
-            (JAVA, "TimeoutException or RecordTooLargeException, by its own max.request.size".to_owned()),
+            (
+                KAFKA_PYTHON,
+                "KafkaConnectionError, then KafkaTimeoutError: Expiring 1 record(s) ...".to_owned(),
+            ),
+            (JAVA, "TimeoutException or RecordTooLargeException, depending on max.request.size".to_owned()),
         ],
         (Outcome::Refused | Outcome::TimesOut, Some(ErrorCode::NotEnoughReplicas)) => vec![
             (CONFLUENT, "NOT_ENOUGH_REPLICAS with few retries, else _MSG_TIMED_OUT".to_owned()),
-            (KAFKA_PYTHON, "[Error 19] NotEnoughReplicasError with retries=0, else Expiring 1 record(s) ...".to_owned()),
-            (JAVA, "NotEnoughReplicasException: Messages are rejected since there are fewer in-sync replicas than required.".to_owned()),
+            (
+                KAFKA_PYTHON,
+                "[Error 19] NotEnoughReplicasError with retries=0, else Expiring 1 record(s) ...".to_owned(),
+            ),
+            (
+                JAVA,
+                "NotEnoughReplicasException: Messages are rejected since there are fewer in-sync \
+             replicas than required."
+                    .to_owned(),
+            ),
         ],
         (Outcome::Refused | Outcome::TimesOut, Some(ErrorCode::RequestTimedOut)) => vec![
             (CONFLUENT, "_MSG_TIMED_OUT: Local: Message timed out".to_owned()),
-            (KAFKA_PYTHON, "[Error 7] RequestTimedOutError with retries=0 (as for a silent broker), else Expiring 1 record(s) ...".to_owned()),
+            (
+                KAFKA_PYTHON,
+                "[Error 7] RequestTimedOutError with retries=0 (as for an unresponsive \
+             broker), else Expiring 1 record(s) ..."
+                    .to_owned(),
+            ),
             (JAVA, "TimeoutException: The request timed out.".to_owned()),
         ],
         (Outcome::Refused | Outcome::TimesOut, Some(code)) => {

@@ -1,73 +1,73 @@
-//! The answer.
+//! The result of a diagnosis.
 
 use minikafka_model::ErrorCode;
 use serde::Serialize;
 
-/// Why a write fares as it does.
+/// The cause of a write's outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// Nothing stands in its way.
+    /// No problem was found.
     Nothing,
     /// There is no such topic or partition.
     Unknown,
-    /// The topic is one of Kafka's own.
+    /// The topic is internal.
     InternalTopic,
-    /// The frame, the batch or the segment limit.
+    /// The write exceeds the request, batch or segment size limit.
     TooLarge,
-    /// Nobody leads.
+    /// The partition has no leader.
     NoLeader,
-    /// The leader is dead, paused or out of reach, and still in office.
+    /// The leader is down, paused or unreachable, and has not been replaced yet.
     LeaderSilent,
-    /// A broker that believes to lead is fenced, or another one leads.
+    /// A broker that acts as leader is fenced or has been replaced.
     LeaderDeposed,
     /// The leader's log failed.
     ReplicaOffline,
     /// Fewer in-sync replicas than `min.insync.replicas`.
     IsrTooSmall,
-    /// The producer's epoch or sequence.
+    /// The producer's epoch or sequence number is invalid.
     ProducerRefused,
     /// A silent member cannot be removed from the ISR: the controllers have no majority.
     IsrFrozen,
     /// An in-sync replica is dead, paused or out of reach.
     FollowerSilent,
-    /// Requests or answers between a follower and its leader do not arrive.
+    /// The link between a follower and its leader is broken in at least one direction.
     LinkCut,
     /// A follower appends slowly.
     FollowerDiskSlow,
-    /// A follower lives and does not keep up.
+    /// A follower is running but lags.
     FollowerSlow,
     /// The write would succeed, but later than its deadline.
     DeadlineTooShort,
 }
 
-/// What becomes of the write.
+/// The predicted outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Outcome {
     /// It is acknowledged.
     Accepted {
-        /// After about so long; none: at once.
+        /// The estimated delay, or `None` if there is none.
         after_ms: Option<u64>,
     },
     /// It is refused at once; nothing is written.
     Refused,
-    /// It is written, waits, and hears of its deadline. It may still be committed later.
+    /// It is appended but fails with `REQUEST_TIMED_OUT`. It may still be committed later.
     TimesOut,
-    /// There is nobody to send it to: the client waits for a leader until its own time is over.
+    /// It is never sent: the client waits for a leader until its delivery timeout.
     Unsent,
-    /// The broker closes the connection without an answer.
+    /// The broker closes the connection without a response.
     ConnectionClosed,
 }
 
-/// Where facts came from.
+/// A node that was queried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Source {
     /// The node.
     pub node: String,
-    /// How old its facts are at most; none: it gave none.
+    /// The maximum age of its report, or `None` if the query failed.
     pub age_ms: Option<u64>,
-    /// Why it gave none.
+    /// The reason the query failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_because: Option<String>,
 }
@@ -77,26 +77,26 @@ pub struct Source {
 pub struct Explanation {
     /// The cause.
     pub cause: Cause,
-    /// What becomes of it.
+    /// The predicted outcome.
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// Kafka's error number, where the broker answers one.
+    /// The Kafka error code, if the broker returns one.
     pub code: Option<i16>,
     /// Its name.
     pub error: Option<&'static str>,
-    /// The verdict in one sentence, with its numbers.
+    /// The explanation for the user.
     pub text: String,
-    /// More that is known, a sentence each.
+    /// Supporting details, one sentence each.
     pub details: Vec<String>,
     /// What stock clients print.
     pub clients: Vec<(&'static str, String)>,
-    /// How to see it for oneself.
+    /// Commands that show the underlying state.
     pub commands: Vec<String>,
-    /// Whose facts these are.
+    /// The nodes that were queried.
     pub facts: Vec<Source>,
 }
 
-/// A verdict on its way to an [`Explanation`].
+/// The result of one check, from which an [`Explanation`] is built.
 #[derive(Debug, Clone)]
 pub(crate) struct Verdict {
     pub(crate) cause: Cause,

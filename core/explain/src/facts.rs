@@ -1,22 +1,22 @@
-//! What each node knows. Spans are in milliseconds, as of the moment at which the node said so.
+//! The state that each node reports. Durations are in milliseconds, relative to the time of the report.
 
 use std::fmt;
 
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 use serde::{Deserialize, Serialize};
 
-/// What one node said, or why it said nothing.
+/// The result of querying one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Witness {
-    /// Who was asked.
+pub struct NodeReport {
+    /// The node that was queried.
     pub node: Node,
-    /// How old its facts are at most.
+    /// The maximum age of the report.
     pub age_ms: u64,
-    /// Its facts.
+    /// The node's state, or the reason the query failed.
     pub said: Result<Facts, String>,
 }
 
-/// Who was asked. Each role of a combined node is asked by itself.
+/// Identifies a node. Each role of a combined node is queried separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Node {
     /// A broker.
@@ -34,7 +34,7 @@ impl fmt::Display for Node {
     }
 }
 
-/// The facts of one node, in the role that was asked.
+/// The state of one node in the queried role.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Facts {
     /// As a broker.
@@ -52,7 +52,7 @@ pub struct PartitionFacts {
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas.
     pub elr: Vec<BrokerId>,
-    /// Who led when it became leaderless.
+    /// The last leader before the partition became leaderless.
     pub last_known_leader: Option<BrokerId>,
     /// The leader.
     pub leader: Option<BrokerId>,
@@ -64,28 +64,28 @@ pub struct PartitionFacts {
     pub unclean_allowed: bool,
 }
 
-/// What a broker knows.
+/// The state of a broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerFacts {
-    /// Who.
+    /// The broker id.
     pub id: BrokerId,
     /// Whether it believes itself fenced.
     pub fenced: bool,
-    /// When it last heard a controller.
+    /// Time since the last response from a controller.
     pub controller_silence_ms: Option<u64>,
-    /// Its metadata.
+    /// The last metadata offset applied.
     pub metadata_offset: Option<MetadataOffset>,
     /// The partition in it.
     pub partition: Option<PartitionFacts>,
     /// Its replica of the partition.
     pub replica: Option<ReplicaFacts>,
-    /// What a write may not exceed.
+    /// The size limits for a write.
     pub limits: Limits,
-    /// What went wrong with writes to the partition lately, newest last.
+    /// Recent write failures on the partition, newest last.
     pub recent: Vec<Recent>,
 }
 
-/// What a write may not exceed, in bytes.
+/// The size limits for a write, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// `socket.request.max.bytes`.
@@ -96,16 +96,16 @@ pub struct Limits {
     pub segment: u64,
 }
 
-/// Something that happened before.
+/// A recent event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recent {
-    /// How long ago.
+    /// The age of the event.
     pub ms_ago: u64,
-    /// The sentence of the event.
+    /// The event's message.
     pub text: String,
 }
 
-/// What a replica is.
+/// The role of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -128,7 +128,7 @@ pub struct ReplicaFacts {
     pub log_end: Option<Offset>,
     /// Its high watermark.
     pub high_watermark: Option<Offset>,
-    /// Why it is offline; on a leader that works: why the last write found no room on its disk.
+    /// The reason it is offline or, on a working leader, the disk-full error of the last write.
     pub offline_because: Option<String>,
     /// On a leader: the committed ISR.
     pub isr: Vec<BrokerId>,
@@ -144,27 +144,27 @@ pub struct ReplicaFacts {
     pub lag_limit_ms: u64,
     /// On a leader: why it would refuse this producer's next batch, with the error's number.
     pub producer_refused: Option<(i16, String)>,
-    /// On a follower: how its fetching goes.
+    /// On a follower: the state of its fetcher.
     pub fetching: Option<Fetching>,
 }
 
 /// An ISR change that waits for the controllers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrChange {
-    /// The members wanted.
+    /// The proposed ISR.
     pub wanted: Vec<BrokerId>,
-    /// For how long.
+    /// Time since the change was proposed.
     pub waits_ms: u64,
 }
 
 /// A follower as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowerFacts {
-    /// Who.
+    /// The follower's broker id.
     pub id: BrokerId,
-    /// Its log end by its own word; unknown until it has asked in this leader epoch.
+    /// The log end offset it reported. Unknown until it fetches in this leader epoch.
     pub log_end: Option<Offset>,
-    /// When it last had all that the leader had.
+    /// Time since it was last caught up.
     pub caught_up_ms_ago: Option<u64>,
     /// Its fetch stream; none: it has opened none here.
     pub stream: Option<StreamFacts>,
@@ -181,48 +181,48 @@ pub struct StreamFacts {
     pub turn_ms: u64,
 }
 
-/// How a follower's fetcher fares.
+/// The state of a follower's fetcher.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetching {
-    /// When it last had a request to send; none: not in this thread's life.
+    /// Time since it last had a request to send, or `None` if this thread has had none.
     pub asked_ms_ago: Option<u64>,
-    /// How long it has been asking without any answer; none: it has one.
+    /// Time since the first unanswered request, if there is one.
     pub unheard_ms: Option<u64>,
     /// How long its last append took, or has taken so far.
     pub append_ms: u64,
-    /// It was told to fetch nothing.
+    /// Whether fetching is paused.
     pub stopped: bool,
-    /// Why it lost its stream or got none, until an answer comes again.
+    /// The last connection error. Cleared by the next response.
     pub trouble: Option<String>,
 }
 
-/// What a controller knows.
+/// The state of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControllerFacts {
-    /// Who.
+    /// The controller id.
     pub id: ControllerId,
-    /// Whether it decides.
+    /// Whether it is the active controller.
     pub active: bool,
     /// The term.
     pub term: Term,
     /// How many voters there are.
     pub voters: usize,
-    /// Its metadata.
+    /// The last metadata offset applied.
     pub metadata_offset: Option<MetadataOffset>,
     /// The partition in it.
     pub partition: Option<PartitionFacts>,
     /// The registered brokers.
-    pub brokers: Vec<BrokerLife>,
+    pub brokers: Vec<BrokerLiveness>,
 }
 
 /// A broker as the controllers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokerLife {
-    /// Who.
+pub struct BrokerLiveness {
+    /// The broker id.
     pub id: BrokerId,
     /// Whether it is fenced.
     pub fenced: bool,
-    /// When it was last heard of, by the active controller.
+    /// Time since the active controller received its last heartbeat.
     pub heard_ms_ago: Option<u64>,
     /// How long until it is fenced, if it stays silent.
     pub session_left_ms: Option<u64>,

@@ -1,24 +1,34 @@
-//! What would happen to a write now, and why.
+//! Predicts the outcome of a write and explains its cause.
 //!
-//! Every node knows a part of the answer: the leader its log and its followers, a follower what it gets from its leader, the controllers
-//! who is alive and whether they can still decide anything. Each gives its part as [`Facts`]; [`judge`] puts them together into one
-//! [`Explanation`]. It asks nobody and knows no clock: what the nodes said, and how old that is, comes in.
+//! No single node has the full picture. The leader knows its log and its followers' progress, a follower
+//! knows the state of its fetcher, and the controllers know broker liveness and whether they have a quorum.
+//! Each node reports its state as [`Facts`], and [`diagnose`] combines the reports into an [`Explanation`].
+//! The crate does no I/O and reads no clock.
 //!
-//! The order of the causes is that in which a write meets them: what refuses it comes before what makes it wait.
+//! Causes are checked in the order of the produce path: rejections come before delays.
 
 mod clients;
+mod diagnose;
 mod explanation;
 mod facts;
-mod holding;
-mod judge;
+mod lagging;
 mod question;
 mod trace;
 
+pub use diagnose::diagnose;
 pub use explanation::{Cause, Explanation, Outcome, Source};
 pub use facts::{
-    BrokerFacts, BrokerLife, ControllerFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node,
-    PartitionFacts, Recent, ReplicaFacts, Role, StreamFacts, Witness,
+    BrokerFacts, BrokerLiveness, ControllerFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node,
+    NodeReport, PartitionFacts, Recent, ReplicaFacts, Role, StreamFacts,
 };
-pub use judge::judge;
-pub use question::{Acks, ProducerAsk, Question};
-pub use trace::{Step, Story, Told, What, tell};
+pub use question::{Acks, ProducerParams, Question};
+pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
+
+// Earlier names, kept for compatibility.
+#[doc(hidden)]
+pub use self::{
+    diagnose::diagnose as judge,
+    facts::{BrokerLiveness as BrokerLife, NodeReport as Witness},
+    question::ProducerParams as ProducerAsk,
+    trace::{StepKind as What, Trace as Story, TraceEntry as Told, merge_trace as tell},
+};

@@ -1,4 +1,4 @@
-//! What is asked.
+//! The parameters of the write to explain.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -17,7 +17,7 @@ pub enum Acks {
     None,
 }
 
-/// A write that somebody thinks of.
+/// A hypothetical write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     /// The topic's name.
@@ -30,13 +30,13 @@ pub struct Question {
     pub timeout_ms: u64,
     /// Bytes of the batch, where they matter.
     pub size: Option<u64>,
-    /// The producer's own numbers, where they matter.
-    pub producer: ProducerAsk,
+    /// The idempotent producer state to check, if any.
+    pub producer: ProducerParams,
 }
 
-/// An idempotent producer's numbers: all or none.
+/// An idempotent producer's id, epoch and sequence. Set all or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ProducerAsk {
+pub struct ProducerParams {
     /// Its id.
     pub producer_id: Option<i64>,
     /// Its epoch.
@@ -57,13 +57,13 @@ impl Question {
             acks: Acks::All,
             timeout_ms: THIRTY_SECONDS_MS,
             size: None,
-            producer: ProducerAsk::default(),
+            producer: ProducerParams::default(),
         }
     }
-    /// From the words of a query. The topic has to be there, everything else has a meaning without.
+    /// Parses query parameters. Only `topic` is required.
     ///
     /// # Errors
-    /// A sentence that names the word that does not fit.
+    /// Returns a message that names the invalid parameter.
     pub fn from_words(words: &BTreeMap<String, String>) -> Result<Question, String> {
         let topic = words.get("topic").ok_or("topic is missing: ?topic=NAME&partition=N")?;
         let mut question = Question::new(topic, 0);
@@ -81,10 +81,10 @@ impl Question {
                         "all" | "-1" => Acks::All,
                         "1" => Acks::Leader,
                         "0" => Acks::None,
-                        _ => return Err(format!("acks is all, 1 or 0, not '{value}'")),
+                        _ => return Err(format!("acks must be all, 1 or 0, not '{value}'")),
                     }
                 }
-                _ => return Err(format!("there is no '{key}' to ask by")),
+                _ => return Err(format!("unknown parameter '{key}'")),
             }
         }
         Ok(question)
@@ -92,5 +92,5 @@ impl Question {
 }
 
 fn number<T: FromStr>(key: &str, value: &str) -> Result<T, String> {
-    value.parse().map_err(|_| format!("{key} is no number that fits: '{value}'"))
+    value.parse().map_err(|_| format!("{key} is not a number in the valid range: '{value}'"))
 }

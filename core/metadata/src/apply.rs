@@ -1,4 +1,4 @@
-//! From records to state: the only way.
+//! Applies metadata records to an image. Nothing else modifies an image.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use crate::partition::{PartitionChange, PartitionState};
 use crate::record::{BrokerChange, ConfigResource, Record, RegisterBroker};
 
 impl Image {
-    /// Applies one entry of the log: all of its records, at one position. Gives back what changed.
+    /// Applies all records of one log entry and returns the changes.
     ///
     /// # Errors
-    /// An entry that does not follow from this image. The image is then of no use any more and the process has to stop.
+    /// The entry is inconsistent with this image. The image is then unusable and the process must stop.
     pub fn apply(&mut self, at: Position, records: &[Record]) -> Result<Delta, ApplyError> {
         if let Some(applied) = self.position {
             if at.offset <= applied.offset {
@@ -35,8 +35,8 @@ impl Image {
         Ok(delta)
     }
 
-    /// Applies one record of an entry that is still being decided; its place in the log is not taken yet. For the controller, which
-    /// decides record by record; what it has decided then goes through [`Image::apply`] like everywhere else.
+    /// Applies one record without advancing the position. The controller uses this while it builds an entry;
+    /// the finished entry then goes through [`Image::apply`].
     ///
     /// # Errors
     /// A record that does not follow from this image.

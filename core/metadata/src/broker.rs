@@ -1,4 +1,4 @@
-//! What the metadata knows of one broker.
+//! Broker registrations.
 
 use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, MetadataOffset};
 use serde::{Deserialize, Serialize};
@@ -16,12 +16,12 @@ pub struct Listener {
     pub security_protocol: String,
 }
 
-/// A broker's current registration (Kafka semantics 6.2).
+/// A broker's current registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
     /// The broker.
     pub id: BrokerId,
-    /// Names this life of the broker; rises with each new incarnation.
+    /// The broker epoch, which increases with each incarnation.
     pub epoch: BrokerEpoch,
     /// Drawn by the process at its start.
     pub incarnation: IncarnationId,
@@ -38,13 +38,13 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
-    /// Registered, unfenced and not in controlled shutdown: may lead and be in an ISR (Kafka semantics 6.3, KIP-841).
+    /// Registered, unfenced and not in controlled shutdown: may lead and be in an ISR (KIP-841).
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// The offset of the entry that registered this incarnation. An entry is atomic and takes one offset, and the epoch is that
-    /// offset; a broker that has applied it knows its own registration.
+    /// The offset of the entry that registered this incarnation. An entry is atomic and takes one offset, and
+    /// the epoch is that offset; a broker that has applied it knows its own registration.
     pub fn registered_at(&self) -> MetadataOffset {
         MetadataOffset(self.epoch.0)
     }

@@ -1,5 +1,6 @@
-//! Framing of records: type (u16), version (u8), length (u32), payload; big endian. The payload is postcard. A type or version that
-//! this program does not know is an error that names it: skipping it would make this node's image differ from the others'.
+//! Framing of records: type (u16), version (u8), length (u32), payload; big endian. The payload is postcard.
+//! A type or version that this program does not know is an error that names it: skipping it would make this
+//! node's image differ from the others'.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_model::{BrokerEpoch, BrokerId, ProducerId, TopicId, TopicPartition};
@@ -20,7 +21,8 @@ pub const MAX_RECORD_BYTES: usize = 16 << 20;
 pub enum CodecError {
     /// A record type of a newer program, or one of Kafka's that is not kept here.
     #[error(
-        "metadata record {name} (type {number}) at byte {position} is not known to this version of minikafka; it was written by a newer one"
+        "metadata record {name} (type {number}) at byte {position} is not known to this version of \
+         minikafka; it was written by a newer one"
     )]
     UnknownType {
         /// The type's number.
@@ -32,7 +34,8 @@ pub enum CodecError {
     },
     /// A newer version of a known type.
     #[error(
-        "metadata {name} at byte {position} has version {version}; this version of minikafka reads up to {VERSION}"
+        "metadata {name} at byte {position} has version {version}; this version of minikafka reads up to \
+         {VERSION}"
     )]
     NewerVersion {
         /// The type.
@@ -58,7 +61,7 @@ pub enum CodecError {
     },
 }
 
-/// The records as they stand in one entry of the log.
+/// Encodes records as the payload of one log entry.
 pub fn encode_records(records: &[Record]) -> Bytes {
     let mut out = BytesMut::with_capacity(records.len() * 64);
     for record in records {

@@ -10,7 +10,8 @@ use crate::image::{Image, TopicImage};
 use crate::partition::PartitionState;
 use crate::record::ConfigResource;
 
-/// One partition before and after. A partition that went with its topic is in [`Delta::topics_deleted`] instead.
+/// One partition before and after. A partition that went with its topic is in [`Delta::topics_deleted`]
+/// instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDelta {
     /// None for a new partition.
@@ -82,7 +83,7 @@ impl Delta {
             .or_insert(PartitionDelta { before, after });
     }
 
-    /// What is kept of a deleted topic is how it was at the start of this delta.
+    /// A deleted topic is recorded with its state at the start of this delta.
     pub(crate) fn topic_deleted(&mut self, mut topic: Arc<TopicImage>) {
         let id = topic.id;
         for (at, change) in self.partitions.extract_if(.., |at, _| at.topic == id) {

@@ -1,4 +1,4 @@
-//! What must never happen to an image. Each of these stops the process: the log or the program is broken.
+//! Violations of the metadata invariants. Each is fatal, because it means a corrupt log or a bug.
 
 use minikafka_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, PartitionEpoch, PartitionIndex, Term, TopicId,
@@ -12,16 +12,16 @@ pub enum Violation {
     #[error("no replicas")]
     NoReplicas,
     /// A broker holds two replicas.
-    #[error("a broker stands twice in the replica list")]
+    #[error("a broker appears twice in the replica list")]
     ReplicaTwice,
     /// One directory for each replica.
     #[error("directories and replicas differ in number")]
     DirectoriesDoNotMatchReplicas,
-    /// A broker stands twice in the ISR.
-    #[error("a broker stands twice in the ISR")]
+    /// A broker appears twice in the ISR.
+    #[error("a broker appears twice in the ISR")]
     IsrMemberTwice,
-    /// A broker stands twice in the ELR.
-    #[error("a broker stands twice in the ELR")]
+    /// A broker appears twice in the ELR.
+    #[error("a broker appears twice in the ELR")]
     ElrMemberTwice,
     /// ISR members are replicas.
     #[error("the ISR has a member that is not a replica")]
@@ -29,7 +29,7 @@ pub enum Violation {
     /// ELR members are replicas.
     #[error("the ELR has a member that is not a replica")]
     ElrOutsideReplicas,
-    /// ISR and ELR share nobody.
+    /// The ISR and the ELR must be disjoint.
     #[error("a broker is in the ISR and in the ELR")]
     ElrInsideIsr,
     /// The leader is in the ISR.
@@ -69,7 +69,7 @@ pub enum Violation {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// Entries apply in the order of their offsets.
-    #[error("metadata entry {offset} was given after {applied} had been applied")]
+    #[error("metadata entry {offset} is out of order: {applied} was already applied")]
     OutOfOrder {
         /// Of the entry.
         offset: MetadataOffset,
@@ -98,7 +98,8 @@ pub enum ApplyError {
     },
     /// A record about a registration that is over, or one that would turn back time.
     #[error(
-        "metadata entry {offset}: {record} for broker {broker} has epoch {epoch}, the registration has {known}"
+        "metadata entry {offset}: {record} for broker {broker} has epoch {epoch}, the registration has \
+         {known}"
     )]
     BrokerEpoch {
         /// Of the entry.
@@ -141,7 +142,7 @@ pub enum ApplyError {
         at: TopicPartition,
     },
     /// Partitions are numbered from 0 without a gap.
-    #[error("metadata entry {offset}: partition {at} is not the next one, {expected}")]
+    #[error("metadata entry {offset}: partition {at} is out of order, expected {expected}")]
     PartitionOutOfTurn {
         /// Of the entry.
         offset: MetadataOffset,
@@ -160,8 +161,8 @@ pub enum ApplyError {
         /// The rule.
         violation: Violation,
     },
-    /// Producer ids are never handed out twice.
-    #[error("metadata entry {offset}: the next producer id falls from {from} to {to}")]
+    /// Producer ids are never allocated twice.
+    #[error("metadata entry {offset}: the next producer id decreases from {from} to {to}")]
     ProducerIdsFell {
         /// Of the entry.
         offset: MetadataOffset,

@@ -1,4 +1,5 @@
-//! The whole metadata at one position of the log. Cloning shares everything; a change copies only the maps it touches.
+//! The whole metadata at one position of the log. Cloning shares everything; a change copies only the maps it
+//! touches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::error::Violation;
 use crate::partition::PartitionState;
 use crate::record::{ConfigResource, ELIGIBLE_LEADER_REPLICAS};
 
-/// Where an entry stands in the metadata log.
+/// The position of an entry in the metadata log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// Its offset (Raft's index).
@@ -65,7 +66,7 @@ impl Image {
         &self.cluster
     }
 
-    /// Where the last entry applied stands; none before the first.
+    /// The position of the last applied entry, if any.
     pub fn position(&self) -> Option<Position> {
         self.position
     }
@@ -167,14 +168,15 @@ impl Image {
         self.configs.get(&resource)?.get(key).map(String::as_str)
     }
 
-    /// The first producer id that has not been handed out to a broker.
+    /// The first producer id that has not been allocated to a broker.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }
 
-    /// What must hold of the whole image (docs/invariants.md, M2): each partition by itself, no leader that is fenced or gone, and
-    /// no broker in an ISR that is fenced or gone. The exception is Kafka's: without ELR the last ISR member of a leaderless
-    /// partition stays listed. `apply` checks what an entry changes; this checks all, for tests and simulations.
+    /// Checks the invariants of the entire image (docs/invariants.md, M2): every partition is valid, and no
+    /// leader or ISR member is fenced or unregistered. As in Kafka, without ELR the last ISR member of a
+    /// leaderless partition stays listed. Meant for tests and simulations; `apply` checks only what an entry
+    /// changes.
     ///
     /// # Errors
     /// The first partition that breaks a rule.

@@ -1,11 +1,11 @@
 //! Cluster metadata: records, image, apply, delta, snapshot and a broker's local plan.
 //!
-//! The metadata log holds entries; an entry is one decision of the active controller: a list of [`Record`]s that apply together at
-//! one [`Position`]. [`Image::apply`] is the only way from records to state, for controllers and brokers alike, so that equal logs
-//! give equal images. It checks what must always hold ([`ApplyError`]); a violation means that the log or the program is broken and
-//! the process has to stop.
+//! The metadata log holds entries; an entry is one decision of the active controller: a list of [`Record`]s
+//! that apply together at one [`Position`]. [`Image::apply`] is the only way from records to state, for
+//! controllers and brokers alike, so that equal logs give equal images. It checks what must always hold
+//! ([`ApplyError`]); a violation means that the log or the program is broken and the process has to stop.
 //!
-//! Topics are known by id in records; names exist in the [`Record::Topic`] record and at the doors.
+//! Topics are known by id in records; names exist in the [`Record::Topic`] record and in client requests.
 
 mod apply;
 mod broker;

@@ -1,4 +1,4 @@
-//! What the metadata knows of one partition, and a change of it.
+//! Partition state and changes to it.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Violation;
 
-/// `LeaderRecoveryState` of a partition (Kafka semantics 6.4).
+/// The `LeaderRecoveryState` of a partition (KIP-704).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Recovery {
     /// The normal state.
@@ -19,12 +19,12 @@ pub enum Recovery {
 /// The committed state of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionState {
-    /// The assigned replicas; their order decides elections, the first is the preferred leader. Replicas that are being added or
-    /// removed are included.
+    /// The assigned replicas; their order decides elections, the first is the preferred leader. Replicas that
+    /// are being added or removed are included.
     pub replicas: Vec<BrokerId>,
-    /// The log directory of each replica on its broker, in the order of `replicas`; none while the broker has not said.
+    /// The log directory of each replica, in the order of `replicas`. `None` until the broker reports it.
     pub directories: Vec<Option<DirectoryId>>,
-    /// The in-sync replicas. Their order carries no meaning (Kafka semantics 2.4).
+    /// The in-sync replicas. Their order carries no meaning.
     pub isr: Vec<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
@@ -45,8 +45,8 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
-    /// A new partition as created: both epochs 0, nothing under way. The ISR is that of the active replicas, the leader its first
-    /// (Kafka semantics 6.8).
+    /// A new partition as created: both epochs 0, nothing under way. The ISR is that of the active replicas,
+    /// the leader its first.
     pub fn created(
         replicas: Vec<BrokerId>,
         directories: Vec<Option<DirectoryId>>,
@@ -77,7 +77,7 @@ impl PartitionState {
         self.replicas.first().copied()
     }
 
-    /// The directory of this broker's replica, if the broker has one and has said where.
+    /// The directory of this broker's replica, if it has reported one.
     pub fn directory(&self, broker: BrokerId) -> Option<DirectoryId> {
         let at = self.replicas.iter().position(|id| *id == broker)?;
         self.directories.get(at).copied().flatten()
@@ -132,17 +132,17 @@ fn distinct(ids: &[BrokerId]) -> Option<BTreeSet<BrokerId>> {
     (set.len() == ids.len()).then_some(set)
 }
 
-/// A change of one partition: the epochs after it, and the fields that are set anew. A field that is absent stays.
+/// A partition change: the new epochs and the updated fields. Absent fields keep their values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionChange {
     /// The partition.
     pub at: TopicPartition,
     /// The partition epoch after the change: one more than before.
     pub partition_epoch: PartitionEpoch,
-    /// The leader epoch after the change: as before, or one more where `leader` is present or replicas are taken away
-    /// (Kafka semantics 6.5).
+    /// The leader epoch after the change: as before, or one more where `leader` is present or replicas are
+    /// taken away.
     pub leader_epoch: LeaderEpoch,
-    /// The leader is set, perhaps to the same broker again, or to nobody.
+    /// The new leader, which may be the same broker or none.
     pub leader: Option<Option<BrokerId>>,
     /// The ISR is set.
     pub isr: Option<Vec<BrokerId>>,
@@ -168,12 +168,12 @@ impl PartitionChange {
         fn changed<T: PartialEq + Clone>(before: &T, after: &T) -> Option<T> {
             (before != after).then(|| after.clone())
         }
-        let led_anew = before.leader_epoch != after.leader_epoch || before.leader != after.leader;
+        let leader_changed = before.leader_epoch != after.leader_epoch || before.leader != after.leader;
         PartitionChange {
             at,
             partition_epoch: after.partition_epoch,
             leader_epoch: after.leader_epoch,
-            leader: led_anew.then_some(after.leader),
+            leader: leader_changed.then_some(after.leader),
             isr: changed(&before.isr, &after.isr),
             replicas: changed(&before.replicas, &after.replicas),
             directories: changed(&before.directories, &after.directories),

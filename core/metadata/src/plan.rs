@@ -1,4 +1,4 @@
-//! What a broker has to do with its own replicas after a change of metadata (Kafka semantics 6.11).
+//! Computes the changes that a broker must make to its replicas after a metadata update.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::delta::Delta;
 use crate::image::Image;
 use crate::partition::PartitionState;
 
-/// A replica of this broker and what the metadata says of it now.
+/// A local replica and its current metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalReplica {
     /// The name of its topic.
@@ -18,8 +18,8 @@ pub struct LocalReplica {
     pub state: Arc<PartitionState>,
     /// This broker had no replica of the partition before.
     pub is_new: bool,
-    /// The leader epoch rose (always so for a new replica): leaders start a new epoch, followers start their fetcher anew. Without
-    /// it only the ISR, the replica list or the like changed.
+    /// Whether the leader epoch increased (always true for a new replica). If so, a leader starts a new epoch
+    /// and a follower restarts fetching. Otherwise only fields such as the ISR or replica list changed.
     pub leader_epoch_rose: bool,
 }
 
@@ -30,8 +30,8 @@ pub struct LocalPlan {
     pub delete: BTreeMap<TopicPartition, Arc<str>>,
     /// Partitions that changed and are led by this broker.
     pub lead: BTreeMap<TopicPartition, LocalReplica>,
-    /// Partitions that changed and of which this broker holds a replica without leading. Where there is no leader the log stays as it
-    /// is and nothing is fetched.
+    /// Partitions that changed and of which this broker holds a replica without leading. Where there is no
+    /// leader the log stays as it is and nothing is fetched.
     pub follow: BTreeMap<TopicPartition, LocalReplica>,
 }
 

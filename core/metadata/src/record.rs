@@ -71,7 +71,7 @@ pub enum Record {
     UnregisterBroker {
         /// The broker.
         broker: BrokerId,
-        /// The epoch of the registration that goes.
+        /// The epoch of the removed registration.
         epoch: BrokerEpoch,
     },
     /// A topic comes to be; its partitions follow.
@@ -83,7 +83,7 @@ pub enum Record {
     },
     /// A partition comes to be.
     Partition {
-        /// Which.
+        /// The partition.
         at: TopicPartition,
         /// Its state.
         state: PartitionState,
@@ -111,7 +111,7 @@ pub enum Record {
         /// The level; 0 is off.
         level: u16,
     },
-    /// Producer ids below `next` have been handed out.
+    /// Producer ids below `next` have been allocated.
     ProducerIds {
         /// The broker that got the block.
         broker: BrokerId,
@@ -122,7 +122,8 @@ pub enum Record {
     },
     /// Nothing; shows that the log moves.
     NoOp,
-    /// The ELR and the last known leader of one topic, or of all, are forgotten (min.insync.replicas was changed).
+    /// The ELR and the last known leader of one topic, or of all, are forgotten (min.insync.replicas was
+    /// changed).
     ClearElr {
         /// Which topic; all where absent.
         topic: Option<TopicId>,
@@ -130,7 +131,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// The number that stands for the type in the log (Kafka's).
+    /// Kafka's type number for this record.
     pub const fn type_number(&self) -> u16 {
         match self {
             Record::RegisterBroker(_) => 0,

@@ -1,6 +1,7 @@
-//! An image as a file or a transfer. Big endian: magic, format version (u16), position, cluster id, records, CRC-32 of all before.
+//! The snapshot format, big endian: magic, format version (u16), position, cluster id, records, and a CRC-32
+//! of the preceding bytes.
 //!
-//! The body is the same records as in the log, so that a type from a newer program is named here too.
+//! Records are encoded as in the log, so an unknown record type gives the same error.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_model::{BrokerEpoch, BrokerId, ClusterId, MetadataOffset, ProducerId, Term, TopicPartition};
@@ -38,7 +39,8 @@ pub enum SnapshotError {
 
 /// The image as bytes. Equal images give equal bytes.
 ///
-/// The image has a position: a snapshot of nothing is never taken; an empty image is written as position 0, term 0.
+/// The image has a position: a snapshot of nothing is never taken; an empty image is written as position 0,
+/// term 0.
 pub fn encode_snapshot(image: &Image) -> Bytes {
     let at = image.position().unwrap_or(Position { offset: MetadataOffset(0), term: Term::ZERO });
     let body = encode_records(&records_of(image));

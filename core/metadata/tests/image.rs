@@ -1,4 +1,5 @@
-//! Properties of the image: snapshots and deltas say the same as the log; no bytes make the readers panic; broken entries are refused.
+//! Properties of the image: snapshots and deltas say the same as the log; no bytes make the readers panic;
+//! broken entries are refused.
 
 use bytes::Bytes;
 use minikafka_metadata::{

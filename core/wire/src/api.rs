@@ -21,7 +21,7 @@ pub trait Request: Codec + Default + Clone + fmt::Debug {
     type Response: Response;
 }
 
-/// An answer of the Kafka protocol.
+/// A response of the Kafka protocol.
 pub trait Response: Codec + Default + Clone + fmt::Debug {
     /// Its API.
     const KEY: ApiKey;
@@ -44,7 +44,7 @@ pub struct Api {
     pub advertised_min: i16,
     /// Fields of the request.
     pub request: &'static Table,
-    /// Fields of the answer.
+    /// Fields of the response.
     pub response: &'static Table,
 }
 
@@ -94,11 +94,11 @@ macro_rules! apis {
             }
         )*
 
-        /// Reads a body of any known API and writes it again: what the tests and fuzzers of all doors share. The body must
-        /// begin at the first byte of `body`.
+        /// Decodes and re-encodes a body of any known API, for tests and fuzzers. It must start at the first
+        /// byte of `body`.
         ///
         /// # Errors
-        /// What is wrong with the bytes.
+        /// The body is malformed.
         pub fn rewrite(key: ApiKey, direction: Direction, version: i16, body: &bytes::Bytes) -> Result<bytes::Bytes, WireError> {
             match (key, direction) {$(
                 (ApiKey::$name, Direction::Request) => crate::message::rewrite::<$module::$request>(key, version, body),
@@ -119,9 +119,9 @@ macro_rules! apis {
     }};
 }
 
-// Key, versions this codec reads and writes, first flexible version, whether a broker serves it, structures.
-// A handler in the broker and the word `served` here come in one commit, and docs/protocol.md is written anew.
-// Produce is advertised from 0 although 0-2 are refused: clients gate compression on it (KAFKA-18659).
+// Columns: key, supported versions, first flexible version, whether brokers serve it, message types. Mark an
+// API `served` in the commit that adds its handler, and regenerate docs/protocol.md. Produce is advertised
+// from 0 although 0-2 are rejected: clients gate compression on it (KAFKA-18659).
 apis! {
     Produce = 0, 3-13, flexible 9+, served advertised 0, produce::ProduceRequest => ProduceResponse;
     Fetch = 1, 4-18, flexible 12+, served, fetch::FetchRequest => FetchResponse;
@@ -203,7 +203,7 @@ impl Api {
         (!common.is_empty()).then_some(common.max)
     }
 
-    /// Fields of the request or of the answer.
+    /// Fields of the request or of the response.
     pub const fn table(&self, direction: Direction) -> &'static Table {
         match direction {
             Direction::Request => self.request,
@@ -217,7 +217,7 @@ pub fn served() -> impl Iterator<Item = &'static Api> {
     APIS.iter().filter(|api| api.served)
 }
 
-/// The table of the ApiVersions answer: exactly what is served.
+/// The served APIs, as listed in the ApiVersions response.
 pub fn advertised() -> Vec<api_versions::ApiVersion> {
     served()
         .map(|api| api_versions::ApiVersion {

@@ -1,4 +1,4 @@
-//! How a Rust type stands on the wire. The tables choose a type per field; these are all there are.
+//! The wire encoding of every Rust type that a field table can use.
 
 use bytes::Bytes;
 use minikafka_model::Uuid;
@@ -6,8 +6,8 @@ use minikafka_model::Uuid;
 use crate::table::Type;
 use crate::{Problem, Reader, Records, WireError, Writer};
 
-/// A type that can stand in a field table. `nullable` says whether this version allows null; a `None` where it does not is
-/// written as the empty value, and null read where it does not is an error.
+/// A field type. `nullable` is whether this version allows null. If it does not, `None` is written as the
+/// empty value and reading null is an error.
 pub trait Codec: Sized {
     /// The type as the table shows it.
     const TYPE: Type;

@@ -1,9 +1,8 @@
-//! What can be wrong with bytes.
+//! Encoding and decoding errors.
 
 use std::fmt::{self, Write};
 
-/// Bytes that are not the message they should be, or a message that does not fit its encoding: which message, which
-/// field, at which byte, and what is wrong.
+/// A failure to decode or encode a message, with the message type, field and byte position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WireError(Box<Detail>);
 
@@ -22,12 +21,12 @@ enum Step {
     Element(usize),
 }
 
-/// What is wrong.
+/// The kind of error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
     /// The bytes end before the value does.
-    #[error("{wanted} more bytes wanted, {left} left")]
+    #[error("needs {wanted} more bytes, {left} left")]
     Truncated {
         /// Bytes the value needs.
         wanted: usize,
@@ -35,13 +34,13 @@ pub enum Problem {
         left: usize,
     },
     /// A null where this version allows none.
-    #[error("null where no null is allowed")]
+    #[error("null in a non-nullable field")]
     UnexpectedNull,
     /// A length or count below -1.
     #[error("negative length {0}")]
     NegativeLength(i64),
     /// More elements announced than the bytes left could hold.
-    #[error("{count} elements announced, but {left} bytes left hold at most {most}")]
+    #[error("array length is {count}, but the remaining {left} bytes hold at most {most} elements")]
     TooManyElements {
         /// Elements announced.
         count: usize,
@@ -62,13 +61,13 @@ pub enum Problem {
     #[error("variable-length number too long")]
     VarintTooLong,
     /// A text, byte string or array too long for its length field (when encoding).
-    #[error("{len} {what} where at most {most} can be written")]
+    #[error("{len} {what} exceed the limit of {most}")]
     TooLong {
-        /// What is counted.
+        /// The unit of the length.
         what: &'static str,
         /// Its length.
         len: usize,
-        /// The most this encoding can say.
+        /// The maximum length that the encoding can represent.
         most: usize,
     },
     /// A message that this codec does not read or write in this version.
@@ -77,12 +76,12 @@ pub enum Problem {
     /// A number of an API that this codec does not know.
     #[error("unknown API key {0}")]
     UnknownApiKey(i16),
-    /// An answer with another correlation id than the question.
+    /// A response with another correlation id than the question.
     #[error("correlation id {found} where {expected} was awaited")]
     Correlation {
         /// Id of the question.
         expected: i32,
-        /// Id in the answer.
+        /// Id in the response.
         found: i32,
     },
 }
@@ -111,7 +110,7 @@ impl WireError {
         self
     }
 
-    /// What is wrong.
+    /// The kind of error.
     pub fn problem(&self) -> &Problem {
         &self.0.problem
     }

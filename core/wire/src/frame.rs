@@ -4,8 +4,8 @@ use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// One encoded request or response with its four length bytes, as a list of parts. It is a [`Buf`], so that a vectored write
-/// sends header parts and record slices together.
+/// One encoded request or response with its four length bytes, as a list of parts. It is a [`Buf`], so that a
+/// vectored write sends header parts and record slices together.
 #[derive(Debug, Clone)]
 pub struct Frame {
     chunks: Vec<Bytes>,

@@ -1,14 +1,15 @@
-//! The Kafka wire protocol: one field table per API gives both directions of the codec, the documentation and the sample bytes.
+//! The Kafka wire protocol. One field table per API generates the encoder, the decoder, the documentation and
+//! test samples.
 //!
-//! A broker cuts a frame from the socket (without its four length bytes), reads the header with [`RequestFrame::parse`], the body
-//! with [`RequestFrame::decode`], and answers with [`encode_response`]. A client sends [`encode_request`] and reads
-//! [`decode_response`]. Each API has a module with its structures, for example [`produce`]; sentinels such as -1 live in
-//! these structures and nowhere else. Fields that a version does not carry are left out when writing and hold their default after reading;
-//! unknown tagged fields are skipped.
+//! A broker reads a frame, strips the four-byte length prefix, parses the header with [`RequestFrame::parse`]
+//! and the body with [`RequestFrame::decode`], and responds with [`encode_response`]. A client uses
+//! [`encode_request`] and [`decode_response`]. Each API has a module, such as [`produce`]; sentinels like -1
+//! are confined to its structs. Fields absent from a version are omitted when encoding and take their default
+//! when decoding. Unknown tagged fields are skipped.
 //!
-//! Record sets are never copied: what is read is a slice of the frame, and what is written stands as a slice of its own in the
-//! [`Frame`]. No bytes make a reader panic, and no frame makes it take more than [`MEMORY_PER_BYTE`] times its length
-//! (and [`MEMORY_FLOOR`]); structures do not contain themselves, so nesting is bounded by the tables.
+//! Decoded record sets are slices of the frame, and large ones are encoded as separate parts of a [`Frame`],
+//! without copying. Decoding never panics and allocates at most [`MEMORY_PER_BYTE`] times the frame length
+//! (and [`MEMORY_FLOOR`]). No struct is recursive, so the tables bound the nesting depth.
 
 #[macro_use]
 mod macros;

@@ -1,5 +1,5 @@
-//! The notation of the field tables. One line per field gives its place in the Rust structure, both directions of the codec, its
-//! entry in the run-time table and its line in the documentation.
+//! The notation of the field tables. One line per field gives its place in the Rust structure, both
+//! directions of the codec, its entry in the run-time table and its line in the documentation.
 //!
 //! ```text
 //! topic_id: Uuid = TopicId(13+),                                       versions that carry it: 13+, 0-12, 6
@@ -23,7 +23,7 @@ macro_rules! versions {
     };
 }
 
-/// The value a field has where nothing was said.
+/// The default value of a field.
 macro_rules! default_value {
     () => {
         Default::default()

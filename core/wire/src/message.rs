@@ -1,4 +1,4 @@
-//! Whole messages: bodies with their headers, one frame at a time, for both ends of a connection.
+//! Encodes and decodes requests and responses with their headers.
 
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
@@ -16,7 +16,7 @@ pub struct RequestFrame {
     pub key: ApiKey,
     /// Its version; it is supported.
     pub version: i16,
-    /// Chosen by the client, repeated in the answer.
+    /// Chosen by the client, repeated in the response.
     pub correlation_id: i32,
     /// What the client calls itself; bytes that are not UTF-8 became U+FFFD.
     pub client_id: Option<String>,
@@ -52,12 +52,13 @@ pub enum RequestRefusal {
         /// What the client calls itself, as far as the header could be read.
         client_id: Option<String>,
     },
-    /// ApiVersions in a version that is not known: answer with [`encode_api_versions_fallback`]; the connection stays.
+    /// ApiVersions in a version that is not known: answer with [`encode_api_versions_fallback`]; the
+    /// connection stays.
     #[error("ApiVersions version {version} is not supported, only {}", ApiKey::ApiVersions.api().versions)]
     ApiVersionsFallback {
         /// The version asked for.
         version: i16,
-        /// To be repeated in the answer.
+        /// To be repeated in the response.
         correlation_id: i32,
     },
 }
@@ -67,7 +68,8 @@ fn of_client(client_id: Option<&str>) -> String {
 }
 
 impl RequestFrame {
-    /// Reads the header of a frame (without its four length bytes) and looks the API up in the table of what is served.
+    /// Reads the header of a frame (without its four length bytes) and looks the API up in the table of what
+    /// is served.
     ///
     /// # Errors
     /// [`RequestRefusal`]: what to do instead of handling it.
@@ -100,10 +102,11 @@ impl RequestFrame {
         self.frame.slice(self.body_at..)
     }
 
-    /// Reads the body. Record sets in it are slices of the frame. Bytes after the body are ignored, as in Kafka.
+    /// Reads the body. Record sets in it are slices of the frame. Bytes after the body are ignored, as in
+    /// Kafka.
     ///
     /// # Errors
-    /// What is wrong, and in which field: close the connection, as Kafka does.
+    /// The body is malformed. The caller should close the connection, as Kafka does.
     ///
     /// # Panics
     /// If `R` is not the request of [`RequestFrame::key`]: a mistake of the caller.
@@ -113,7 +116,7 @@ impl RequestFrame {
     }
 }
 
-/// What stands before every request body, as far as it could be read.
+/// The request header, as far as it could be parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
     /// Number of the API.
@@ -129,8 +132,8 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Reads a request header: version 2 (with tagged fields) for flexible versions of a known API, else version 1. Where the API or
-    /// the version is unknown only the first eight bytes are required.
+    /// Reads a request header: version 2 (with tagged fields) for flexible versions of a known API, else
+    /// version 1. Where the API or the version is unknown only the first eight bytes are required.
     ///
     /// # Errors
     /// A header that is cut short or whose lengths are wrong.
@@ -195,8 +198,8 @@ fn write_body<T: Codec>(api: &Api, version: i16, mut to: Writer, body: &T) -> Re
 /// A request as a frame ready for the socket (client side).
 ///
 /// # Errors
-/// A version this codec does not write, or a text or list that does not fit its length field. Fields that the version does not carry are
-/// left out in silence: whether that matters is the caller's to know.
+/// A version this codec does not write, or a text or list that does not fit its length field. Fields that the
+/// version does not carry are left out in silence: whether that matters is the caller's to know.
 pub fn encode_request<R: Request>(
     correlation_id: i32,
     client_id: Option<&str>,
@@ -216,7 +219,7 @@ pub fn encode_request<R: Request>(
     write_body(api, version, to, request)
 }
 
-/// An answer as a frame ready for the socket (broker side): header parts and record slices, in order.
+/// A response as a frame ready for the socket (broker side): header parts and record slices, in order.
 ///
 /// # Errors
 /// A version this codec does not write, or a text or list that does not fit its length field.
@@ -234,7 +237,8 @@ pub fn encode_response<R: Response>(
     write_body(api, version, to, response)
 }
 
-/// The answer to ApiVersions in an unknown version: body version 0, error 35 and the range of ApiVersions alone.
+/// The response to an unknown ApiVersions version: a version 0 body with `UNSUPPORTED_VERSION` and only the
+/// range of ApiVersions.
 pub fn encode_api_versions_fallback(correlation_id: i32) -> Frame {
     let versions = ApiKey::ApiVersions.api().versions;
     let own = ApiVersion {
@@ -250,11 +254,11 @@ pub fn encode_api_versions_fallback(correlation_id: i32) -> Frame {
     encode_response(correlation_id, 0, &response).expect("version 0 is written, and one row fits")
 }
 
-/// Reads the answer to a request of type `R` sent in this version with this correlation id, from a frame without its length
-/// bytes (client side). An ApiVersions answer with error 35 is read as version 0, whatever was asked.
+/// Decodes the response to a request of type `R` from a frame without its length prefix. An ApiVersions
+/// response with `UNSUPPORTED_VERSION` is always decoded as version 0.
 ///
 /// # Errors
-/// What is wrong, and in which field; a wrong correlation id.
+/// The response is malformed or has the wrong correlation id.
 pub fn decode_response<R: Request>(
     frame: &Bytes,
     correlation_id: i32,
@@ -273,7 +277,8 @@ pub fn decode_response<R: Request>(
     }
     let body_at = from.position();
     if api.key == ApiKey::ApiVersions && from.int16() == Ok(ErrorCode::UnsupportedVersion.code()) {
-        // The rest should be of version 0; where it is not, the error alone counts (librdkafka's mock cluster writes neither version).
+        // The rest should be of version 0; where it is not, the error alone counts (librdkafka's mock cluster
+        // writes neither version).
         return read_body(api, 0, frame, body_at)
             .or_else(|_| read_body(api, 0, &Bytes::from_static(UNSUPPORTED), 0));
     }
@@ -283,7 +288,7 @@ pub fn decode_response<R: Request>(
 /// ApiVersions version 0: error 35 and no versions.
 const UNSUPPORTED: &[u8] = &[0, 35, 0, 0, 0, 0];
 
-/// The correlation id of an answer, to find its question.
+/// The correlation id of a response, to find its question.
 ///
 /// # Errors
 /// A frame of less than four bytes.
@@ -291,7 +296,8 @@ pub fn peek_correlation_id(frame: &Bytes) -> Result<i32, WireError> {
     Reader::new(frame, 0, false).int32().map_err(|error| error.in_message("response header", 0))
 }
 
-/// The response header of ApiVersions never has tagged fields: its reader does not know yet what the broker speaks.
+/// The response header of ApiVersions never has tagged fields: its reader does not know yet what the broker
+/// speaks.
 fn response_header_is_flexible(api: &Api, version: i16) -> bool {
     api.key != ApiKey::ApiVersions && api.is_flexible(version)
 }

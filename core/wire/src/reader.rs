@@ -1,12 +1,12 @@
-//! Bounded reading: no bytes can make it panic, loop or reserve more than a small multiple of their own length.
+//! A bounded decoder. No input can make it panic, hang or allocate more than a small multiple of its size.
 
 use bytes::Bytes;
 use minikafka_model::Uuid;
 
 use crate::{Problem, WireError};
 
-/// Memory a decoded message may take per byte of its frame. The densest honest messages (thousands of topics with names of one
-/// letter) take 17.
+/// Memory a decoded message may take per byte of its frame. The densest honest messages (thousands of topics
+/// with names of one letter) take 17.
 pub const MEMORY_PER_BYTE: usize = 20;
 
 /// Memory any message may take, however short.
@@ -30,7 +30,7 @@ impl<'a> Reader<'a> {
         Reader { frame, at: 0, end: frame.len(), memory, version, flexible }
     }
 
-    /// Goes on from byte `at` (or the end of the frame, if that comes first).
+    /// Continues from byte `at`, clamped to the end of the frame.
     pub(crate) fn starting_at(mut self, at: usize) -> Reader<'a> {
         self.at = at.min(self.end);
         self
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A text, or `None` for null. Bytes that are not UTF-8 become U+FFFD, as in Kafka: the name is then judged by its rules.
+    /// Reads a nullable string. Invalid UTF-8 becomes U+FFFD, as in Kafka, and is left to name validation.
     pub fn string(&mut self) -> Result<Option<String>, WireError> {
         let Some(length) = self.length(true)? else { return Ok(None) };
         let from = self.advance(length)?;
@@ -173,8 +173,9 @@ impl<'a> Reader<'a> {
         Ok(Some(self.frame.slice(from..from + length)))
     }
 
-    /// The number of elements of an array, or `None` for null. An element takes at least `least` bytes on the wire and
-    /// `size` bytes in memory; a number that the bytes left cannot hold is refused before anything is reserved.
+    /// The number of elements of an array, or `None` for null. An element takes at least `least` bytes on the
+    /// wire and `size` bytes in memory; a number that the bytes left cannot hold is refused before anything
+    /// is reserved.
     pub(crate) fn count(&mut self, least: usize, size: usize) -> Result<Option<usize>, WireError> {
         let start = self.at;
         let Some(count) = self.length(false)? else { return Ok(None) };
@@ -192,8 +193,8 @@ impl<'a> Reader<'a> {
         Ok(self.int8()? >= 0)
     }
 
-    /// The tagged fields after a structure: `known` reads the one with the number given, from nothing but its own bytes, or
-    /// leaves it; what it leaves is skipped.
+    /// Reads the tagged fields after a struct. `known` gets each tag and a reader limited to that field.
+    /// Unread bytes are skipped.
     pub(crate) fn tagged(
         &mut self,
         mut known: impl FnMut(u32, &mut Reader<'a>) -> Result<(), WireError>,

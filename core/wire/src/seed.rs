@@ -1,7 +1,8 @@
-//! Sample bytes of every message, made by walking its table: seeds for fuzzers and values for the tests that compare this codec with
-//! another one. The same seed always gives the same bytes.
+//! Sample bytes of every message, made by walking its table: seeds for fuzzers and values for the tests that
+//! compare this codec with another one. The same seed always gives the same bytes.
 
 use bytes::BufMut;
+use fastrand::Rng;
 
 use crate::table::{Field, Table, Type};
 
@@ -20,49 +21,32 @@ pub enum UnknownTags {
 
 /// The bytes of a body with random fields.
 pub fn sample(table: &Table, version: i16, flexible: bool, seed: u64, unknown: UnknownTags) -> Vec<u8> {
-    let mut maker = Maker { dice: Dice(seed), version, flexible, unknown };
+    let mut generator = Generator { rng: Rng::with_seed(seed), version, flexible, unknown };
     let mut bytes = Vec::new();
-    maker.structure(table, &mut bytes);
+    generator.structure(table, &mut bytes);
     bytes
 }
 
-/// SplitMix64: small, and good enough to choose samples.
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
-    /// Often an edge, else anything.
-    fn number(&mut self) -> u64 {
-        match self.below(8) {
-            0 => 0,
-            1 => 1,
-            2 => u64::MAX,
-            3 => 0x7fff_ffff_ffff_ffff,
-            4 => 0x8000_0000_8000_8080,
-            _ => self.next(),
-        }
+/// A random number, biased towards boundary values.
+fn biased_number(rng: &mut Rng) -> u64 {
+    match rng.u8(..8) {
+        0 => 0,
+        1 => 1,
+        2 => u64::MAX,
+        3 => 0x7fff_ffff_ffff_ffff,
+        4 => 0x8000_0000_8000_8080,
+        _ => rng.u64(..),
     }
 }
 
-struct Maker {
-    dice: Dice,
+struct Generator {
+    rng: Rng,
     version: i16,
     flexible: bool,
     unknown: UnknownTags,
 }
 
-impl Maker {
+impl Generator {
     fn structure(&mut self, table: &Table, to: &mut Vec<u8>) {
         let here = |field: &&Field, version| field.versions.contains(version);
         let version = self.version;
@@ -78,13 +62,14 @@ impl Maker {
             let (mut value, mut unset) = (Vec::new(), Vec::new());
             self.field(field, &mut value);
             self.unset(field, &mut unset);
-            let wanted = self.dice.below(3) > 0;
+            let wanted = self.rng.u64(..3) > 0;
             if wanted && value != unset {
                 tagged.push((tag, value));
             }
         }
         if self.unknown == UnknownTags::Present {
-            // Drawn from the position, not from the dice: the known fields are the same with and without unknown ones.
+            // Drawn from the position, not from the RNG: the known fields are the same with and without
+            // unknown ones.
             tagged.push((90, vec![0xaa; to.len() % 4]));
             tagged.push((40_000, b"from the future".to_vec()));
         }
@@ -99,7 +84,7 @@ impl Maker {
     fn field(&mut self, field: &Field, to: &mut Vec<u8>) {
         let nullable = field.nullable.contains(self.version);
         let may_be_null = nullable && !matches!(field.kind, Type::Records);
-        if may_be_null && self.dice.below(4) == 0 {
+        if may_be_null && self.rng.u64(..4) == 0 {
             return self.null(&field.kind, to);
         }
         if nullable && matches!(field.kind, Type::Struct(_)) {
@@ -110,30 +95,30 @@ impl Maker {
 
     fn value(&mut self, kind: &Type, to: &mut Vec<u8>) {
         match kind {
-            Type::Bool => to.put_u8(self.dice.below(2) as u8),
-            Type::Int8 => to.put_u8(self.dice.number() as u8),
-            Type::Int16 | Type::Uint16 => to.put_u16(self.dice.number() as u16),
-            Type::Int32 => to.put_u32(self.dice.number() as u32),
-            Type::Int64 => to.put_u64(self.dice.number()),
+            Type::Bool => to.put_u8(self.rng.u64(..2) as u8),
+            Type::Int8 => to.put_u8(biased_number(&mut self.rng) as u8),
+            Type::Int16 | Type::Uint16 => to.put_u16(biased_number(&mut self.rng) as u16),
+            Type::Int32 => to.put_u32(biased_number(&mut self.rng) as u32),
+            Type::Int64 => to.put_u64(biased_number(&mut self.rng)),
             Type::Uuid => {
-                to.put_u64(self.dice.next());
-                to.put_u64(self.dice.next());
+                to.put_u64(self.rng.u64(..));
+                to.put_u64(self.rng.u64(..));
             }
             Type::String => {
                 let letters = ["a", "-", "0", "_", "é", "Z", "\u{1F600}"];
-                let count = self.dice.below(LONGEST_TEXT);
+                let count = self.rng.u64(..LONGEST_TEXT);
                 let text: String =
-                    (0..count).map(|_| letters[self.dice.below(letters.len() as u64) as usize]).collect();
+                    (0..count).map(|_| letters[self.rng.u64(..letters.len() as u64) as usize]).collect();
                 self.length(text.len(), 2, to);
                 to.extend(text.bytes());
             }
             Type::Bytes | Type::Records => {
-                let count = self.dice.below(LONGEST_TEXT);
+                let count = self.rng.u64(..LONGEST_TEXT);
                 self.length(count as usize, 4, to);
-                (0..count).for_each(|_| to.put_u8(self.dice.next() as u8));
+                (0..count).for_each(|_| to.put_u8(self.rng.u64(..) as u8));
             }
             Type::Array(element) => {
-                let count = self.dice.below(MOST_ELEMENTS + 1);
+                let count = self.rng.u64(..=MOST_ELEMENTS);
                 self.length(count as usize, 4, to);
                 (0..count).for_each(|_| self.value(element, to));
             }
@@ -182,7 +167,7 @@ impl Maker {
     }
 }
 
-/// The number a default in a table says; zero for what is no number.
+/// Parses a table default as a number, or returns zero.
 fn number_of(text: &str) -> i64 {
     let text = text.replace(' ', "");
     match text.strip_prefix("0x") {

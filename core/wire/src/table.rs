@@ -1,4 +1,5 @@
-//! The field tables as values that can be walked at run time: documentation, sample bytes and the tests read them.
+//! The field tables as values that can be walked at run time: documentation, sample bytes and the tests read
+//! them.
 
 use std::fmt;
 

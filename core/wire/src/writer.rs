@@ -5,7 +5,8 @@ use minikafka_model::Uuid;
 
 use crate::{Frame, Problem, WireError};
 
-/// Records up to this many bytes are copied into the header part: a slice of its own costs more than the copy.
+/// Records up to this many bytes are copied into the header part: a slice of its own costs more than the
+/// copy.
 pub const INLINE_RECORDS: usize = 512;
 
 /// Initial capacity of the header part.
@@ -156,7 +157,8 @@ impl Writer {
     /// The finished frame with its four length bytes in front.
     ///
     /// # Errors
-    /// The first text, byte string or array that did not fit its length field, or a frame beyond 2^31 - 1 bytes.
+    /// The first text, byte string or array that did not fit its length field, or a frame beyond 2^31 - 1
+    /// bytes.
     pub fn finish(mut self) -> Result<Frame, WireError> {
         let len = self.position() - 4;
         if len > i32::MAX as usize {

@@ -1,9 +1,10 @@
-//! No bytes panic, hang or take more memory than a small multiple of their length. One test function: the allocator counts for the whole
-//! process.
+//! No bytes panic, hang or take more memory than a small multiple of their length. One test function: the
+//! allocator counts for the whole process.
 
 mod support;
 
 use bytes::Bytes;
+use fastrand::Rng;
 use minikafka_wire::seed::{UnknownTags, sample};
 use minikafka_wire::{APIS, Api, Direction, MEMORY_FLOOR, MEMORY_PER_BYTE, RequestFrame, RequestHeader, api};
 use peak_alloc::PeakAlloc;
@@ -15,24 +16,25 @@ static ALLOCATOR: PeakAlloc = PeakAlloc;
 /// Bytes of a panic-free run that are not the message's: the error, the second encoding and its buffers.
 const OVERHEAD: usize = 2048;
 
-/// Reading and writing again: the decoded value, and twice the bytes for the writer's growing buffer and the joined copy.
+/// Reading and writing again: the decoded value, and twice the bytes for the writer's growing buffer and the
+/// joined copy.
 fn allowance(len: usize) -> usize {
     MEMORY_FLOOR + OVERHEAD + len * (MEMORY_PER_BYTE + 6)
 }
 
 #[test]
 fn nothing_panics_or_takes_much_memory() {
-    let mut dice = Dice(7);
+    let mut rng = Rng::with_seed(7);
     for api in APIS {
         for version in api.versions.iter() {
             for direction in [Direction::Request, Direction::Response] {
-                mutated_samples(api, version, direction, &mut dice);
+                mutated_samples(api, version, direction, &mut rng);
                 huge_counts(api, version, direction);
-                noise(api, version, direction, &mut dice);
+                noise(api, version, direction, &mut rng);
             }
         }
     }
-    recorded_frames(&mut dice);
+    recorded_frames(&mut rng);
     dense_messages();
 }
 
@@ -55,7 +57,7 @@ fn read(api: &Api, version: i16, direction: Direction, bytes: &Bytes) -> bool {
     result.is_ok()
 }
 
-fn mutated_samples(api: &Api, version: i16, direction: Direction, dice: &mut Dice) {
+fn mutated_samples(api: &Api, version: i16, direction: Direction, rng: &mut Rng) {
     for seed in 0..12 {
         let whole =
             sample(api.table(direction), version, api.is_flexible(version), seed, UnknownTags::Present);
@@ -67,9 +69,9 @@ fn mutated_samples(api: &Api, version: i16, direction: Direction, dice: &mut Dic
         for _ in 0..20 {
             let mut changed = whole.clone();
             if !changed.is_empty() {
-                for _ in 0..=dice.below(3) {
-                    let at = dice.below(changed.len());
-                    changed[at] = dice.byte();
+                for _ in 0..=rng.usize(..3) {
+                    let at = rng.usize(..changed.len().max(1));
+                    changed[at] = rng.u8(..);
                 }
             }
             read(api, version, direction, &Bytes::from(changed));
@@ -93,24 +95,24 @@ fn huge_counts(api: &Api, version: i16, direction: Direction) {
     }
 }
 
-fn noise(api: &Api, version: i16, direction: Direction, dice: &mut Dice) {
+fn noise(api: &Api, version: i16, direction: Direction, rng: &mut Rng) {
     for _ in 0..40 {
-        let len = dice.below(300);
+        let len = rng.usize(..300);
         // Small bytes pass for counts and lengths more often than any bytes do.
-        let most = [2, 5, 255][dice.below(3)];
-        let bytes: Vec<u8> = (0..len).map(|_| dice.byte() % most).collect();
+        let most = [2, 5, 255][rng.usize(..3)];
+        let bytes: Vec<u8> = (0..len).map(|_| rng.u8(..) % most).collect();
         read(api, version, direction, &Bytes::from(bytes));
     }
 }
 
-fn recorded_frames(dice: &mut Dice) {
+fn recorded_frames(rng: &mut Rng) {
     for exchange in support::exchanges() {
         for _ in 0..60 {
             if let Some(response) = &exchange.response {
-                let body = mutated(&response[response_body_at(exchange.key, exchange.version)..], dice);
+                let body = mutated(&response[response_body_at(exchange.key, exchange.version)..], rng);
                 read(exchange.key.api(), exchange.version, Direction::Response, &body);
             }
-            let frame = mutated(&exchange.request, dice);
+            let frame = mutated(&exchange.request, rng);
             let before = ALLOCATOR.current_usage();
             ALLOCATOR.reset_peak_usage();
             let _ = RequestHeader::read(&frame);
@@ -123,13 +125,13 @@ fn recorded_frames(dice: &mut Dice) {
     }
 }
 
-fn mutated(bytes: &[u8], dice: &mut Dice) -> Bytes {
+fn mutated(bytes: &[u8], rng: &mut Rng) -> Bytes {
     let mut bytes = bytes.to_vec();
-    for _ in 0..=dice.below(3) {
-        let at = dice.below(bytes.len());
-        bytes[at] = dice.byte();
+    for _ in 0..=rng.usize(..3) {
+        let at = rng.usize(..bytes.len().max(1));
+        bytes[at] = rng.u8(..);
     }
-    bytes.truncate(bytes.len() - dice.below(2) * dice.below(bytes.len()));
+    bytes.truncate(bytes.len() - rng.usize(..2) * rng.usize(..bytes.len().max(1)));
     Bytes::from(bytes)
 }
 
@@ -146,24 +148,4 @@ fn dense_messages() {
     };
     assert!(read(api, 0, Direction::Request, &request(b"t")), "names of one letter");
     assert!(!read(api, 0, Direction::Request, &request(b"")), "no names at all");
-}
-
-/// SplitMix64.
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound.max(1) as u64) as usize
-    }
-
-    fn byte(&mut self) -> u8 {
-        self.next() as u8
-    }
 }

@@ -19,7 +19,8 @@ fn every_table_is_kafkas() {
             }
         };
         expect("name", api.name.to_owned());
-        // InitProducerId 6 belongs to two-phase commit: Kafka 4.4 knows it and does not offer it. Its fields are in the table.
+        // InitProducerId 6 belongs to two-phase commit: Kafka 4.4 knows it and does not offer it. Its fields
+        // are in the table.
         let versions = if api.name == "InitProducerId" { Versions::between(0, 6) } else { api.versions };
         expect("versions", versions.to_string());
         expect("flexible", api.flexible.to_string());

@@ -54,7 +54,7 @@ fn bytes_become_fields_and_the_same_bytes_again() {
     }
 }
 
-/// Typed, with headers, through the doors the broker and the client use.
+/// Round-trip with headers through the typed API that the broker and the client use.
 fn whole_frames(key: ApiKey, version: i16, correlation_id: i32, request: &Bytes, response: &Bytes) {
     macro_rules! check {
         ($($key:ident $module:ident $request:ident $response:ident,)*) => {

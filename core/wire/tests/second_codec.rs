@@ -1,4 +1,5 @@
-//! Equality with the `kafka-protocol` crate, both directions, for every API and version it has. Values come from walking our tables.
+//! Equality with the `kafka-protocol` crate, both directions, for every API and version it has. Values come
+//! from walking our tables.
 
 mod support;
 

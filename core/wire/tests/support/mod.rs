@@ -1,4 +1,5 @@
-//! What the tests of this crate share: the recorded traffic of Kafka 4.4 and a second decoder that walks the tables.
+//! What the tests of this crate share: the recorded traffic of Kafka 4.4 and a second decoder that walks the
+//! tables.
 #![allow(dead_code, reason = "each test file uses its part")]
 #![allow(clippy::disallowed_methods, reason = "tests read the recorded traffic from its files")]
 
@@ -42,7 +43,7 @@ macro_rules! each_api {
     };
 }
 
-/// The folder of what Kafka 4.4 answered.
+/// The directory of what Kafka 4.4 answered.
 pub(crate) fn oracle() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/oracle")
 }
@@ -99,7 +100,8 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Byte position of the body in a response frame: after the correlation id, and an empty list of tags if the header has one.
+/// Byte position of the body in a response frame: after the correlation id, and an empty list of tags if the
+/// header has one.
 pub(crate) fn response_body_at(key: ApiKey, version: i16) -> usize {
     if key != ApiKey::ApiVersions && key.api().is_flexible(version) { 5 } else { 4 }
 }

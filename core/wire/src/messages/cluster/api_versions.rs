@@ -1,7 +1,7 @@
-//! ApiVersions (18): the first thing a client asks.
+//! ApiVersions (18): version negotiation.
 
 wire_structs! {
-    /// Says who the client is and asks what is served here.
+    /// Identifies the client and requests the supported APIs.
     pub struct ApiVersionsRequest {
         /// Name of the client library.
         client_software_name: String = ClientSoftwareName(3+),
@@ -13,7 +13,7 @@ wire_structs! {
         node_id: i32 = NodeId(5+) default(-1),
     }
 
-    /// What is served here. Its header never has tagged fields.
+    /// The supported APIs. The response header never has tagged fields.
     pub struct ApiVersionsResponse {
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),

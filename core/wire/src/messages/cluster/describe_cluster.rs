@@ -1,13 +1,13 @@
 //! DescribeCluster (60).
 
 wire_structs! {
-    /// Asks for the nodes of the cluster.
+    /// Requests the nodes of the cluster.
     pub struct DescribeClusterRequest {
-        /// Also tell what the asker may do with the cluster.
+        /// Whether to include the authorized operations for the cluster.
         include_cluster_authorized_operations: bool = IncludeClusterAuthorizedOperations(0+),
         /// 1: brokers; 2: controllers.
         endpoint_type: i8 = EndpointType(1+) default(1),
-        /// Also tell of fenced brokers.
+        /// Whether to include fenced brokers.
         include_fenced_brokers: bool = IncludeFencedBrokers(2+),
     }
 
@@ -26,7 +26,7 @@ wire_structs! {
         /// The node to send admin requests to; -1 if unknown.
         controller_id: i32 = ControllerId(0+) default(-1),
         brokers: Vec<ClusterBroker> = Brokers(0+),
-        /// Bits of what the asker may do; -2147483648 if not asked.
+        /// Bit field of authorized operations; -2147483648 if not requested.
         cluster_authorized_operations: i32 = ClusterAuthorizedOperations(0+) default(-2147483648),
     }
 

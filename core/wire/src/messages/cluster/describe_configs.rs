@@ -1,12 +1,12 @@
 //! DescribeConfigs (32).
 
 wire_structs! {
-    /// Asks for the configs of topics and brokers.
+    /// Requests the configs of topics and brokers.
     pub struct DescribeConfigsRequest {
         resources: Vec<ConfigResource> = Resources(0+),
-        /// Also tell where else a value could come from.
+        /// Whether to include config synonyms.
         include_synonyms: bool = IncludeSynonyms(1+) default(false),
-        /// Also tell what each key means.
+        /// Whether to include each key's documentation.
         include_documentation: bool = IncludeDocumentation(3+) default(false),
     }
 

@@ -3,7 +3,7 @@
 use minikafka_model::Uuid;
 
 wire_structs! {
-    /// Asks for the state of the controller quorum.
+    /// Requests the state of the controller quorum.
     pub struct DescribeQuorumRequest {
         topics: Vec<QuorumTopic> = Topics(0+),
     }
@@ -46,7 +46,7 @@ wire_structs! {
         leader_id: i32 = LeaderId(0+),
         /// Term of the leader.
         leader_epoch: i32 = LeaderEpoch(0+),
-        /// End of what is committed.
+        /// The high watermark.
         high_watermark: i64 = HighWatermark(0+),
         current_voters: Vec<ReplicaState> = CurrentVoters(0+),
         observers: Vec<ReplicaState> = Observers(0+),

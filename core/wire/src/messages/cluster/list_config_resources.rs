@@ -1,7 +1,7 @@
 //! ListConfigResources (74): what has a configuration.
 
 wire_structs! {
-    /// Asks for resources by their kinds.
+    /// Requests resources by their kinds.
     pub struct ListConfigResourcesRequest {
         /// Kinds wanted, as in DescribeConfigs; none for all.
         resource_types: Vec<i8> = ResourceTypes(1+),

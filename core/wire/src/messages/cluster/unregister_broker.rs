@@ -1,4 +1,4 @@
-//! UnregisterBroker (64): forgets a broker for good.
+//! UnregisterBroker (64): removes a broker's registration.
 
 wire_structs! {
     /// Removes a broker's registration.

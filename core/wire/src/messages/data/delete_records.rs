@@ -1,4 +1,4 @@
-//! DeleteRecords (21): logs begin later.
+//! DeleteRecords (21): advances log start offsets.
 
 wire_structs! {
     /// Deletes the records below an offset of each partition.

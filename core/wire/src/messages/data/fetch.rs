@@ -5,7 +5,7 @@ use minikafka_model::Uuid;
 use crate::Records;
 
 wire_structs! {
-    /// A read, or one step of a fetch session (Kafka semantics 5.3, 5.4).
+    /// A full fetch, or an incremental fetch within a session (KIP-227).
     pub struct FetchRequest {
         /// Checked by controllers only.
         cluster_id: Option<String> = ClusterId(12+) null(12+) tag(0) default(null),
@@ -14,7 +14,7 @@ wire_structs! {
         replica_state: ReplicaState = ReplicaState(15+) tag(1),
         /// Milliseconds to wait for `min_bytes`.
         max_wait_ms: i32 = MaxWaitMs(0+),
-        /// Fewest bytes worth an answer before the wait is over.
+        /// Fewest bytes worth a response before the wait is over.
         min_bytes: i32 = MinBytes(0+),
         /// Most bytes in the whole answer, except that the first batch always fits.
         max_bytes: i32 = MaxBytes(3+) default(0x7fffffff),
@@ -38,7 +38,7 @@ wire_structs! {
         replica_epoch: i64 = ReplicaEpoch(15+) default(-1),
     }
 
-    /// What is wanted of one topic.
+    /// The request for one topic.
     pub struct FetchTopic {
         topic: String = Topic(0-12),
         /// Id of the topic; zero if it is asked for by name.
@@ -46,14 +46,14 @@ wire_structs! {
         partitions: Vec<FetchPartition> = Partitions(0+),
     }
 
-    /// What is wanted of one partition.
+    /// The request for one partition.
     pub struct FetchPartition {
         partition: i32 = Partition(0+),
-        /// Epoch the asker believes in; -1 to skip the check.
+        /// The client's current leader epoch; -1 to skip the check.
         current_leader_epoch: i32 = CurrentLeaderEpoch(9+) default(-1),
         /// First offset wanted.
         fetch_offset: i64 = FetchOffset(0+),
-        /// Epoch of the last record the asker has; -1 to skip the check for divergence.
+        /// Epoch of the last record the client has; -1 to skip the check for divergence.
         last_fetched_epoch: i32 = LastFetchedEpoch(12+) default(-1),
         /// First offset of the log; -1 if unknown.
         log_start_offset: i64 = LogStartOffset(5+) default(-1),
@@ -73,7 +73,7 @@ wire_structs! {
         partitions: Vec<i32> = Partitions(7+),
     }
 
-    /// Records and where each partition stands.
+    /// The records and offsets of each partition.
     pub struct FetchResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(1+),
@@ -99,15 +99,15 @@ wire_structs! {
         partition_index: i32 = PartitionIndex(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// End of what is committed.
+        /// The high watermark.
         high_watermark: i64 = HighWatermark(0+),
         /// End of what `read_committed` sees; here the high watermark.
         last_stable_offset: i64 = LastStableOffset(4+) default(-1),
         /// First offset of the log; -1 if unknown.
         log_start_offset: i64 = LogStartOffset(5+) default(-1),
-        /// Set if the asker's log has left the leader's.
+        /// Set if the client's log has diverged from the leader's.
         diverging_epoch: EpochEndOffset = DivergingEpoch(12+) tag(0),
-        /// Set where the client should ask another leader.
+        /// Set if the client should retry on another leader.
         current_leader: LeaderIdAndEpoch = CurrentLeader(12+) tag(1),
         snapshot_id: SnapshotId = SnapshotId(12+) tag(2),
         /// Empty without transactions; null for `read_uncommitted`.
@@ -118,7 +118,8 @@ wire_structs! {
         records: Records = Records(0+) null(0+),
     }
 
-    /// The newest epoch not after the one asked for, with its end: the asker truncates there. -1 and -1 if nothing diverges.
+    /// The newest epoch not after the one asked for, with its end: the client truncates there. -1 and -1 if
+    /// nothing diverges.
     pub struct EpochEndOffset {
         epoch: i32 = Epoch(12+) default(-1),
         /// End of the epoch, exclusive; -1 if unknown.
@@ -147,7 +148,7 @@ wire_structs! {
         first_offset: i64 = FirstOffset(4+),
     }
 
-    /// Address of a leader named in the answer.
+    /// Address of a leader named in the response.
     pub struct NodeEndpoint {
         /// Node id.
         node_id: i32 = NodeId(16+),

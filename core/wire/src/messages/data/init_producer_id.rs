@@ -1,7 +1,7 @@
 //! InitProducerId (22): an identity for an idempotent producer.
 
 wire_structs! {
-    /// Asks for a producer id and epoch.
+    /// Requests a producer id and epoch.
     pub struct InitProducerIdRequest {
         /// Set by transactional producers only.
         transactional_id: Option<String> = TransactionalId(0+) null(0+),

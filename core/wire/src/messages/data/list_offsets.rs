@@ -18,10 +18,10 @@ wire_structs! {
         partitions: Vec<ListOffsetsPartition> = Partitions(0+),
     }
 
-    /// What is asked of one partition.
+    /// The request for one partition.
     pub struct ListOffsetsPartition {
         partition_index: i32 = PartitionIndex(0+),
-        /// Epoch the asker believes in; -1 to skip the check.
+        /// The client's current leader epoch; -1 to skip the check.
         current_leader_epoch: i32 = CurrentLeaderEpoch(4+) default(-1),
         /// Milliseconds since 1970, or a special time: -1 latest, -2 earliest, -3 of the greatest time.
         timestamp: i64 = Timestamp(0+),

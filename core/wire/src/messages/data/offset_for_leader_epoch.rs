@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch (23): where an epoch ended.
 
 wire_structs! {
-    /// Asks for the end offset of leader epochs (Kafka semantics 4.3).
+    /// Requests the end offsets of leader epochs (KIP-101).
     pub struct OffsetForLeaderEpochRequest {
         /// Node id of a replica; -1 for a consumer.
         replica_id: i32 = ReplicaId(3+) default(-2),
@@ -17,7 +17,7 @@ wire_structs! {
     /// The epoch asked about in one partition.
     pub struct EpochPartition {
         partition: i32 = Partition(0+),
-        /// Epoch the asker believes in; -1 to skip the check.
+        /// The client's current leader epoch; -1 to skip the check.
         current_leader_epoch: i32 = CurrentLeaderEpoch(2+) default(-1),
         /// Epoch of the leader; -1 if unknown.
         leader_epoch: i32 = LeaderEpoch(0+),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use minikafka_model::Uuid;
 
 wire_structs! {
-    /// A write of record batches to some partitions (Kafka semantics 1).
+    /// A write of record batches to some partitions.
     pub struct ProduceRequest {
         /// Set by transactional producers only.
         transactional_id: Option<String> = TransactionalId(3+) null(3+) default(null),
@@ -30,7 +30,7 @@ wire_structs! {
         records: Option<Bytes> = Records(0+) null(0+),
     }
 
-    /// The answer to a write; with acks 0 none is sent.
+    /// The response to a write; with acks 0 none is sent.
     pub struct ProduceResponse {
         responses: Vec<TopicResponse> = Responses(0+),
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
@@ -61,7 +61,7 @@ wire_structs! {
         record_errors: Vec<RecordError> = RecordErrors(8+),
         /// What went wrong, in words.
         error_message: Option<String> = ErrorMessage(8+) null(8+) default(null),
-        /// Set where the client should ask another leader.
+        /// Set if the client should retry on another leader.
         current_leader: LeaderIdAndEpoch = CurrentLeader(10+) tag(0),
     }
 
@@ -79,7 +79,7 @@ wire_structs! {
         leader_epoch: i32 = LeaderEpoch(10+) default(-1),
     }
 
-    /// Address of a leader named in the answer.
+    /// Address of a leader named in the response.
     pub struct NodeEndpoint {
         /// Node id.
         node_id: i32 = NodeId(10+),

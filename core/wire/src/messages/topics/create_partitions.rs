@@ -14,7 +14,7 @@ wire_structs! {
     pub struct PartitionsTopic {
         name: String = Name(0+),
         count: i32 = Count(0+),
-        /// Replicas chosen by hand; then the two numbers above are -1.
+        /// Manual replica assignment; then the two numbers above are -1.
         assignments: Option<Vec<PartitionsAssignment>> = Assignments(0+) null(0+),
     }
 

@@ -19,13 +19,13 @@ wire_structs! {
         num_partitions: i32 = NumPartitions(0+),
         /// Replicas of each partition; -1 for the broker's default.
         replication_factor: i16 = ReplicationFactor(0+),
-        /// Replicas chosen by hand; then the two numbers above are -1.
+        /// Manual replica assignment; then the two numbers above are -1.
         assignments: Vec<ReplicaAssignment> = Assignments(0+),
         /// Configs that differ from the defaults.
         configs: Vec<CreatableConfig> = Configs(0+),
     }
 
-    /// Replicas chosen by hand for one partition.
+    /// Manual replica assignment for one partition.
     pub struct ReplicaAssignment {
         partition_index: i32 = PartitionIndex(0+),
         broker_ids: Vec<i32> = BrokerIds(0+),

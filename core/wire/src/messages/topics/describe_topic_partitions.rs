@@ -3,7 +3,7 @@
 use minikafka_model::Uuid;
 
 wire_structs! {
-    /// Asks for topics, a page at a time.
+    /// Requests topics, a page at a time.
     pub struct DescribeTopicPartitionsRequest {
         topics: Vec<RequestTopic> = Topics(0+),
         /// Most partitions in one page.
@@ -41,7 +41,7 @@ wire_structs! {
         /// Whether Kafka itself uses it.
         is_internal: bool = IsInternal(0+) default(false),
         partitions: Vec<PartitionResult> = Partitions(0+),
-        /// Bits of what the asker may do; -2147483648 if not asked.
+        /// Bit field of authorized operations; -2147483648 if not requested.
         topic_authorized_operations: i32 = TopicAuthorizedOperations(0+) default(-2147483648),
     }
 

@@ -1,7 +1,7 @@
 //! ElectLeaders (43): preferred or unclean elections by hand.
 
 wire_structs! {
-    /// Asks for elections.
+    /// Requests elections.
     pub struct ElectLeadersRequest {
         /// 0: preferred; 1: unclean.
         election_type: i8 = ElectionType(1+),

@@ -3,15 +3,15 @@
 use minikafka_model::Uuid;
 
 wire_structs! {
-    /// Asks for the cluster and for some or all topics.
+    /// Requests the cluster and for some or all topics.
     pub struct MetadataRequest {
         /// Topics wanted; null (version 0: empty) for all.
         topics: Option<Vec<RequestTopic>> = Topics(0+) null(1+),
         /// Create missing topics if the broker allows it.
         allow_auto_topic_creation: bool = AllowAutoTopicCreation(4+) default(true),
-        /// Also tell what the asker may do with the cluster.
+        /// Whether to include the authorized operations for the cluster.
         include_cluster_authorized_operations: bool = IncludeClusterAuthorizedOperations(8-10),
-        /// Also tell what the asker may do with each topic.
+        /// Whether to include the authorized operations for each topic.
         include_topic_authorized_operations: bool = IncludeTopicAuthorizedOperations(8+),
     }
 
@@ -32,7 +32,7 @@ wire_structs! {
         /// The node to send admin requests to; -1 if unknown.
         controller_id: i32 = ControllerId(1+) default(-1),
         topics: Vec<MetadataTopic> = Topics(0+),
-        /// Bits of what the asker may do; -2147483648 if not asked.
+        /// Bit field of authorized operations; -2147483648 if not requested.
         cluster_authorized_operations: i32 = ClusterAuthorizedOperations(8-10) default(-2147483648),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(13+),
@@ -60,7 +60,7 @@ wire_structs! {
         /// Whether Kafka itself uses it.
         is_internal: bool = IsInternal(1+) default(false),
         partitions: Vec<MetadataPartition> = Partitions(0+),
-        /// Bits of what the asker may do; -2147483648 if not asked.
+        /// Bit field of authorized operations; -2147483648 if not requested.
         topic_authorized_operations: i32 = TopicAuthorizedOperations(8+) default(-2147483648),
     }
 

@@ -1,4 +1,5 @@
-//! The doors of the crate as a broker and a client use them: refusals, the ApiVersions rule, vectored answers, errors with a path.
+//! The public API as brokers and clients use it: rejections, the ApiVersions fallback, vectored responses and
+//! error paths.
 
 use std::io::IoSlice;
 
@@ -208,7 +209,8 @@ fn errors_name_message_version_field_and_byte() {
     assert_eq!(error.message(), Some(("ProduceRequest", 9)));
     assert_eq!(
         error.to_string(),
-        "ProduceRequest version 9, field TopicData[0].PartitionData[0].Records, byte 32: 40 more bytes wanted, 33 left"
+        "ProduceRequest version 9, field TopicData[0].PartitionData[0].Records, byte 32: needs 40 more \
+         bytes, 33 left"
     );
     let counts = request_bytes(3, 1, &[0xff, 0xff, 0x7f, 0xff, 0xff, 0xff]);
     let error =

@@ -1,4 +1,4 @@
-//! The judgement: one check after the other, the first that finds something decides.
+//! Runs the checks of the produce path in order. The first one that finds a problem gives the verdict.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -8,47 +8,48 @@ use minikafka_model::{BrokerId, ErrorCode};
 use crate::clients;
 use crate::explanation::{Cause, Explanation, Outcome, Source, Verdict};
 use crate::facts::{
-    BrokerFacts, BrokerLife, ControllerFacts, Limits, Node, PartitionFacts, ReplicaFacts, Role, Witness,
+    BrokerFacts, BrokerLiveness, ControllerFacts, Limits, Node, NodeReport, PartitionFacts, ReplicaFacts,
+    Role,
 };
 use crate::question::{Acks, Question};
 
-/// What the witnesses said, in order.
-pub(crate) struct Scene<'a> {
+/// The node reports, indexed for the checks.
+pub(crate) struct ClusterView<'a> {
     pub(crate) question: &'a Question,
     pub(crate) brokers: BTreeMap<BrokerId, &'a BrokerFacts>,
     controllers: Vec<&'a ControllerFacts>,
-    /// How many controllers were asked: all voters.
+    /// The number of controllers queried, which is all voters.
     voters: usize,
-    /// The partition, as the newest metadata has it.
+    /// The partition according to the newest metadata.
     partition: Option<&'a PartitionFacts>,
 }
 
 /// Topics that only Kafka itself writes to.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-type Check = fn(&Scene<'_>) -> Option<Verdict>;
+type Check = fn(&ClusterView<'_>) -> Option<Verdict>;
 
-/// In the order in which a write meets them.
+/// In the order of the produce path.
 const CHECKS: [Check; 9] = [
-    |scene| scene.frame(),
-    |scene| scene.topic(),
-    |scene| scene.no_leader(),
-    |scene| scene.deposed(),
-    |scene| scene.leader_silent(),
-    |scene| scene.leader_not_serving(),
-    |scene| scene.isr_too_small(),
-    |scene| scene.batch(),
-    |scene| scene.held_back(),
+    |view| view.frame(),
+    |view| view.topic(),
+    |view| view.no_leader(),
+    |view| view.deposed(),
+    |view| view.leader_silent(),
+    |view| view.leader_not_serving(),
+    |view| view.isr_too_small(),
+    |view| view.batch(),
+    |view| view.held_back(),
 ];
 
-/// What would happen to the write in question, by what the witnesses said.
-pub fn judge(question: &Question, witnesses: &[Witness]) -> Explanation {
-    let scene = Scene::of(question, witnesses);
-    let verdict = CHECKS.iter().find_map(|check| check(&scene)).unwrap_or_else(|| scene.fine());
-    let source = |witness: &Witness| Source {
-        node: witness.node.to_string(),
-        age_ms: witness.said.is_ok().then_some(witness.age_ms),
-        silent_because: witness.said.as_ref().err().cloned(),
+/// Predicts the outcome of a write from the state that the nodes reported.
+pub fn diagnose(question: &Question, reports: &[NodeReport]) -> Explanation {
+    let view = ClusterView::of(question, reports);
+    let verdict = CHECKS.iter().find_map(|check| check(&view)).unwrap_or_else(|| view.fine());
+    let source = |report: &NodeReport| Source {
+        node: report.node.to_string(),
+        age_ms: report.said.is_ok().then_some(report.age_ms),
+        silent_because: report.said.as_ref().err().cloned(),
     };
     Explanation {
         cause: verdict.cause,
@@ -56,17 +57,17 @@ pub fn judge(question: &Question, witnesses: &[Witness]) -> Explanation {
         code: verdict.code.map(ErrorCode::code),
         error: verdict.code.map(ErrorCode::name),
         text: verdict.text,
-        details: scene.details(),
+        details: view.details(),
         clients: clients::print(verdict.outcome, verdict.code),
-        commands: scene.commands(),
-        facts: witnesses.iter().map(source).collect(),
+        commands: view.commands(),
+        facts: reports.iter().map(source).collect(),
     }
 }
 
-/// `1, 2 and 3`; `nobody` where there is none.
+/// Formats a list as `1, 2 and 3`, or `none` if it is empty.
 pub(crate) fn names<T: Display>(list: &[T]) -> String {
     match list {
-        [] => "nobody".to_owned(),
+        [] => "none".to_owned(),
         [one] => one.to_string(),
         [first @ .., last] => {
             let first: Vec<String> = first.iter().map(ToString::to_string).collect();
@@ -75,39 +76,39 @@ pub(crate) fn names<T: Display>(list: &[T]) -> String {
     }
 }
 
-impl<'a> Scene<'a> {
-    fn of(question: &'a Question, witnesses: &'a [Witness]) -> Scene<'a> {
-        let facts = || witnesses.iter().filter_map(|witness| witness.said.as_ref().ok());
+impl<'a> ClusterView<'a> {
+    fn of(question: &'a Question, reports: &'a [NodeReport]) -> ClusterView<'a> {
+        let facts = || reports.iter().filter_map(|report| report.said.as_ref().ok());
         let brokers: BTreeMap<_, _> =
             facts().filter_map(|it| it.broker.as_ref()).map(|it| (it.id, it)).collect();
         let controllers: Vec<_> = facts().filter_map(|it| it.controller.as_ref()).collect();
         let by_brokers = brokers.values().map(|it| (it.metadata_offset, it.partition.as_ref()));
         let by_controllers = controllers.iter().map(|it| (it.metadata_offset, it.partition.as_ref()));
-        // The newest metadata decides, also where it no longer has the partition.
+        // The newest metadata wins, even if the partition was deleted in it.
         let newest = by_brokers.chain(by_controllers).max_by_key(|(offset, _)| *offset);
-        Scene {
+        ClusterView {
             question,
             partition: newest.and_then(|(_, partition)| partition),
-            voters: witnesses.iter().filter(|it| matches!(it.node, Node::Controller(_))).count(),
+            voters: reports.iter().filter(|it| matches!(it.node, Node::Controller(_))).count(),
             brokers,
             controllers,
         }
     }
 
-    /// Whether anything can be decided: a majority of the controllers answers.
-    pub(crate) fn can_decide(&self) -> bool {
+    /// Whether a majority of the controllers responded, so that metadata changes can commit.
+    pub(crate) fn has_quorum(&self) -> bool {
         self.controllers.len() * 2 > self.voters
     }
 
     pub(crate) fn quorum(&self) -> String {
-        format!("{} of {} controllers answer", self.controllers.len(), self.voters)
+        format!("{} of {} controllers are reachable", self.controllers.len(), self.voters)
     }
 
     fn active(&self) -> Option<&'a ControllerFacts> {
         self.controllers.iter().copied().filter(|it| it.active).max_by_key(|it| it.term)
     }
 
-    pub(crate) fn life(&self, broker: BrokerId) -> Option<&'a BrokerLife> {
+    pub(crate) fn liveness(&self, broker: BrokerId) -> Option<&'a BrokerLiveness> {
         self.active()?.brokers.iter().find(|it| it.id == broker)
     }
 
@@ -116,7 +117,7 @@ impl<'a> Scene<'a> {
         Some((leader, leader.replica.as_ref()?))
     }
 
-    /// The leader's replica, where it leads.
+    /// The leader's replica, if it has taken the leader role.
     pub(crate) fn leader(&self) -> Option<&'a ReplicaFacts> {
         self.leading().map(|(_, replica)| replica).filter(|replica| replica.role == Role::Leader)
     }
@@ -131,7 +132,7 @@ impl<'a> Scene<'a> {
         leader.or_else(|| self.brokers.values().next().copied()).map(|broker| broker.limits)
     }
 
-    /// The length of a frame is looked at before anything in it.
+    /// The broker checks the request size before it parses the request.
     fn frame(&self) -> Option<Verdict> {
         let (size, limit) = (self.question.size?, self.limits()?.request);
         (size > limit).then(|| Verdict {
@@ -139,7 +140,8 @@ impl<'a> Scene<'a> {
             outcome: Outcome::ConnectionClosed,
             code: None,
             text: format!(
-                "A request of {size} bytes is more than socket.request.max.bytes={limit}: the broker closes the connection without an answer."
+                "A request of {size} bytes exceeds socket.request.max.bytes={limit}: the broker closes \
+                 the connection without a response."
             ),
         })
     }
@@ -147,17 +149,15 @@ impl<'a> Scene<'a> {
     fn topic(&self) -> Option<Verdict> {
         if self.partition.is_none() {
             let text = if self.brokers.is_empty() && self.controllers.is_empty() {
-                "No node has answered: nothing is known.".to_owned()
+                "No node responded, so the state of the partition is unknown.".to_owned()
             } else {
-                format!("There is no partition {}.", self.at())
+                format!("Partition {} does not exist.", self.at())
             };
             return Some(Verdict::refused(Cause::Unknown, ErrorCode::UnknownTopicOrPartition, text));
         }
         INTERNAL.contains(&self.question.topic.as_str()).then(|| {
-            let text = format!(
-                "{} is one of Kafka's own topics: producers may not write to it.",
-                self.question.topic
-            );
+            let text =
+                format!("{} is an internal topic: producers may not write to it.", self.question.topic);
             Verdict::refused(Cause::InternalTopic, ErrorCode::InvalidTopicException, text)
         })
     }
@@ -167,20 +167,20 @@ impl<'a> Scene<'a> {
         let clean = if partition.elr.is_empty() { &partition.isr } else { &partition.elr };
         let mut text = format!("{} has no leader. ", self.at());
         if clean.is_empty() {
-            text += "Nobody is known to hold every committed record";
+            text += "No replica is known to hold every committed record";
             if let Some(last) = partition.last_known_leader {
-                text += &format!("; broker {last} led last and is elected when it is back");
+                text += &format!("; broker {last} was the last leader and will be elected when it returns");
             }
         } else {
             text += &format!(
-                "Broker {} holds every committed record and leads again when it is back{}",
+                "Broker {} holds every committed record and will be elected when it returns{}",
                 names(clean),
                 if partition.elr.is_empty() { "" } else { " (it is in the ELR)" }
             );
         }
         text += &format!(". {}", self.unclean(partition, clean));
-        if !self.can_decide() {
-            text += &format!(" But {}: nobody can be elected before there is a majority.", self.quorum());
+        if !self.has_quorum() {
+            text += &format!(" Only {}: an election needs a majority.", self.quorum());
         }
         Some(Verdict {
             cause: Cause::NoLeader,
@@ -190,7 +190,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// What an unclean election would cost.
+    /// Describes the data loss that an unclean election would cause.
     fn unclean(&self, partition: &PartitionFacts, clean: &[BrokerId]) -> String {
         let alive: Vec<(BrokerId, &ReplicaFacts)> = partition
             .replicas
@@ -198,17 +198,18 @@ impl<'a> Scene<'a> {
             .filter(|id| !clean.contains(id))
             .filter_map(|id| Some((*id, self.brokers.get(id)?.replica.as_ref()?)))
             .collect();
-        let Some((heir, replica)) = alive.iter().max_by_key(|(_, replica)| replica.log_end) else {
-            return "No other replica answers, so an unclean election would find nobody either.".to_owned();
+        let Some((candidate, replica)) = alive.iter().max_by_key(|(_, replica)| replica.log_end) else {
+            return "No other replica is reachable, so an unclean election is not possible.".to_owned();
         };
         let (end, mark) = (
             replica.log_end.map_or(0, |end| end.0),
             alive.iter().filter_map(|(_, replica)| replica.high_watermark).max().map_or(0, |mark| mark.0),
         );
         format!(
-            "An unclean election ({}) would take broker {heir}, whose log ends at {end}: every record from there on is lost, {} of them known to be committed.",
+            "An unclean election ({}) would choose broker {candidate}, whose log ends at {end}. All \
+             records from that offset on would be lost, {} of them known to be committed.",
             if partition.unclean_allowed {
-                "allowed: it comes by itself"
+                "enabled, so it happens automatically"
             } else {
                 "unclean.leader.election.enable=false: only on demand"
             },
@@ -216,7 +217,7 @@ impl<'a> Scene<'a> {
         )
     }
 
-    /// A broker that still believes to lead in an epoch that is over, or leads and is fenced.
+    /// Detects a broker that acts as leader in a stale epoch, or a leader that is fenced.
     fn deposed(&self) -> Option<Verdict> {
         let partition = self.partition?;
         let leads = |broker: &&&BrokerFacts| {
@@ -230,11 +231,13 @@ impl<'a> Scene<'a> {
             let epoch = old.replica.as_ref().and_then(|it| it.leader_epoch).map_or(-1, |it| it.0);
             let silence = old
                 .controller_silence_ms
-                .map_or_else(String::new, |ms| format!(" and has not heard a controller for {ms} ms"));
+                .map_or_else(String::new, |ms| format!(" and has had no controller contact for {ms} ms"));
             return Some(Verdict::times_out(
                 Cause::LeaderDeposed,
                 format!(
-                    "Broker {} believes to lead {} in leader epoch {epoch}{silence}, but broker {} leads in epoch {}. Whoever still writes to broker {} hears 7 with acks=all, and loses what it writes with acks=1; new clients find broker {}.",
+                    "Broker {} believes it leads {} in leader epoch {epoch}{silence}, but broker {} leads \
+                     in epoch {}. Writes still sent to broker {} fail with REQUEST_TIMED_OUT under \
+                     acks=all and are lost under acks=1. New clients connect to broker {}.",
                     old.id,
                     self.at(),
                     names(partition.leader.as_slice()),
@@ -245,11 +248,14 @@ impl<'a> Scene<'a> {
             ));
         }
         let leader = partition.leader?;
-        self.life(leader).filter(|life| life.fenced)?;
+        self.liveness(leader).filter(|liveness| liveness.fenced)?;
         Some(Verdict::refused(
             Cause::LeaderDeposed,
             ErrorCode::NotLeaderOrFollower,
-            format!("Broker {leader} leads {} and is fenced: another one is elected any moment.", self.at()),
+            format!(
+                "Broker {leader} leads {} but is fenced. A new leader is about to be elected.",
+                self.at()
+            ),
         ))
     }
 
@@ -259,22 +265,24 @@ impl<'a> Scene<'a> {
             return None;
         }
         let text = format!(
-            "Broker {leader} leads {} and does not answer: it is dead, paused or out of reach. ",
+            "Broker {leader} leads {} but is not responding: it is down, paused or unreachable. ",
             self.at()
         );
         let text = text
             + &match (
-                self.can_decide() && self.partition?.replicas.len() > 1,
-                self.life(leader).and_then(|life| life.session_left_ms),
+                self.has_quorum() && self.partition?.replicas.len() > 1,
+                self.liveness(leader).and_then(|liveness| liveness.session_left_ms),
             ) {
                 (true, Some(left)) => {
-                    format!("Its session ends in {left} ms; then it is fenced and another leader elected.")
+                    format!(
+                        "Its session expires in {left} ms. It will then be fenced and a new leader elected."
+                    )
                 }
                 (true, None) => "It is about to be fenced, and another leader elected.".to_owned(),
-                (false, _) if self.can_decide() => {
-                    "Nobody else has this partition: it waits for that broker.".to_owned()
+                (false, _) if self.has_quorum() => {
+                    "The partition has no other replica and is unavailable until it returns.".to_owned()
                 }
-                (false, _) => format!("No other leader can be elected: {}.", self.quorum()),
+                (false, _) => format!("No other leader can be elected: only {}.", self.quorum()),
             };
         Some(Verdict { cause: Cause::LeaderSilent, outcome: Outcome::Unsent, code: None, text })
     }
@@ -286,8 +294,8 @@ impl<'a> Scene<'a> {
             Some(ReplicaFacts { role: Role::Leader, offline_because, .. }) => {
                 let why = offline_because.as_ref()?;
                 let text = format!(
-                    "Broker {leader} leads {}, and its disk had no room for the last write: {why}. A smaller one may fit; \
-                     the leadership stays there until room is made or the broker is stopped.",
+                    "Broker {leader} leads {}, but its disk had no space for the last write: {why}. \
+                     A smaller write may fit. Free some space, or stop the broker to move leadership.",
                     self.at()
                 );
                 Some(Verdict::refused(Cause::ReplicaOffline, ErrorCode::KafkaStorageError, text))
@@ -296,16 +304,16 @@ impl<'a> Scene<'a> {
                 Cause::ReplicaOffline,
                 ErrorCode::KafkaStorageError,
                 format!(
-                    "Broker {leader} leads {}, and its log is offline: {}",
+                    "Broker {leader} leads {}, but its log is offline: {}",
                     self.at(),
-                    offline_because.as_deref().unwrap_or("no reason was kept")
+                    offline_because.as_deref().unwrap_or("no reason was recorded")
                 ),
             )),
             _ => Some(Verdict::refused(
                 Cause::LeaderDeposed,
                 ErrorCode::NotLeaderOrFollower,
                 format!(
-                    "Broker {leader} was just elected leader of {} and has not taken office yet.",
+                    "Broker {leader} was just elected leader of {} and has not applied the change yet.",
                     self.at()
                 ),
             )),
@@ -324,7 +332,7 @@ impl<'a> Scene<'a> {
             .map(|follower| self.missing(leader, follower))
             .collect();
         let text = format!(
-            "The in-sync replicas of {} are {}, {} in number; acks=all needs {} (min.insync.replicas={}). Missing: {}.",
+            "The ISR of {} is {} (size {}), but acks=all needs {} (min.insync.replicas={}). Out of sync: {}.",
             self.at(),
             names(&leader.isr),
             leader.isr.len(),
@@ -332,15 +340,15 @@ impl<'a> Scene<'a> {
             leader.configured,
             missing.join("; ")
         );
-        let text = if self.can_decide() {
+        let text = if self.has_quorum() {
             text
         } else {
-            format!("{text} And {}: nobody can come back before there is a majority.", self.quorum())
+            format!("{text} Only {}: the ISR cannot expand without a majority.", self.quorum())
         };
         Some(Verdict::refused(Cause::IsrTooSmall, ErrorCode::NotEnoughReplicas, text))
     }
 
-    /// What the batch itself would be refused for.
+    /// Checks the batch size and the producer's epoch and sequence.
     fn batch(&self) -> Option<Verdict> {
         let (size, limits) = (self.question.size.unwrap_or(0), self.limits()?);
         for (limit, code, key) in [
@@ -348,7 +356,7 @@ impl<'a> Scene<'a> {
             (limits.segment, ErrorCode::RecordListTooLarge, "segment.bytes"),
         ] {
             if size > limit {
-                let text = format!("A batch of {size} bytes is more than {key}={limit}.");
+                let text = format!("A batch of {size} bytes exceeds {key}={limit}.");
                 return Some(Verdict::refused(Cause::TooLarge, code, text));
             }
         }
@@ -360,16 +368,19 @@ impl<'a> Scene<'a> {
     fn fine(&self) -> Verdict {
         let waits = match (self.question.acks, self.leader()) {
             (Acks::All, Some(leader)) => {
-                format!("{} of {} needed in-sync replicas keep up", leader.isr.len(), leader.needed)
+                format!("the ISR has size {} and acks=all needs {}", leader.isr.len(), leader.needed)
             }
             (Acks::All, None) | (Acks::Leader, _) => "only the leader has to write it".to_owned(),
-            (Acks::None, _) => "nobody is asked whether it was written".to_owned(),
+            (Acks::None, _) => "acks=0 does not wait for an acknowledgement".to_owned(),
         };
         let text = format!("A write to {} succeeds: {waits}.", self.at());
-        let text = if self.can_decide() {
+        let text = if self.has_quorum() {
             text
         } else {
-            format!("{text} But {}: should a replica fail, it cannot be removed from the ISR.", self.quorum())
+            format!(
+                "{text} However, only {}: if a replica fails, it cannot be removed from the ISR.",
+                self.quorum()
+            )
         };
         Verdict::accepted(Cause::Nothing, None, text)
     }
@@ -389,13 +400,13 @@ impl<'a> Scene<'a> {
         }
         if let Some(leader) = self.leader() {
             details.push(format!(
-                "On the leader the log ends at {} and the high watermark stands at {}.",
+                "The leader's log end offset is {} and its high watermark is {}.",
                 leader.log_end.map_or(-1, |end| end.0),
                 leader.high_watermark.map_or(-1, |mark| mark.0)
             ));
             if let Some(change) = &leader.isr_change {
                 details.push(format!(
-                    "The leader wants the ISR {}; the controllers have not decided it for {} ms.",
+                    "The leader has proposed the ISR {} and has waited {} ms for the controller.",
                     names(&change.wanted),
                     change.waits_ms
                 ));

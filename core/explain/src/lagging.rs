@@ -1,46 +1,48 @@
-//! Who holds back a write with acks=all that was accepted: in-sync replicas that do not acknowledge, why, and until when.
+//! Finds the in-sync replicas that delay an acks=all write, the cause, and the expected delay.
 
 use minikafka_model::BrokerId;
 
+use crate::diagnose::{ClusterView, names};
 use crate::explanation::{Cause, Verdict};
 use crate::facts::{Fetching, FollowerFacts, ReplicaFacts, StreamFacts};
-use crate::judge::{Scene, names};
 use crate::question::Acks;
 
 /// A follower whose next request takes longer than this is slow.
 const SLOW_MS: u64 = 200;
-/// An append that takes longer than this says that the disk is slow.
+/// An append that takes longer than this indicates a slow disk.
 const SLOW_APPEND_MS: u64 = 100;
-/// A follower that has asked for nothing for longer than this has stopped, whatever the reason.
+/// A follower that has not fetched for this long is considered stopped.
 const STOPPED_MS: u64 = 1000;
-/// Two nodes mean the same request where their ages differ by less.
+/// Two nodes are taken to report the same request if its ages differ by less than this.
 const SAME_MS: u64 = 300;
 
 /// An in-sync replica that does not acknowledge in time.
-struct Holder {
+struct LaggingReplica {
     id: BrokerId,
     cause: Cause,
     why: String,
-    /// When it acknowledges, where it still moves.
+    /// Time until it acknowledges, if it is still making progress.
     acknowledges_ms: Option<u64>,
-    /// When it leaves the ISR, if the controllers can decide.
+    /// Time until it leaves the ISR, provided that the controllers have a quorum.
     leaves_ms: u64,
 }
 
-impl Scene<'_> {
+impl ClusterView<'_> {
     /// An accepted write waits for every in-sync replica.
     pub(crate) fn held_back(&self) -> Option<Verdict> {
         let leader = self.leader().filter(|_| self.question.acks == Acks::All)?;
         let members = leader.followers.iter().filter(|it| leader.isr.contains(&it.id));
-        let holders: Vec<Holder> = members.filter_map(|member| self.holder(leader, member)).collect();
-        let worst = holders.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), it.leaves_ms))?;
+        let lagging: Vec<LaggingReplica> =
+            members.filter_map(|member| self.lagging_replica(leader, member)).collect();
+        let worst = lagging.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), it.leaves_ms))?;
         let who: Vec<String> =
-            holders.iter().map(|it| format!("broker {} is in the ISR and {}", it.id, it.why)).collect();
+            lagging.iter().map(|it| format!("broker {} is in the ISR but {}", it.id, it.why)).collect();
         let text = capital(&format!("{}. ", who.join("; ")));
-        let stuck = holders.iter().filter(|it| it.acknowledges_ms.is_none()).count();
-        if stuck > 0 && !self.can_decide() {
+        let stuck = lagging.iter().filter(|it| it.acknowledges_ms.is_none()).count();
+        if stuck > 0 && !self.has_quorum() {
             let text = format!(
-                "{text}It cannot be removed from the ISR {}, for {}: the write waits until its deadline of {} ms and hears 7.",
+                "{text}It cannot be removed from the ISR ({}) because only {}. The write fails with \
+                 REQUEST_TIMED_OUT after {} ms.",
                 names(&leader.isr),
                 self.quorum(),
                 self.question.timeout_ms
@@ -50,7 +52,9 @@ impl Scene<'_> {
         let left = leader.isr.len() - stuck;
         if left < leader.needed {
             let text = format!(
-                "{text}It leaves the ISR in about {} ms, and {left} of {} needed members are left: the write hears 7 at its deadline of {} ms, later ones 19.",
+                "{text}It leaves the ISR in about {} ms, with {left} of {} required replicas remaining. \
+                 This write fails with REQUEST_TIMED_OUT after {} ms, and later writes fail with \
+                 NOT_ENOUGH_REPLICAS.",
                 worst.leaves_ms, leader.needed, self.question.timeout_ms
             );
             return Some(Verdict::times_out(worst.cause, text));
@@ -58,20 +62,21 @@ impl Scene<'_> {
         let waits = worst.acknowledges_ms.unwrap_or(worst.leaves_ms);
         if waits > self.question.timeout_ms {
             let text = format!(
-                "{text}The write would succeed after about {waits} ms, but its deadline is {} ms: it hears 7, and the record is committed all the same.",
+                "{text}The write needs about {waits} ms, but its timeout is {} ms. It fails with \
+                 REQUEST_TIMED_OUT, although the record is committed later.",
                 self.question.timeout_ms
             );
             return Some(Verdict::times_out(Cause::DeadlineTooShort, text));
         }
         let how = match worst.acknowledges_ms {
-            Some(_) => "The write succeeds when it has the record".to_owned(),
+            Some(_) => "The write succeeds once the record is replicated".to_owned(),
             None => format!("It leaves the ISR, and the write succeeds with the other {left}"),
         };
-        let text = format!("{text}{how}: in about {waits} ms.");
+        let text = format!("{text}{how}, in about {waits} ms.");
         Some(Verdict::accepted(worst.cause, Some(waits), text))
     }
 
-    fn holder(&self, leader: &ReplicaFacts, member: &FollowerFacts) -> Option<Holder> {
+    fn lagging_replica(&self, leader: &ReplicaFacts, member: &FollowerFacts) -> Option<LaggingReplica> {
         let fetching = self
             .brokers
             .get(&member.id)
@@ -94,11 +99,11 @@ impl Scene<'_> {
             _ => false,
         };
         let caught_up = if lags { member.caught_up_ms_ago.unwrap_or(leader.lag_limit_ms) } else { 0 };
-        // Looked at every half lag time: one more quarter on the average.
+        // The leader checks every half lag time, which adds a quarter on average.
         let by_leader = leader.lag_limit_ms.saturating_sub(caught_up) + leader.lag_limit_ms / 4;
-        let session = self.life(member.id).and_then(|life| life.session_left_ms);
+        let session = self.liveness(member.id).and_then(|liveness| liveness.session_left_ms);
         let by_controllers = session.filter(|_| cause == Cause::FollowerSilent);
-        Some(Holder {
+        Some(LaggingReplica {
             id: member.id,
             cause,
             why,
@@ -108,13 +113,12 @@ impl Scene<'_> {
     }
 
     fn silent(&self, broker: BrokerId) -> String {
-        let heard = self.life(broker).and_then(|life| life.heard_ms_ago);
-        let heard =
-            heard.map_or_else(String::new, |ms| format!(", last heard of by the controllers {ms} ms ago"));
-        format!("answers nobody{heard}: it is dead, paused or out of reach")
+        let heard = self.liveness(broker).and_then(|liveness| liveness.heard_ms_ago);
+        let heard = heard.map_or_else(String::new, |ms| format!(" (last heartbeat {ms} ms ago)"));
+        format!("is not responding{heard}: it is down, paused or unreachable")
     }
 
-    /// A replica outside the ISR: since when, and why as far as is known.
+    /// Describes why a replica is outside the ISR and when it last caught up.
     pub(crate) fn missing(&self, leader: &ReplicaFacts, follower: &FollowerFacts) -> String {
         let since = follower.caught_up_ms_ago.map_or_else(
             || "not caught up in this leader epoch".to_owned(),
@@ -122,8 +126,8 @@ impl Scene<'_> {
         );
         let why = match self.brokers.get(&follower.id) {
             None => self.silent(follower.id),
-            Some(_) if self.life(follower.id).is_some_and(|life| life.fenced) => {
-                "lives and is fenced by the controllers".to_owned()
+            Some(_) if self.liveness(follower.id).is_some_and(|liveness| liveness.fenced) => {
+                "is fenced by the controller".to_owned()
             }
             Some(broker) => {
                 let fetching = broker.replica.as_ref().and_then(|replica| replica.fetching.as_ref());
@@ -134,31 +138,31 @@ impl Scene<'_> {
     }
 }
 
-/// Why a living follower does not keep up, by what both ends of its stream say.
+/// Determines why a running follower lags, from the state at both ends of its fetch stream.
 fn why(member: &FollowerFacts, leader: &ReplicaFacts, fetching: Option<&Fetching>) -> (Cause, String) {
     let behind = match (leader.log_end, member.log_end) {
         (Some(leader), Some(own)) => format!("{} records behind", (leader.0 - own.0).max(0)),
         _ => "with an unknown log end".to_owned(),
     };
     let Some(fetching) = fetching else {
-        return (Cause::FollowerSlow, format!("lives and does not fetch, {behind}"));
+        return (Cause::FollowerSlow, format!("is not fetching, {behind}"));
     };
     if fetching.append_ms >= SLOW_APPEND_MS {
-        let text = format!("appends slowly, {} ms for the last answer, {behind}", fetching.append_ms);
+        let text = format!("appends slowly, {} ms for the last fetch, {behind}", fetching.append_ms);
         return (Cause::FollowerDiskSlow, text);
     }
     if fetching.stopped {
-        return (Cause::FollowerSlow, format!("lives and has stopped fetching, {behind}"));
+        return (Cause::FollowerSlow, format!("has stopped fetching, {behind}"));
     }
     if let Some(way) = cut(member.stream, fetching) {
         let trouble = fetching.trouble.as_ref().map_or_else(String::new, |it| format!(" ({it})"));
-        return (Cause::LinkCut, format!("lives, but {way}{trouble}, {behind}"));
+        return (Cause::LinkCut, format!("cannot fetch: {way}{trouble}, {behind}"));
     }
     let turn = member.stream.map_or(0, |it| it.turn_ms);
-    (Cause::FollowerSlow, format!("lives and takes {turn} ms from one fetch to the next, {behind}"))
+    (Cause::FollowerSlow, format!("takes {turn} ms from one fetch to the next, {behind}"))
 }
 
-/// Which way nothing arrives, if so.
+/// Describes the direction in which the link is broken, if it is.
 fn cut(stream: Option<StreamFacts>, fetching: &Fetching) -> Option<&'static str> {
     let asked = fetching.asked_ms_ago?;
     let waits = fetching.unheard_ms.is_some() && asked >= STOPPED_MS;
@@ -168,12 +172,12 @@ fn cut(stream: Option<StreamFacts>, fetching: &Fetching) -> Option<&'static str>
     if stream.is_none_or(|it| it.asked_ms_ago > asked + SAME_MS) {
         return Some("its requests do not reach the leader");
     }
-    // The leader has a request as new as the follower's newest: that says something once the follower has tried again.
+    // The leader received the latest request. That shows the direction only once the follower has retried.
     let again = fetching.unheard_ms.is_some_and(|first| first >= asked + SAME_MS);
     Some(if again {
-        "the leader's answers do not reach it, though its requests reach the leader"
+        "the leader's responses do not reach it, though its requests reach the leader"
     } else {
-        "has just lost the leader"
+        "it has just lost its connection to the leader"
     })
 }
 

@@ -1,12 +1,12 @@
-//! Verdicts over made-up facts: three brokers, three controllers, one partition that broker 1 leads.
+//! Diagnoses of a synthetic cluster: three brokers, three controllers and one partition led by broker 1.
 
 use minikafka_explain::{
-    Acks, BrokerFacts, BrokerLife, Cause, ControllerFacts, Explanation, Facts, Fetching, FollowerFacts,
-    Limits, Node, Outcome, PartitionFacts, Question, ReplicaFacts, Role, StreamFacts, Witness, judge,
+    Acks, BrokerFacts, BrokerLiveness, Cause, ControllerFacts, Explanation, Facts, Fetching, FollowerFacts,
+    Limits, Node, NodeReport, Outcome, PartitionFacts, Question, ReplicaFacts, Role, StreamFacts, diagnose,
 };
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 
-/// The facts, to be spoilt by a test before they are judged.
+/// The state of a healthy cluster, which each test modifies.
 struct Cluster {
     question: Question,
     partition: PartitionFacts,
@@ -75,7 +75,7 @@ impl Cluster {
             limits: Limits { request: 10_000, batch: 1000, segment: 2000 },
             recent: Vec::new(),
         };
-        let life = |id| BrokerLife {
+        let liveness = |id| BrokerLiveness {
             id: BrokerId(id),
             fenced: false,
             heard_ms_ago: Some(200),
@@ -88,7 +88,7 @@ impl Cluster {
             voters: 3,
             metadata_offset: Some(MetadataOffset(50)),
             partition: None,
-            brokers: (1..=3).map(life).collect(),
+            brokers: (1..=3).map(liveness).collect(),
         };
         Cluster {
             question: Question::new("t", 0),
@@ -123,28 +123,32 @@ impl Cluster {
         *self.third() = lags;
     }
 
-    fn judge(mut self) -> Explanation {
+    fn diagnose(mut self) -> Explanation {
         let partition = Some(self.partition);
         self.brokers.iter_mut().for_each(|it| it.partition.clone_from(&partition));
         self.controllers.iter_mut().for_each(|it| it.partition.clone_from(&partition));
         let said = |ids: &[i32], id: i32| ids.contains(&id);
         let brokers: Vec<i32> = self.brokers.iter().map(|it| it.id.0).collect();
         let controllers: Vec<i32> = self.controllers.iter().map(|it| it.id.0).collect();
-        let silent = |node| Witness { node, age_ms: 500, said: Err("no answer".to_owned()) };
-        let mut witnesses: Vec<Witness> = Vec::new();
+        let silent = |node| NodeReport { node, age_ms: 500, said: Err("no answer".to_owned()) };
+        let mut reports: Vec<NodeReport> = Vec::new();
         for it in self.brokers {
             let facts = Facts { broker: Some(it.clone()), controller: None };
-            witnesses.push(Witness { node: Node::Broker(it.id), age_ms: 2, said: Ok(facts) });
+            reports.push(NodeReport { node: Node::Broker(it.id), age_ms: 2, said: Ok(facts) });
         }
         for it in self.controllers {
             let facts = Facts { broker: None, controller: Some(it.clone()) };
-            witnesses.push(Witness { node: Node::Controller(it.id.to_string()), age_ms: 2, said: Ok(facts) });
+            reports.push(NodeReport {
+                node: Node::Controller(it.id.to_string()),
+                age_ms: 2,
+                said: Ok(facts),
+            });
         }
-        witnesses
+        reports
             .extend((1..=3).filter(|id| !said(&brokers, *id)).map(|id| silent(Node::Broker(BrokerId(id)))));
         let rest = (101..=103).filter(|id| !said(&controllers, *id));
-        witnesses.extend(rest.map(|id| silent(Node::Controller(id.to_string()))));
-        judge(&self.question, &witnesses)
+        reports.extend(rest.map(|id| silent(Node::Controller(id.to_string()))));
+        diagnose(&self.question, &reports)
     }
 }
 
@@ -156,14 +160,14 @@ fn has(text: &str, words: &[&str]) {
 
 #[test]
 fn a_healthy_cluster_takes_the_write() {
-    let told = Cluster::well().judge();
-    assert_eq!((told.cause, told.outcome), (Cause::Nothing, Outcome::Accepted { after_ms: None }));
-    assert_eq!((told.code, told.clients.len(), told.facts.len()), (None, 0, 6));
+    let result = Cluster::well().diagnose();
+    assert_eq!((result.cause, result.outcome), (Cause::Nothing, Outcome::Accepted { after_ms: None }));
+    assert_eq!((result.code, result.clients.len(), result.facts.len()), (None, 0, 6));
     let mut alone = Cluster::well();
     alone.controllers.truncate(1);
-    let told = alone.judge();
-    assert_eq!(told.cause, Cause::Nothing, "a lost majority alone stops no write");
-    has(&told.text, &["1 of 3 controllers answer", "cannot be removed"]);
+    let result = alone.diagnose();
+    assert_eq!(result.cause, Cause::Nothing, "a lost majority alone stops no write");
+    has(&result.text, &["1 of 3 controllers are reachable", "cannot be removed"]);
 }
 
 #[test]
@@ -173,16 +177,16 @@ fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
     few.third_stops(4000);
     few.brokers.truncate(2);
     few.leader().followers[0].caught_up_ms_ago = None;
-    let told = few.judge();
-    assert_eq!((told.cause, told.outcome, told.code), (Cause::IsrTooSmall, Outcome::Refused, Some(19)));
+    let result = few.diagnose();
+    assert_eq!((result.cause, result.outcome, result.code), (Cause::IsrTooSmall, Outcome::Refused, Some(19)));
     has(
-        &told.text,
-        &["1 in number", "needs 2", "broker 2", "broker 3 answers nobody", "last caught up 4000 ms ago"],
+        &result.text,
+        &["(size 1)", "needs 2", "broker 2", "broker 3 is not responding", "last caught up 4000 ms ago"],
     );
     let mut one = Cluster::well();
     one.leader().isr = vec![BrokerId(1)];
     one.question.acks = Acks::Leader;
-    assert_eq!(one.judge().cause, Cause::Nothing);
+    assert_eq!(one.diagnose().cause, Cause::Nothing);
 }
 
 #[test]
@@ -193,65 +197,65 @@ fn a_silent_member_leaves_the_isr_if_the_controllers_can_decide() {
         cluster.brokers.truncate(2);
         cluster
     };
-    let told = silent().judge();
+    let result = silent().diagnose();
     assert_eq!(
-        (told.cause, told.outcome),
+        (result.cause, result.outcome),
         (Cause::FollowerSilent, Outcome::Accepted { after_ms: Some(1300) })
     );
     let mut frozen = silent();
     frozen.controllers.truncate(1);
-    let told = frozen.judge();
-    assert_eq!((told.cause, told.outcome, told.code), (Cause::IsrFrozen, Outcome::TimesOut, Some(7)));
-    has(&told.text, &["Broker 3", "cannot be removed", "1 of 3 controllers answer"]);
+    let result = frozen.diagnose();
+    assert_eq!((result.cause, result.outcome, result.code), (Cause::IsrFrozen, Outcome::TimesOut, Some(7)));
+    has(&result.text, &["Broker 3", "cannot be removed", "1 of 3 controllers are reachable"]);
     let mut strict = silent();
     strict.leader().needed = 3;
-    let told = strict.judge();
-    assert_eq!((told.cause, told.outcome), (Cause::FollowerSilent, Outcome::TimesOut));
-    has(&told.text, &["2 of 3 needed", "later ones 19"]);
+    let result = strict.diagnose();
+    assert_eq!((result.cause, result.outcome), (Cause::FollowerSilent, Outcome::TimesOut));
+    has(&result.text, &["2 of 3 required", "later writes fail with NOT_ENOUGH_REPLICAS"]);
     let mut hasty = silent();
     hasty.question.timeout_ms = 1000;
-    let told = hasty.judge();
-    assert_eq!((told.cause, told.outcome), (Cause::DeadlineTooShort, Outcome::TimesOut));
+    let result = hasty.diagnose();
+    assert_eq!((result.cause, result.outcome), (Cause::DeadlineTooShort, Outcome::TimesOut));
 }
 
 #[test]
-fn both_ends_of_a_stream_tell_what_ails_it() {
-    let told = |spoil: &dyn Fn(&mut Cluster)| {
+fn both_ends_of_a_stream_identify_the_fault() {
+    let result = |spoil: &dyn Fn(&mut Cluster)| {
         let mut cluster = Cluster::well();
         cluster.third_stops(1500);
         spoil(&mut cluster);
-        let told = cluster.judge();
-        (told.cause, told.text)
+        let result = cluster.diagnose();
+        (result.cause, result.text)
     };
-    let (cause, text) = told(&|it| it.fetching().stopped = true);
+    let (cause, text) = result(&|it| it.fetching().stopped = true);
     assert_eq!(cause, Cause::FollowerSlow);
     has(&text, &["has stopped fetching", "10 records behind"]);
-    let (cause, text) = told(&|it| it.fetching().append_ms = 1500);
+    let (cause, text) = result(&|it| it.fetching().append_ms = 1500);
     assert_eq!(cause, Cause::FollowerDiskSlow);
     has(&text, &["appends slowly, 1500 ms"]);
-    // The leader has the request, the follower waits for the answer.
-    let (cause, text) = told(&|it| {
+    // The leader has the request, the follower waits for the response.
+    let (cause, text) = result(&|it| {
         (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(1500), Some(2500));
     });
     assert_eq!(cause, Cause::LinkCut);
-    has(&text, &["answers do not reach it"]);
+    has(&text, &["responses do not reach it"]);
     // The follower has sent a request that the leader does not have.
-    let (cause, text) = told(&|it| {
+    let (cause, text) = result(&|it| {
         (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(1100), Some(1100));
     });
     assert_eq!(cause, Cause::LinkCut);
     has(&text, &["requests do not reach the leader"]);
-    let (cause, _) = told(&|it| it.fetching().trouble = Some("refused".to_owned()));
+    let (cause, _) = result(&|it| it.fetching().trouble = Some("refused".to_owned()));
     assert_eq!(cause, Cause::LinkCut);
     // One request alone does not tell which way is cut: the leader may have the one before it.
-    let (cause, text) = told(&|it| {
+    let (cause, text) = result(&|it| {
         (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(1400), Some(1400));
         it.fetching().trouble = Some("refused".to_owned());
     });
     assert_eq!(cause, Cause::LinkCut);
-    has(&text, &["has just lost the leader (refused)"]);
+    has(&text, &["has just lost its connection to the leader (refused)"]);
     // It has its answer and does not ask again: it is busy with something else.
-    let (cause, text) = told(&|it| {
+    let (cause, text) = result(&|it| {
         (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(2000), None);
     });
     assert_eq!(cause, Cause::FollowerSlow);
@@ -259,12 +263,12 @@ fn both_ends_of_a_stream_tell_what_ails_it() {
 }
 
 #[test]
-fn a_full_disk_is_told_though_the_leader_works() {
+fn a_full_disk_is_reported_though_the_leader_works() {
     let mut cluster = Cluster::well();
     cluster.leader().offline_because = Some("no space left on device".to_owned());
-    let told = cluster.judge();
-    assert_eq!((told.cause, told.code), (Cause::ReplicaOffline, Some(56)));
-    has(&told.text, &["no room for the last write: no space left on device"]);
+    let result = cluster.diagnose();
+    assert_eq!((result.cause, result.code), (Cause::ReplicaOffline, Some(56)));
+    has(&result.text, &["no space for the last write: no space left on device"]);
 }
 
 #[test]
@@ -277,10 +281,10 @@ fn without_a_leader_it_says_who_can_lead_and_what_unclean_costs() {
     for broker in &mut dead.brokers {
         broker.replica.as_mut().expect("it follows").log_end = Some(Offset(60 + i64::from(broker.id.0)));
     }
-    let told = dead.judge();
-    assert_eq!((told.cause, told.outcome), (Cause::NoLeader, Outcome::Unsent));
+    let result = dead.diagnose();
+    assert_eq!((result.cause, result.outcome), (Cause::NoLeader, Outcome::Unsent));
     has(
-        &told.text,
+        &result.text,
         &[
             "Broker 1 holds every committed record",
             "broker 3, whose log ends at 63",
@@ -295,19 +299,19 @@ fn a_leader_that_is_not_one_any_more() {
     let mut deposed = Cluster::well();
     deposed.partition.leader = Some(BrokerId(2));
     deposed.partition.leader_epoch = LeaderEpoch(5);
-    let told = deposed.judge();
-    assert_eq!(told.cause, Cause::LeaderDeposed);
-    has(&told.text, &["Broker 1 believes", "leader epoch 4", "broker 2 leads in epoch 5"]);
+    let result = deposed.diagnose();
+    assert_eq!(result.cause, Cause::LeaderDeposed);
+    has(&result.text, &["Broker 1 believes", "leader epoch 4", "broker 2 leads in epoch 5"]);
     let mut silent = Cluster::well();
     silent.brokers.remove(0);
-    let told = silent.judge();
-    assert_eq!((told.cause, told.outcome), (Cause::LeaderSilent, Outcome::Unsent));
-    has(&told.text, &["session ends in 1300 ms"]);
+    let result = silent.diagnose();
+    assert_eq!((result.cause, result.outcome), (Cause::LeaderSilent, Outcome::Unsent));
+    has(&result.text, &["session expires in 1300 ms"]);
     let mut offline = Cluster::well();
     *offline.leader() =
         ReplicaFacts { offline_because: Some("bad disk".to_owned()), ..replica(Role::Offline) };
-    let told = offline.judge();
-    assert_eq!((told.cause, told.code), (Cause::ReplicaOffline, Some(56)));
+    let result = offline.diagnose();
+    assert_eq!((result.cause, result.code), (Cause::ReplicaOffline, Some(56)));
 }
 
 #[test]
@@ -316,8 +320,8 @@ fn what_refuses_a_write_comes_before_what_makes_it_wait() {
         let mut cluster = Cluster::well();
         cluster.third_stops(1500);
         cluster.question.size = size;
-        let told = cluster.judge();
-        (told.cause, told.code)
+        let result = cluster.diagnose();
+        (result.cause, result.code)
     };
     assert_eq!(slow(Some(900)), (Cause::FollowerSlow, None));
     assert_eq!(slow(Some(1001)), (Cause::TooLarge, Some(10)));
@@ -325,24 +329,24 @@ fn what_refuses_a_write_comes_before_what_makes_it_wait() {
     let mut twice = Cluster::well();
     twice.leader().producer_refused = Some((45, "out of order.".to_owned()));
     twice.leader().isr = vec![BrokerId(1)];
-    assert_eq!(twice.judge().cause, Cause::IsrTooSmall, "the ISR is looked at first");
+    assert_eq!(twice.diagnose().cause, Cause::IsrTooSmall, "the ISR is looked at first");
     let mut internal = Cluster::well();
     internal.question.topic = "__consumer_offsets".to_owned();
-    assert_eq!(internal.judge().code, Some(17));
+    assert_eq!(internal.diagnose().code, Some(17));
 }
 
 #[test]
-fn nobody_answers() {
+fn no_node_responds() {
     let mut dark = Cluster::well();
     (dark.brokers, dark.controllers) = (Vec::new(), Vec::new());
-    let told = dark.judge();
-    assert_eq!(told.cause, Cause::Unknown);
-    has(&told.text, &["No node has answered"]);
-    assert!(told.facts.iter().all(|fact| fact.age_ms.is_none()));
+    let result = dark.diagnose();
+    assert_eq!(result.cause, Cause::Unknown);
+    has(&result.text, &["No node responded"]);
+    assert!(result.facts.iter().all(|fact| fact.age_ms.is_none()));
 }
 
 #[test]
-fn a_question_by_words() {
+fn parses_query_parameters() {
     let ask = |words: &[(&str, &str)]| {
         Question::from_words(&words.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
     };
@@ -351,8 +355,8 @@ fn a_question_by_words() {
     assert_eq!((question.partition, question.acks, question.size), (3, Acks::All, Some(9)));
     for (words, wrong) in [
         (&[("partition", "1")][..], "topic is missing"),
-        (&[("topic", "t"), ("partition", "x")], "partition is no number"),
-        (&[("topic", "t"), ("acks", "2")], "acks is all, 1 or 0"),
+        (&[("topic", "t"), ("partition", "x")], "partition is not a number"),
+        (&[("topic", "t"), ("acks", "2")], "acks must be all, 1 or 0"),
         (&[("topic", "t"), ("colour", "2")], "'colour'"),
     ] {
         has(&ask(words).expect_err("it does not fit"), &[wrong]);
