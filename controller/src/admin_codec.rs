@@ -1,4 +1,4 @@
-//! What clients order of the active controller, to and from its contract.
+//! Converts admin commands and their results to and from protobuf.
 
 use minikafka_control::{
     AlterConfigs, Answer, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions, CreateTopics,
@@ -12,7 +12,7 @@ use minikafka_proto::cluster::{admin_request, admin_response, config_resource};
 
 use crate::cluster_codec::{Bad, id_bytes, uuid};
 
-/// The command for the desk; none for what is answered without it.
+/// The command for the controller event queue, or `None` if the request does not need the queue.
 pub(crate) fn command(it: admin_request::Command) -> Result<Option<Command>, Bad> {
     use admin_request::Command as Asked;
     let command = match it {
@@ -99,7 +99,7 @@ fn named(partitions: Vec<wire::PartitionName>, all: bool) -> Option<Vec<Partitio
     (!all).then(|| partitions.into_iter().map(name).collect())
 }
 
-/// -1 is how clients say "the default"; other values are judged by the controller.
+/// -1 selects the default. The controller validates other values.
 fn unless_default(count: i32) -> Option<i32> {
     (count != -1).then_some(count)
 }
@@ -185,7 +185,7 @@ fn elected(it: ElectedPartition) -> wire::PartitionOutcome {
 
 fn reassign_partitions(it: wire::ReassignPartitions) -> Result<ReassignPartitions, Bad> {
     let item = |it: wire::Reassignment| {
-        let at = it.at.ok_or("a reassignment without its partition")?;
+        let at = it.at.ok_or("the reassignment has no partition")?;
         Ok(Reassignment { at: name(at), replicas: it.replicas.map(|it| ids(it.brokers)) })
     };
     Ok(ReassignPartitions {
@@ -205,7 +205,7 @@ fn ongoing(it: OngoingReassignment) -> wire::OngoingReassignment {
 }
 
 fn resource(it: Option<wire::ConfigResource>) -> Result<NamedResource, Bad> {
-    Ok(match it.and_then(|it| it.of).ok_or("a configuration without its resource")? {
+    Ok(match it.and_then(|it| it.of).ok_or("the config change has no resource")? {
         config_resource::Of::Topic(name) => NamedResource::Topic(name),
         config_resource::Of::Broker(id) => NamedResource::Broker(BrokerId(id)),
         config_resource::Of::AllBrokers(_) => NamedResource::ClusterDefault,

@@ -1,4 +1,5 @@
-//! What brokers themselves ask and hear, to and from its contract; what their clients ask is in `admin_codec`. Here, not in `proto`, because `proto` must not know `core/control`.
+//! Converts broker requests and responses to and from protobuf; `admin_codec` covers admin commands. The
+//! conversions are here because `proto` must not depend on `core/control`.
 
 use minikafka_control::{
     AlterPartition, AlteredPartition, BrokerIdentity, Heartbeat, IsrMember, NewIsr, RegisterBroker,
@@ -10,12 +11,12 @@ use minikafka_model::{
 };
 use minikafka_proto::cluster as wire;
 
-/// A request that does not decode: what is wrong with it.
+/// The reason a request could not be decoded.
 pub(crate) type Bad = String;
 
 pub(crate) fn uuid(bytes: &[u8], what: &str) -> Result<Uuid, Bad> {
     let sixteen: [u8; 16] =
-        bytes.try_into().map_err(|_| format!("{what} has {} bytes, 16 are wanted", bytes.len()))?;
+        bytes.try_into().map_err(|_| format!("{what} has {} bytes, expected 16", bytes.len()))?;
     Ok(Uuid::from_bytes(sixteen))
 }
 
@@ -38,7 +39,7 @@ pub(crate) fn register_broker(
         .into_iter()
         .map(|listener| {
             let port = u16::try_from(listener.port)
-                .map_err(|_| format!("listener {} has the port {}", listener.name, listener.port))?;
+                .map_err(|_| format!("listener {} has the invalid port {}", listener.name, listener.port))?;
             let (name, host) = (listener.name, listener.host);
             Ok(Listener { name, host, port, security_protocol: listener.security_protocol })
         })

@@ -17,17 +17,18 @@ pub enum DirectoryProblem {
     /// Its files cannot be read or written.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// It cannot be made.
-    #[error("the metadata directory {} cannot be made: {source}", path.display())]
+    /// The directory cannot be created.
+    #[error("the metadata directory {} cannot be created: {source}", path.display())]
     Make {
         /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// It belongs to another cluster.
     #[error(
-        "{} belongs to the cluster {found}, but minikafka.cluster.id (CLUSTER_ID) says {configured}: correct it, or take another directory",
+        "{} belongs to the cluster {found}, but minikafka.cluster.id (CLUSTER_ID) is {configured}: \
+         correct it, or use another directory",
         path.display()
     )]
     OtherCluster {
@@ -39,7 +40,10 @@ pub enum DirectoryProblem {
         configured: String,
     },
     /// It belongs to another node.
-    #[error("{} belongs to the node {found}, but node.id is {configured}: correct it, or take another directory", path.display())]
+    #[error(
+        "{} belongs to the node {found}, but node.id is {configured}: correct it, or use another directory",
+        path.display()
+    )]
     OtherNode {
         /// The directory.
         path: PathBuf,
@@ -50,7 +54,8 @@ pub enum DirectoryProblem {
     },
     /// A first start without a cluster id.
     #[error(
-        "{} is new, and no cluster id is given: set minikafka.cluster.id (or CLUSTER_ID) to the same value on all nodes",
+        "{} is new, and no cluster id is given: set minikafka.cluster.id (or CLUSTER_ID) to the same \
+         value on all nodes",
         path.display()
     )]
     NoClusterId {

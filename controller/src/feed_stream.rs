@@ -1,5 +1,5 @@
-//! One broker's stream of the metadata feed: a snapshot where the entries are gone, then the entries, and word of what is committed when
-//! there is nothing else to say. A broker that reads slowly holds up its own stream only.
+//! Streams committed metadata to one broker: a snapshot if the log no longer has the requested entries, then
+//! the entries, and the commit offset while idle. A slow broker delays only its own stream.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,14 +18,14 @@ const ENTRIES: usize = 256;
 const ENTRY_BYTES: usize = 1 << 20;
 /// Bytes of a snapshot in one message.
 const PIECE: usize = 256 << 10;
-/// Word of what is committed comes at least this often.
+/// The commit offset is sent at least this often.
 const PROGRESS: Duration = Duration::from_millis(500);
 /// A controller that has lagged or known no leader for so long sends its followers elsewhere.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
 type Chunks = Sender<Result<MetadataChunk, tonic::Status>>;
 
-/// Feeds one broker until it goes, falls away, or this controller cannot say what is committed.
+/// Streams metadata until the broker disconnects or this controller can no longer serve it committed entries.
 pub(crate) async fn feed(shared: Arc<Shared>, broker: BrokerId, cursor: Cursor, chunks: Chunks) {
     let mut stream = Stream { shared, broker, cursor, chunks, led: Instant::now() };
     while stream.one_round().await.is_some() {}

@@ -1,14 +1,16 @@
 //! The controller process: threads, gRPC services and HTTP handlers around [`minikafka_quorum::Engine`].
 //!
 //! [`Controller::start`] builds one from [`ControllerSettings`]; [`run()`] is a whole process. `raft_thread`
-//! drives the engine, `peers` carries Raft's messages, `cluster_door` serves the brokers' requests and
+//! drives the engine, `peers` carries Raft's messages, `cluster_service` serves the brokers' requests and
 //! `feed_stream` sends them the committed metadata.
 
 mod admin_codec;
 mod cluster_codec;
-mod cluster_door;
+mod cluster_service;
+mod diagnostics;
 mod directory;
 mod feed_stream;
+mod http;
 mod metrics;
 mod peers;
 mod raft_codec;
@@ -17,8 +19,6 @@ mod run;
 mod server;
 mod settings;
 mod shared;
-mod surface;
-mod witness;
 
 pub use directory::DirectoryProblem;
 pub use minikafka_quorum::{

@@ -1,4 +1,4 @@
-//! The thin binary `minikafka-controller` over its library: `minikafka-controller --config FILE [-X key=value ...]`.
+//! The standalone controller binary: `minikafka-controller --config FILE [-X key=value ...]`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,10 +16,10 @@ fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
             "--config" => file = Some(PathBuf::from(value)),
             "-X" => {
                 let (key, value) =
-                    value.split_once('=').ok_or_else(|| format!("-X {value}: key=value is wanted"))?;
+                    value.split_once('=').ok_or_else(|| format!("-X {value}: expected key=value"))?;
                 set.push((key.to_owned(), value.to_owned()));
             }
-            _ => return Err(format!("{argument} is not known\n{USAGE}")),
+            _ => return Err(format!("unknown argument {argument}\n{USAGE}")),
         }
     }
     Ok((file.ok_or(USAGE)?, set))

@@ -1,4 +1,4 @@
-//! What a controller counts, and its part of `/metrics` (Kafka semantics 13.3 and 13.4).
+//! The controller's metrics for `/metrics`.
 
 use minikafka_metadata::{Delta, Image, Recovery};
 use minikafka_model::metric::controller as list;
@@ -27,7 +27,7 @@ impl ControllerMetrics {
     }
 }
 
-/// Adds everything that this controller has to say.
+/// Adds all of this controller's metrics to a scrape.
 pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     let picture = shared.picture.load();
     let image = &picture.image;

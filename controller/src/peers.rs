@@ -1,6 +1,7 @@
-//! The transport between voters: one outgoing stream to each peer, opened anew for as long as the process lives, and one incoming stream
-//! from each. Messages may be lost (a full queue, a broken connection); Raft expects that. A connection that the peer's process closed is
-//! reported at once, since it lets followers of a dead leader start an election without waiting for silence.
+//! The Raft transport: one outgoing stream to each voter, reconnected as needed, and one incoming stream from
+//! each. Raft tolerates messages lost to a full queue or a broken connection. A connection closed by the peer
+//! is reported immediately, so that followers of a dead leader can start an election without waiting for a
+//! timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::raft_codec;
 
-/// Messages waiting for one peer's stream. Beyond it the newest is dropped; Raft sends anew.
+/// The capacity of a peer's send queue. When it is full new messages are dropped, and Raft retransmits.
 const QUEUE: usize = 256;
 /// How soon a broken connection is tried again.
 const RECONNECT: Duration = Duration::from_millis(50);
@@ -35,10 +36,10 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 pub(crate) const WINDOW: u32 = 8 << 20;
 pub(crate) const FRAME: u32 = 256 << 10;
 
-/// What the transport tells the raft thread.
+/// An event from the transport for the Raft thread.
 #[derive(Debug)]
 pub(crate) enum FromPeers {
-    /// A peer said something.
+    /// A message from a peer.
     Message(ControllerId, Message),
     /// A connection with this peer came to be.
     Opened(ControllerId),
@@ -46,10 +47,10 @@ pub(crate) enum FromPeers {
     Closed(ControllerId),
 }
 
-/// Where the transport reports to. Must not block.
+/// The callback for transport events. Must not block.
 pub(crate) type Inbox = Arc<dyn Fn(FromPeers) + Send + Sync>;
 
-/// Who this node is, for the handshake.
+/// This node's identity, for the handshake.
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) cluster: ClusterId,
@@ -64,7 +65,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Starts one task for each peer on the current runtime. `endpoints` are `host:port`, resolved anew at every attempt.
+    /// Starts one task for each peer on the current runtime. `endpoints` are `host:port`, resolved again at
+    /// every attempt.
     pub(crate) fn start(
         identity: &Identity,
         endpoints: &BTreeMap<ControllerId, String>,
@@ -125,7 +127,7 @@ impl Link {
                     }
                 }
             }
-            // What was meant for the old connection is stale.
+            // Messages queued for the old connection are stale.
             while self.receiver.try_recv().is_ok() {}
             tokio::time::sleep(RECONNECT).await;
         }
@@ -162,7 +164,8 @@ impl Link {
         let ended = loop {
             tokio::select! {
                 envelope = self.receiver.recv() => match envelope {
-                    // The stream's own queue is as long as ours: if it is full the connection is stuck, and the message is lost.
+                    // The stream's own queue is as long as ours: if it is full the connection is stuck, and
+                    // the message is lost.
                     Some(envelope) => { let _lost = sender.try_send(envelope); }
                     None => return Ok(()),
                 },
@@ -187,24 +190,24 @@ fn root_cause(error: &dyn std::error::Error) -> String {
 }
 
 /// The incoming side: the gRPC service.
-pub(crate) struct RaftDoor {
+pub(crate) struct RaftService {
     identity: Identity,
     voters: Vec<ControllerId>,
     inbox: Inbox,
     shutdown: Shutdown,
 }
 
-impl RaftDoor {
+impl RaftService {
     pub(crate) fn new(
         identity: Identity,
         voters: Vec<ControllerId>,
         inbox: Inbox,
         shutdown: Shutdown,
-    ) -> RaftDoor {
-        RaftDoor { identity, voters, inbox, shutdown }
+    ) -> RaftService {
+        RaftService { identity, voters, inbox, shutdown }
     }
 
-    /// Who is there, or a sentence that names both sides.
+    /// Validates a handshake. Returns the peer's id, or an error that names both sides.
     fn check(&self, hello: &Hello) -> Result<ControllerId, String> {
         let ours = &self.identity;
         let (them, us) = (hello.node_id, ours.id);
@@ -237,7 +240,7 @@ impl RaftDoor {
 }
 
 #[tonic::async_trait]
-impl Raft for RaftDoor {
+impl Raft for RaftService {
     type ExchangeStream = ReceiverStream<Result<Refusal, Status>>;
 
     async fn exchange(
@@ -247,7 +250,7 @@ impl Raft for RaftDoor {
         let mut incoming = request.into_inner();
         let (refusals, outgoing) = mpsc::channel(1);
         let Some(Envelope { body: Some(Body::Hello(hello)), .. }) = incoming.message().await? else {
-            return Err(Status::failed_precondition("a Raft stream begins with a handshake"));
+            return Err(Status::failed_precondition("a Raft stream must begin with a handshake"));
         };
         let peer = self.check(&hello).map_err(|reason| {
             tracing::warn!("[RaftManager id={}] refused a connection: {reason}", self.identity.id);
@@ -263,7 +266,7 @@ impl Raft for RaftDoor {
                             Ok(None) => return Some("a second handshake on one stream".to_owned()),
                             Err(error) => return Some(error.to_string()),
                         },
-                        // The end of the stream and a broken one alike: the process on the other side is gone or wants no more.
+                        // Whether the stream ended or failed, the peer has exited or disconnected.
                         Ok(None) | Err(_) => return None,
                     }
                 }
@@ -271,8 +274,10 @@ impl Raft for RaftDoor {
             let ended = tokio::select! { reason = listening => reason, () = shutdown.wait() => None };
             inbox(FromPeers::Closed(peer));
             if let Some(reason) = ended {
-                tracing::warn!("controller {peer} sent nonsense, its stream is closed: {reason}");
-                // Nobody listens any more where this fails.
+                tracing::warn!(
+                    "closing the stream from controller {peer} after an invalid message: {reason}"
+                );
+                // Sending fails only if the peer has already disconnected.
                 let _gone = refusals.send(Ok(Refusal { reason })).await;
             }
         });

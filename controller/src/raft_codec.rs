@@ -1,4 +1,5 @@
-//! Raft's messages to and from their contract. Here, not in `proto`, because `proto` must not know `core/raft`.
+//! Converts Raft messages to and from protobuf. The conversions are here because `proto` must not depend on
+//! `core/raft`.
 
 use minikafka_model::{DirectoryId, MetadataOffset, Mono, Term, Uuid};
 use minikafka_proto::raft as wire;
@@ -8,14 +9,14 @@ use minikafka_raft::{
     SnapshotRequest, SnapshotResponse, VoteRefusal, VoteRequest, VoteResponse, VoterSet, VotersAt,
 };
 
-/// What a peer sent is not a Raft message.
+/// A malformed Raft message from a peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
     /// A field that must be there is not.
-    #[error("a Raft message lacks its field {0}")]
+    #[error("a Raft message is missing the field {0}")]
     Missing(&'static str),
     /// An id that is not sixteen bytes.
-    #[error("a Raft message carries an id of {0} bytes, 16 are wanted")]
+    #[error("a Raft message carries an id of {0} bytes, expected 16")]
     BadId(usize),
     /// A word that this version does not know.
     #[error("a Raft message refuses a vote for the unknown reason '{0}'")]

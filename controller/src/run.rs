@@ -1,4 +1,4 @@
-//! A controller in the foreground, from its configuration to its orderly end: for the binary and for `minikafka controller`.
+//! Runs a controller in the foreground until shutdown, for the standalone binary and `minikafka controller`.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use minikafka_node::Shutdown;
 use crate::server::Controller;
 use crate::settings::ControllerSettings;
 
-/// Runs a controller until SIGTERM or SIGINT, or until it cannot go on.
+/// Runs a controller until SIGTERM or SIGINT, or until it cannot continue.
 ///
 /// # Errors
-/// Why it does not start, or cannot go on.
+/// Why it does not start, or cannot continue.
 pub fn run(config: Resolved) -> anyhow::Result<()> {
     let settings = ControllerSettings::of(&Arc::new(config)).map_err(anyhow::Error::msg)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -33,6 +33,6 @@ pub fn run(config: Resolved) -> anyhow::Result<()> {
         }
         tokio::task::spawn_blocking(move || controller.stop()).await?;
         signals.abort();
-        failed.map_or(Ok(()), |why| Err(anyhow::anyhow!("the controller cannot go on: {why}")))
+        failed.map_or(Ok(()), |why| Err(anyhow::anyhow!("the controller cannot continue: {why}")))
     })
 }

@@ -1,7 +1,8 @@
-//! The one place that builds a controller, with its start order and its stop order as two lists.
+//! Controller startup and shutdown.
 //!
-//! Start: directory (lock, identity), log and vote, listener, transport, raft thread, doors, HTTP, ready file.
-//! Stop: leadership handed over, doors and transport, raft thread, HTTP; the lock goes last.
+//! Startup order: directory (lock and identity), log and vote, listener, transport, Raft thread, gRPC
+//! services, HTTP, ready file. Shutdown order: leadership transfer, gRPC services and transport, Raft thread,
+//! HTTP, directory lock.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,15 +27,15 @@ use minikafka_storage::Disk;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::cluster_door::ClusterDoor;
+use crate::cluster_service::ClusterService;
+use crate::diagnostics::ControllerDiagnostics;
 use crate::directory::{self, DirectoryProblem};
+use crate::http::ControllerHttpHandler;
 use crate::metrics::ControllerMetrics;
-use crate::peers::{FRAME, Identity, Inbox, Peers, RaftDoor, WINDOW};
+use crate::peers::{FRAME, Identity, Inbox, Peers, RaftService, WINDOW};
 use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
 use crate::shared::{Picture, QUEUE, Reply, Shared, Work, WorkQueue};
-use crate::surface::ControllerSurface;
-use crate::witness::ControllerWitness;
 
 /// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -54,7 +55,7 @@ pub enum StartError {
     /// Its log or vote.
     #[error(transparent)]
     Log(#[from] MetadataLogError),
-    /// The quorum does not fit what is on disk.
+    /// The quorum configuration does not match the data on disk.
     #[error(transparent)]
     Quorum(#[from] minikafka_raft::ConfigError),
     /// The metadata on disk cannot be used.
@@ -85,12 +86,12 @@ pub struct ControllerAddresses {
 pub struct Controller {
     addresses: ControllerAddresses,
     shared: Arc<Shared>,
-    surface: Arc<ControllerSurface>,
+    handler: Arc<ControllerHttpHandler>,
     queue: WorkQueue,
     raft: JoinHandle<()>,
-    doors: JoinHandle<()>,
+    network: JoinHandle<()>,
     http: Option<HttpThread>,
-    stop_doors: Shutdown,
+    stop_network: Shutdown,
     stop_rest: Shutdown,
     hand_over_timeout: Duration,
     panics: PanicScope,
@@ -101,11 +102,11 @@ pub struct Controller {
 pub type ControllerHandle = Controller;
 
 impl Controller {
-    /// Starts a controller: returns once it listens. Whether there is a leader shows in [`Controller::wait_ready`].
-    /// On a full disk it blocks until there is space.
+    /// Starts a controller: returns once it listens. Whether there is a leader shows in
+    /// [`Controller::wait_ready`]. On a full disk it blocks until there is space.
     ///
     /// # Errors
-    /// What does not fit, with its name.
+    /// See [`StartError`].
     pub fn start(settings: &ControllerSettings) -> Result<Controller, StartError> {
         platform::raise_open_file_limit();
         let panics = PanicScope::current_or_new();
@@ -115,30 +116,30 @@ impl Controller {
         let engine = open_engine(settings, &clock)?;
         let shared = Arc::new(share(settings, clock, &engine));
         let (sender, queue) = sync_channel(QUEUE);
-        let (stop_doors, stop_rest) = (Shutdown::new(), Shutdown::new());
+        let (stop_network, stop_rest) = (Shutdown::new(), Shutdown::new());
         let work = WorkQueue(sender);
-        let witness = ControllerWitness {
+        let diagnostics = ControllerDiagnostics {
             shared: Arc::clone(&shared),
             broker_listener: settings.broker_listener.clone(),
         };
-        let opened = open_doors(settings, &witness, &work, &stop_doors)?;
+        let opened = start_network(settings, &diagnostics, &work, &stop_network)?;
         let engine = RaftThread::new(Arc::clone(&shared), engine, opened.peers);
         let raft = start_engine(engine, queue, &shared)?;
         let given = settings.given.clone();
-        let surface = Arc::new(ControllerSurface { shared: Arc::clone(&shared), witness, given });
-        let http = start_http(settings, &surface, &shared, &stop_rest)?;
+        let handler = Arc::new(ControllerHttpHandler { shared: Arc::clone(&shared), diagnostics, given });
+        let http = start_http(settings, &handler, &shared, &stop_rest)?;
         let addresses =
             ControllerAddresses { listener: opened.address, http: http.as_ref().map(|it| it.address) };
         write_ready_file(settings, &addresses)?;
         Ok(Controller {
             addresses,
             shared,
-            surface,
+            handler,
             queue: work,
             raft,
-            doors: opened.thread,
+            network: opened.thread,
             http,
-            stop_doors,
+            stop_network,
             stop_rest,
             hand_over_timeout: settings.timers.transfer + HAND_OVER_MARGIN,
             panics,
@@ -146,14 +147,14 @@ impl Controller {
         })
     }
 
-    /// Where it listens.
+    /// The bound addresses.
     pub fn addresses(&self) -> &ControllerAddresses {
         &self.addresses
     }
 
-    /// What it shows over HTTP, for a process that serves HTTP for several roles.
+    /// The HTTP handler, for a process that serves HTTP for several roles.
     pub fn surface(&self) -> Arc<dyn Surface> {
-        Arc::clone(&self.surface) as Arc<dyn Surface>
+        Arc::clone(&self.handler) as Arc<dyn Surface>
     }
 
     /// Its faults of the lab.
@@ -166,7 +167,7 @@ impl Controller {
         &self.shared.cluster
     }
 
-    /// What Raft says of itself.
+    /// The current Raft status.
     pub fn status(&self) -> Status {
         self.shared.picture.load().quorum.clone()
     }
@@ -191,7 +192,7 @@ impl Controller {
             if let Some(why) = self.shared.failed.borrow().clone() {
                 return Err(why);
             }
-            if self.surface.not_ready_because().is_empty() {
+            if self.handler.not_ready_because().is_empty() {
                 return Ok(());
             }
             tokio::select! {
@@ -201,7 +202,7 @@ impl Controller {
         }
     }
 
-    /// Completes with the reason when the controller cannot go on.
+    /// Completes with the reason when the controller cannot continue.
     pub async fn failed(&self) -> String {
         let mut failed = self.shared.failed.subscribe();
         tokio::select! {
@@ -211,7 +212,7 @@ impl Controller {
         }
     }
 
-    /// Hands leadership over, if this controller leads, within a bound. It goes on serving.
+    /// Transfers leadership, with a timeout, if this controller is the leader. The controller keeps serving.
     pub async fn hand_over(&self) {
         self.shared.stopping.store(true, Ordering::Release);
         let mut turns = self.shared.turns.subscribe();
@@ -230,8 +231,8 @@ impl Controller {
             }
         };
         let reason = match tokio::time::timeout(self.hand_over_timeout, gone).await {
-            Ok(()) => "handed leadership over",
-            Err(_) => "nobody took leadership over in time",
+            Ok(()) => "transferred leadership",
+            Err(_) => "leadership transfer timed out",
         };
         self.shared.tell(ControllerEvent::Quorum(QuorumEvent {
             kind: "shutdown",
@@ -243,18 +244,18 @@ impl Controller {
 
     /// Stops in order. Blocks until every thread has ended.
     pub fn stop(self) {
-        let Controller { shared, queue, raft, doors, http, stop_doors, stop_rest, .. } = self;
+        let Controller { shared, queue, raft, network, http, stop_network, stop_rest, .. } = self;
         shared.stopping.store(true, Ordering::Release);
         shared.stop.store(true, Ordering::Release);
         let _full_queue_wakes_by_itself = queue.put(Work::Wake);
         join("raft", raft);
-        stop_doors.request();
-        join("controller-io", doors);
+        stop_network.request();
+        join("controller-io", network);
         stop_rest.request();
         if let Some(http) = http {
             http.join();
         }
-        tracing::info!("controller {} has shut down completed", shared.id);
+        tracing::info!("controller {} shut down completed", shared.id);
     }
 }
 
@@ -316,20 +317,20 @@ fn share(settings: &ControllerSettings, clock: Clock, engine: &Engine<Reply>) ->
     }
 }
 
-struct OpenedDoors {
+struct NetworkThread {
     address: SocketAddr,
     peers: Peers,
     thread: JoinHandle<()>,
 }
 
-/// The runtime of the doors and of the transport between voters: one thread.
-fn open_doors(
+/// Starts the network thread, which runs the gRPC services and the Raft transport.
+fn start_network(
     settings: &ControllerSettings,
-    witness: &ControllerWitness,
+    diagnostics: &ControllerDiagnostics,
     queue: &WorkQueue,
     stop: &Shutdown,
-) -> Result<OpenedDoors, StartError> {
-    let (shared, witness) = (Arc::clone(&witness.shared), witness.clone());
+) -> Result<NetworkThread, StartError> {
+    let (shared, diagnostics) = (Arc::clone(&diagnostics.shared), diagnostics.clone());
     let identity = Identity {
         cluster: shared.cluster.clone(),
         id: shared.id,
@@ -350,28 +351,28 @@ fn open_doors(
         let address = listener.address();
         let to_engine = queue.clone();
         let inbox: Inbox = Arc::new(move |news| {
-            // A message that finds the queue full is lost, as on any network; Raft says it again.
+            // A message is dropped if the queue is full. Raft retransmits it.
             let _lost = to_engine.put(Work::Peer(news));
         });
         let peers = Peers::start(&identity, &voters, &inbox, &stop);
-        let door = RaftDoor::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
+        let raft = RaftService::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
         let _waits = bound.send(Ok((address, peers)));
-        let cluster = ClusterDoor::new(shared, queue, stop.clone());
-        serve(listener, message_limit, door, cluster, witness, &stop).await;
+        let cluster = ClusterService::new(shared, queue, stop.clone());
+        serve(listener, message_limit, raft, cluster, diagnostics, &stop).await;
     })?;
     match told.recv() {
-        Ok(Ok((address, peers))) => Ok(OpenedDoors { address, peers, thread }),
+        Ok(Ok((address, peers))) => Ok(NetworkThread { address, peers, thread }),
         Ok(Err(text)) => Err(StartError::Bind(text)),
-        Err(_) => Err(StartError::Bind("the thread of the doors has ended".to_owned())),
+        Err(_) => Err(StartError::Bind("the network thread exited".to_owned())),
     }
 }
 
 async fn serve(
     listener: net::Listener,
     message_limit: usize,
-    raft: RaftDoor,
-    cluster: ClusterDoor,
-    witness: ControllerWitness,
+    raft: RaftService,
+    cluster: ClusterService,
+    diagnostics: ControllerDiagnostics,
     stop: &Shutdown,
 ) {
     let raft = RaftServer::new(raft).max_decoding_message_size(message_limit);
@@ -384,9 +385,9 @@ async fn serve(
         .max_frame_size(FRAME)
         .add_service(raft)
         .add_service(cluster)
-        .add_service(WitnessServer::new(witness))
+        .add_service(WitnessServer::new(diagnostics))
         .serve_with_incoming(listener.incoming());
-    // Open streams would hold up an orderly end of the server for as long as their peers like.
+    // Open streams would hold up a clean shutdown of the server for as long as their peers like.
     tokio::select! {
         ended = serving => if let Err(error) = ended {
             tracing::error!("the controller's listener has failed: {error}");
@@ -403,7 +404,7 @@ fn start_engine(
     let shared = Arc::clone(shared);
     Ok(spawn_named("raft", move || {
         if let Err(error) = engine.run(&queue) {
-            tracing::error!("controller {} cannot go on: {error}", shared.id);
+            tracing::error!("controller {} cannot continue: {error}", shared.id);
             shared.failed.send_replace(Some(error.to_string()));
         }
     })?)
@@ -411,14 +412,14 @@ fn start_engine(
 
 fn start_http(
     settings: &ControllerSettings,
-    surface: &Arc<ControllerSurface>,
+    handler: &Arc<ControllerHttpHandler>,
     shared: &Arc<Shared>,
     stop: &Shutdown,
 ) -> Result<Option<HttpThread>, StartError> {
     let Some(address) = &settings.http else { return Ok(None) };
     let faults = settings.faults.then(|| Arc::clone(&shared.faults));
-    let surface = Arc::clone(surface) as Arc<dyn Surface>;
-    Ok(Some(HttpThread::start(address, surface, faults, stop.clone())?))
+    let handler = Arc::clone(handler) as Arc<dyn Surface>;
+    Ok(Some(HttpThread::start(address, handler, faults, stop.clone())?))
 }
 
 fn write_ready_file(

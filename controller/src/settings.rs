@@ -1,4 +1,4 @@
-//! What a controller is told by its configuration, as plain values.
+//! Typed controller settings, derived from the configuration.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,7 +29,8 @@ pub struct ControllerSettings {
     pub listen: String,
     /// `metadata.log.dir`, else the first of `log.dirs`.
     pub directory: PathBuf,
-    /// Whether this controller takes the lock of its directory. A process that runs a broker in the same directory holds it already.
+    /// Whether this controller takes the lock of its directory. A process that runs a broker in the same
+    /// directory holds it already.
     pub take_lock: bool,
     /// The order of its events; shared with other roles of the process.
     pub event_order: EventOrder,
@@ -41,7 +42,7 @@ pub struct ControllerSettings {
     pub http: Option<String>,
     /// `minikafka.lab.faults.enable`.
     pub faults: bool,
-    /// Where to tell the chosen ports (`minikafka.ready.file`).
+    /// The file to which the bound ports are written (`minikafka.ready.file`).
     pub ready_file: Option<PathBuf>,
     /// Raft's waiting times.
     pub timers: Timers,
@@ -51,7 +52,7 @@ pub struct ControllerSettings {
     pub snapshot_bytes: u64,
     /// `metadata.log.max.snapshot.interval.ms`; zero: never for that reason.
     pub snapshot_interval: Duration,
-    /// What the mind of the active controller is told.
+    /// Settings of the active controller's state machine.
     pub control: ControlConfig,
     /// The effective configuration, for `/v1/config`.
     pub given: BTreeMap<String, String>,
@@ -128,7 +129,7 @@ impl ControllerSettings {
     }
 }
 
-/// Our own waiting times, but for what somebody gave in Kafka's keys.
+/// The default Raft timeouts, overridden by any Kafka keys that are set.
 fn timers(config: &Resolved) -> Timers {
     let given = |key: &str| config.is_given(key).then(|| config.millis(key)).filter(|span| !span.is_zero());
     let mut timers = Timers::default();

@@ -1,4 +1,4 @@
-//! What the raft thread shows to the doors, and what they tell it outside its queue.
+//! State that the Raft thread and the request handlers share outside the queue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use tokio::sync::{oneshot, watch};
 use crate::metrics::ControllerMetrics;
 use crate::peers::FromPeers;
 
-/// What waits for the raft thread. Beyond it messages of peers are lost, and commands refused.
+/// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const QUEUE: usize = 8192;
 
 /// The channel for the outcome of one command.
 pub(crate) type Reply = oneshot::Sender<Outcome>;
 
-/// Something for the raft thread.
+/// Something for the Raft thread.
 #[derive(Debug)]
 pub(crate) enum Work {
     /// From a voter.
@@ -37,7 +37,7 @@ pub(crate) enum Work {
     Wake,
 }
 
-/// The raft thread's queue, for everyone else.
+/// The Raft thread's queue, for everyone else.
 #[derive(Debug, Clone)]
 pub(crate) struct WorkQueue(pub(crate) SyncSender<Work>);
 
@@ -48,7 +48,7 @@ impl WorkQueue {
     }
 }
 
-/// How a broker was last heard of, noted on arrival.
+/// A broker's latest heartbeat, recorded on arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Contact {
     pub(crate) epoch: BrokerEpoch,
@@ -74,7 +74,7 @@ pub(crate) struct Picture {
     pub(crate) directory: DirectoryId,
     pub(crate) stats: Stats,
     pub(crate) image: Image,
-    /// What is left of each broker's session, while active.
+    /// The time remaining in each broker's session, while this controller is active.
     pub(crate) sessions: BTreeMap<BrokerId, Option<Duration>>,
 }
 
@@ -94,7 +94,7 @@ impl Picture {
     }
 }
 
-/// What doors and raft thread share.
+/// State shared by the request handlers and the Raft thread.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) id: ControllerId,
@@ -109,12 +109,12 @@ pub(crate) struct Shared {
     /// Wakes the brokers' streams when the feed changes.
     pub(crate) feed_end: watch::Sender<MetadataOffset>,
     pub(crate) contacts: Mutex<BTreeMap<BrokerId, Contact>>,
-    /// How far each broker has applied the metadata, by its own word to this controller.
+    /// The applied metadata offset that each broker reported to this controller.
     pub(crate) confirmed: watch::Sender<BTreeMap<BrokerId, MetadataOffset>>,
     pub(crate) events: EventRing<ControllerEvent>,
     pub(crate) metrics: ControllerMetrics,
     pub(crate) faults: Arc<Faults>,
-    /// Why the raft thread has ended, if it was not asked to.
+    /// Why the Raft thread has ended, if it was not asked to.
     pub(crate) failed: watch::Sender<Option<String>>,
     pub(crate) hand_over: AtomicBool,
     pub(crate) stop: AtomicBool,
@@ -127,8 +127,8 @@ impl Shared {
         self.events.tell(self.clock.wall(), event);
     }
 
-    /// Waits until every living broker shows its clients all that is committed now, for at most `within`: one that is dead or hangs, and
-    /// is not fenced yet, holds nobody up for longer.
+    /// Waits until every live broker has applied the metadata committed so far. `within` bounds the delay
+    /// caused by a broker that is down but not yet fenced.
     pub(crate) async fn known_everywhere(&self, within: Duration) {
         let committed = self.feed.end();
         let known = |confirmed: &BTreeMap<BrokerId, MetadataOffset>| {

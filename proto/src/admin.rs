@@ -1,4 +1,4 @@
-//! The table of commands that clients give through any broker: each with the kind of its answer.
+//! The admin commands that brokers forward to the controller, each with its response type.
 
 use crate::cluster::{
     AlterConfigs, CreatePartitions, CreateTopics, CreatedTopics, DeleteTopics, DeletedTopics, DescribeQuorum,
@@ -9,7 +9,7 @@ use crate::cluster::{
 
 /// A command of a client for the active controller.
 pub trait AdminCommand: Send + 'static {
-    /// What answers it.
+    /// The response type.
     type Answer: Send + 'static;
     /// Its name in logs and events.
     const NAME: &'static str;

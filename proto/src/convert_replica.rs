@@ -1,4 +1,4 @@
-//! Ids and offsets of the follower door: the only place where bytes and sentinels of `minikafka.replica.v1` become typed values and back.
+//! Converts between the raw ids, offsets and sentinels of `minikafka.replica.v1` and typed values.
 
 use bytes::Bytes;
 use minikafka_model::{
@@ -12,7 +12,7 @@ use crate::replica::{Diverging, FetchPartition, Hello, PartitionData, PartitionK
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// An id that is not sixteen bytes long.
-    #[error("{field} has {len} bytes, an id has 16")]
+    #[error("{field} has {len} bytes, expected 16")]
     Id {
         /// The field.
         field: &'static str,
@@ -20,7 +20,7 @@ pub enum Malformed {
         len: usize,
     },
     /// A number below zero.
-    #[error("{field} is {value}, which is below zero")]
+    #[error("{field} must not be negative, got {value}")]
     Negative {
         /// The field.
         field: &'static str,
@@ -52,7 +52,7 @@ fn key(topic: &[u8], partition: i32) -> Result<TopicPartition, Malformed> {
     Ok(TopicPartition { topic: TopicId(uuid(topic, "topic_id")?), partition: PartitionIndex(partition) })
 }
 
-/// Who opens a stream between brokers.
+/// The identity of the broker that opens a fetch stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerBroker {
     /// The cluster it belongs to.
@@ -65,7 +65,7 @@ pub struct PeerBroker {
     pub broker_epoch: BrokerEpoch,
     /// The level of the contracts it speaks.
     pub protocol_level: u32,
-    /// Which of its fetcher threads asks.
+    /// The index of the follower's fetcher thread.
     pub fetcher: u32,
 }
 
@@ -97,7 +97,7 @@ impl TryFrom<&Hello> for PeerBroker {
     }
 }
 
-/// What a follower asks of one partition.
+/// A follower's fetch request for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionAsk {
     /// The partition.
@@ -108,7 +108,7 @@ pub struct PartitionAsk {
     pub position: Offset,
     /// The epoch of the last batch before that position; none if its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Where its log starts.
+    /// The follower's log start offset.
     pub log_start: Offset,
     /// Answers to older generations are dropped.
     pub generation: u64,
@@ -177,7 +177,8 @@ impl PartitionData {
         }
     }
 
-    /// Where the logs part, if they do: the largest epoch of the leader that is not above the one asked with, and its end.
+    /// The diverging epoch, if any: the leader's largest epoch not above the requested one, with its end
+    /// offset.
     ///
     /// # Errors
     /// No epoch, or an end below zero.

@@ -1,16 +1,16 @@
-//! gRPC contracts between nodes and the only conversions to and from them.
+//! The gRPC services between nodes, and conversions for their messages.
 //!
-//! Four packages: [`raft`] between controllers, [`cluster`] between brokers and controllers, [`replica`] between brokers, and [`witness`],
-//! by which any node asks any other what it knows.
+//! There are four packages: [`raft`] between controllers, [`cluster`] between brokers and controllers,
+//! [`replica`] between brokers, and [`witness`] for diagnostics between any two nodes.
 
 mod admin;
 mod convert_replica;
-mod witnesses;
+mod diagnostics;
 
 pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionAsk, PeerBroker};
-pub use witnesses::{
-    FACTS_WITHIN, Peer, check_asker, facts_answer, hear_steps, hear_witnesses, partition_facts,
+pub use diagnostics::{
+    FACTS_WITHIN, Peer, check_caller, collect_reports, collect_trace, facts_answer, partition_facts,
     read_question, read_trace, steps_answer,
 };
 
@@ -32,7 +32,7 @@ pub mod replica {
     include!("generated/minikafka.replica.v1.rs");
 }
 
-/// `minikafka.witness.v1`: what a node knows, for whoever explains.
+/// `minikafka.witness.v1`: diagnostics for `explain` and write tracing.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 pub mod witness {
     include!("generated/minikafka.witness.v1.rs");
@@ -45,3 +45,9 @@ pub const PROTOCOL_LEVEL: u32 = 2;
 pub const LAST_TERM_HEADER: &str = "last-term";
 /// A header of `FollowMetadata`: the CRC-32 of that entry's records, unless it came in a snapshot.
 pub const LAST_CHECKSUM_HEADER: &str = "last-checksum";
+
+// Earlier names, kept for compatibility.
+#[doc(hidden)]
+pub use diagnostics::{
+    check_caller as check_asker, collect_reports as hear_witnesses, collect_trace as hear_steps,
+};

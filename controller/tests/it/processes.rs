@@ -82,7 +82,7 @@ impl Processes {
     }
 }
 
-/// A GET whose answer is JSON; none if nobody answers.
+/// Fetches JSON over HTTP. Returns `None` if there is no response.
 fn get(port: u16, path: &str) -> Option<Value> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(Duration::from_millis(300))).ok()?;
@@ -118,7 +118,7 @@ async fn a_new_leader_after_kill_9_and_after_a_stop() {
     })
     .await;
 
-    // An orderly end hands leadership over.
+    // A clean shutdown hands leadership over.
     let others: Vec<i32> = all.into_iter().filter(|id| *id != third).collect();
     processes.signal(third, "-TERM");
     until("a new leader", || processes.active(&others)).await;
@@ -127,5 +127,5 @@ async fn a_new_leader_after_kill_9_and_after_a_stop() {
     assert!(status.success(), "{status}");
     let log =
         std::fs::read_to_string(processes.data.path().join(format!("{third}/server.log"))).expect("read");
-    assert!(log.contains("handed leadership over"), "{log}");
+    assert!(log.contains("transferred leadership"), "{log}");
 }

@@ -34,7 +34,8 @@ async fn create(client: &mut ClusterClient<Channel>, name: &str) {
     assert_eq!(topics[0].error_code, NONE, "{topics:?}");
 }
 
-/// Follows the feed as a broker does, until everything committed is applied. Also says whether a snapshot came.
+/// Follows the feed as a broker does, until everything committed is applied. Also says whether a snapshot
+/// came.
 async fn follow(quorum: &Quorum, from: i32, mut image: Image) -> (Image, bool) {
     let mut client = quorum.client(from).await;
     let next = image.offset().map_or(0, |at| at.0 + 1);
@@ -85,7 +86,7 @@ async fn three_elect_commit_lose_their_leader_and_remember() {
         assert_eq!(image.broker(BrokerId(1)).map(|it| it.epoch.0), Some(epoch));
         image.check().expect("holds");
     }
-    // One that is not active says who is.
+    // A standby controller names the active one.
     let other = *quorum.ports.keys().find(|id| **id != first).expect("another");
     let refused = quorum.client(other).await.administer(topic("no", 1000)).await.expect("answers");
     let status = refused.into_inner().status.expect("a status");

@@ -1,4 +1,4 @@
-//! The metadata log on a disk that dies at any moment.
+//! Crashes the metadata log at every disk operation.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,8 +22,9 @@ fn log_with(disk: &SimDisk, entries: i64, term: i32) -> MetadataLog {
     log
 }
 
-/// A voter whose log has a tail that was never committed gets a snapshot, and dies while it takes it. Where the snapshot counts, the tail
-/// must not stand behind it: it would pass for entries of the snapshot's term, and win elections against voters that hold committed ones.
+/// A voter with an uncommitted tail crashes while it installs a snapshot. If the snapshot survives, the tail
+/// must not: it would be mistaken for entries of the snapshot's term and could win elections against voters
+/// with committed entries.
 #[test]
 fn no_older_term_stands_behind_a_snapshot_whenever_the_process_dies() {
     let mut leader = log_with(&SimDisk::new(), 100, 5);

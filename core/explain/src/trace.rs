@@ -120,9 +120,9 @@ impl fmt::Display for StepKind {
 pub struct Trace {
     /// Whether no more steps are expected: every batch was rejected, or committed and responded to.
     pub complete: bool,
-    /// Where it ended or stopped, a sentence for each batch.
+    /// One summary sentence per batch.
     pub end: Vec<String>,
-    /// What happened, in order.
+    /// The steps in time order.
     pub steps: Vec<TraceEntry>,
 }
 

@@ -44,7 +44,7 @@ impl Image {
         self.apply_one(at.offset, record, &mut Delta::default())
     }
 
-    /// What holds between partitions and brokers is checked when the whole entry has been applied.
+    /// Invariants between partitions and brokers are checked after the whole entry is applied.
     fn check_changed(&self, offset: MetadataOffset, delta: &Delta) -> Result<(), ApplyError> {
         for at in delta.partitions.keys() {
             if let Some(state) = self.partition(*at) {

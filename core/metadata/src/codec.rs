@@ -29,7 +29,7 @@ pub enum CodecError {
         number: u16,
         /// Its name where Kafka has one.
         name: &'static str,
-        /// Where the record starts.
+        /// The byte position of the record.
         position: usize,
     },
     /// A newer version of a known type.
@@ -42,13 +42,13 @@ pub enum CodecError {
         name: &'static str,
         /// Its version.
         version: u8,
-        /// Where the record starts.
+        /// The byte position of the record.
         position: usize,
     },
     /// The bytes end inside a record.
     #[error("metadata records end inside the record at byte {position}")]
     Truncated {
-        /// Where the record starts.
+        /// The byte position of the record.
         position: usize,
     },
     /// The payload is not one of its type.
@@ -56,7 +56,7 @@ pub enum CodecError {
     Damaged {
         /// The type.
         name: &'static str,
-        /// Where the record starts.
+        /// The byte position of the record.
         position: usize,
     },
 }

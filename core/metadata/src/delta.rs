@@ -115,7 +115,7 @@ impl Delta {
         }
     }
 
-    /// What leads from one image to another: for a node that was given a snapshot.
+    /// Computes the delta between two images, for a node that received a snapshot.
     pub fn between(old: &Image, new: &Image) -> Delta {
         let mut delta = Delta::default();
         for (id, topic) in old.topics() {

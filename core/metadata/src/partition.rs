@@ -88,7 +88,7 @@ impl PartitionState {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// What must hold of every partition by itself (docs/invariants.md, M2).
+    /// Checks the invariants of a single partition (docs/invariants.md, M2).
     ///
     /// # Errors
     /// The first rule that is broken.

@@ -13,7 +13,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// Feature: eligible leader replicas (KIP-966); level 0 is off, 1 is on.
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
-/// What a dynamic configuration belongs to.
+/// The resource that a dynamic config applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ConfigResource {
     /// All brokers that have no value of their own (Kafka: the broker resource with an empty name).
@@ -33,7 +33,7 @@ pub struct RegisterBroker {
     pub epoch: BrokerEpoch,
     /// Drawn by the process at its start.
     pub incarnation: IncarnationId,
-    /// Where it is reached.
+    /// The broker's endpoints.
     pub listeners: Vec<Listener>,
     /// Its rack.
     pub rack: Option<String>,
@@ -97,7 +97,7 @@ pub enum Record {
     },
     /// A dynamic configuration value is set, or removed where `value` is absent.
     Config {
-        /// What it belongs to.
+        /// The configured resource.
         resource: ConfigResource,
         /// The key.
         key: String,
@@ -125,7 +125,7 @@ pub enum Record {
     /// The ELR and the last known leader of one topic, or of all, are forgotten (min.insync.replicas was
     /// changed).
     ClearElr {
-        /// Which topic; all where absent.
+        /// The topic, or `None` for all topics.
         topic: Option<TopicId>,
     },
 }

@@ -1,5 +1,5 @@
-//! Properties of the image: snapshots and deltas say the same as the log; no bytes make the readers panic;
-//! broken entries are refused.
+//! Property tests: snapshots and deltas agree with the log, decoders never panic, and invalid entries are
+//! rejected.
 
 use bytes::Bytes;
 use minikafka_metadata::{
@@ -107,7 +107,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn snapshot_and_delta_say_what_the_log_says(steps in prop::collection::vec((any::<u8>(), any::<u32>(), any::<u32>()), 1..60), cut in any::<prop::sample::Index>()) {
+    fn snapshot_and_delta_agree_with_the_log(steps in prop::collection::vec((any::<u8>(), any::<u32>(), any::<u32>()), 1..60), cut in any::<prop::sample::Index>()) {
         let empty = Image::empty(ClusterId("c".into()));
         let (mut image, mut middle) = (empty.clone(), empty);
         let mut merged = Delta::default();

@@ -1,4 +1,4 @@
-//! What a Raft node is told at its start.
+//! The configuration of a Raft node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,18 +21,19 @@ impl Span {
     }
 }
 
-/// Waiting times. The defaults are our own (ARCHITECTURE.md); Kafka's `controller.quorum.*` keys override them in the shell.
+/// Raft timeouts. The defaults differ from Kafka's; the `controller.quorum.*` keys override them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
     /// The leader speaks to every follower at least this often.
     pub heartbeat: Duration,
-    /// A follower that heard nothing from its leader for a time drawn from here starts a pre-vote. Within the shorter
-    /// bound it refuses to help anyone else to an election.
+    /// A follower starts a pre-vote after a random time from this range without leader contact. Until the
+    /// lower bound has passed, it rejects other candidates.
     pub patience: Span,
     /// An election that came to nothing is tried again after a time drawn from here.
     pub retry: Span,
-    /// How soon a pre-vote starts when the leader's process closed its connection, when a voter without a leader meets
-    /// another one, at the start, and after a split vote. Safe to be short, because a pre-vote disturbs nobody.
+    /// How soon a pre-vote starts when the leader's process closed its connection, when a voter without a
+    /// leader meets another one, at the start, and after a split vote. Safe to be short, because a pre-vote
+    /// disturbs nobody.
     pub hurry: Span,
     /// A leader that had no contact with a majority for this long steps down.
     pub check_quorum: Duration,
@@ -77,7 +78,7 @@ impl Default for Limits {
     }
 }
 
-/// Everything a node is told at its start.
+/// The startup configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftConfig {
     /// This node.
@@ -109,8 +110,9 @@ pub enum ConfigError {
     },
     /// The log was founded with other voters than configured.
     #[error(
-        "controller.quorum.voters says {configured:?}, but this metadata log belongs to the voters {founded:?}: voters are \
-         static, set the key back or start with an empty directory on all controllers"
+        "controller.quorum.voters is {configured:?}, but this metadata log belongs to the voters \
+         {founded:?}: voters are \
+         static, restore the setting or start with an empty directory on all controllers"
     )]
     OtherVoters {
         /// Ids of `controller.quorum.voters`.

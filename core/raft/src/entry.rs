@@ -1,4 +1,4 @@
-//! What the log and the vote file hold.
+//! Log entries and the persistent vote state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,11 +13,11 @@ pub struct Entry {
     pub offset: MetadataOffset,
     /// The term of the leader that wrote it.
     pub term: Term,
-    /// What it says.
+    /// The entry's content.
     pub payload: Payload,
 }
 
-/// What an entry says.
+/// The content of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Payload {
     /// Written by a new leader at the start of its term; commits what earlier terms left.
@@ -144,7 +144,7 @@ impl fmt::Display for VoterSet {
     }
 }
 
-/// A voter set and where in the log it stands.
+/// A voter set and its position in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VotersAt {
     /// Offset of its entry.
@@ -153,10 +153,10 @@ pub struct VotersAt {
     pub voters: VoterSet,
 }
 
-/// What must survive a crash beside the log: durable before any message that follows from it leaves (reliability C5).
+/// The persistent vote state. It must be durable before any message that depends on it is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HardState {
-    /// The newest term this node has heard of.
+    /// The newest term this node has seen.
     pub term: Term,
     /// Whom it voted for in that term.
     pub voted_for: Option<ControllerId>,

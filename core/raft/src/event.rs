@@ -1,4 +1,4 @@
-//! What is worth telling: kept in the node's event ring and written to its log by the shell.
+//! Raft events, which the runtime logs and keeps in the node's event buffer.
 
 use std::fmt;
 
@@ -6,15 +6,15 @@ use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Term};
 
 use crate::VoteRefusal;
 
-/// A turn in the life of the quorum, with its numbers.
+/// A change in the state of the quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RaftEvent {
-    /// This node asks whether it could win an election.
+    /// This node started a pre-vote.
     PreVoteStarted {
         /// The term it would lead.
         term: Term,
     },
-    /// This node asks for votes.
+    /// This node started an election.
     ElectionStarted {
         /// The term.
         term: Term,
@@ -32,7 +32,7 @@ pub enum RaftEvent {
     SteppedDown {
         /// The term it led.
         term: Term,
-        /// Why.
+        /// The reason.
         why: StepDown,
     },
     /// This node follows a leader.
@@ -59,7 +59,7 @@ pub enum RaftEvent {
         term: Term,
         /// Whether it was a pre-vote.
         pre_vote: bool,
-        /// Why.
+        /// The reason.
         why: VoteRefusal,
     },
     /// Entries that never were committed were removed, because the leader has others.
@@ -87,7 +87,7 @@ pub enum RaftEvent {
         /// Its new one.
         new: DirectoryId,
     },
-    /// Leadership is being handed over.
+    /// Leadership is being transferred.
     TransferStarted {
         /// To whom.
         to: ControllerId,
@@ -118,9 +118,9 @@ pub enum RaftEvent {
 /// Why a leader stepped down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StepDown {
-    /// Somebody is at a newer term.
+    /// A peer has a newer term.
     NewerTerm {
-        /// Who said so.
+        /// The peer that reported the term.
         peer: ControllerId,
         /// The term.
         term: Term,
@@ -166,13 +166,13 @@ impl fmt::Display for RaftEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RaftEvent::PreVoteStarted { term } => {
-                write!(f, "asks the voters about an election for term {term}")
+                write!(f, "started a pre-vote for term {term}")
             }
             RaftEvent::ElectionStarted { term, transfer: false } => {
-                write!(f, "asks for votes in term {term}")
+                write!(f, "started an election in term {term}")
             }
             RaftEvent::ElectionStarted { term, transfer: true } => {
-                write!(f, "asks for votes in term {term}, because the old leader hands over")
+                write!(f, "started an election in term {term} for a leadership transfer")
             }
             RaftEvent::Elected { term, votes } => {
                 write!(f, "was elected leader of term {term} by the voters {}", ids(votes))
@@ -182,7 +182,8 @@ impl fmt::Display for RaftEvent {
             }
             RaftEvent::SteppedDown { term, why: StepDown::NoMajority { reachable, needed } } => write!(
                 f,
-                "stepped down as leader of term {term}: in contact with {reachable} voters (itself included), {needed} are needed"
+                "stepped down as leader of term {term}: in contact with {reachable} voters (itself \
+                 included), {needed} are needed"
             ),
             RaftEvent::Following { leader, term } => {
                 write!(f, "follows controller {leader}, leader of term {term}")
@@ -191,7 +192,7 @@ impl fmt::Display for RaftEvent {
                 write!(f, "leader {leader} of term {term} closed its connection")
             }
             RaftEvent::LeaderLost { leader, term, closed: false } => {
-                write!(f, "leader {leader} of term {term} has gone silent")
+                write!(f, "leader {leader} of term {term} stopped responding")
             }
             RaftEvent::VoteRefused { candidate, term, pre_vote, why } => write!(
                 f,
@@ -201,19 +202,21 @@ impl fmt::Display for RaftEvent {
             ),
             RaftEvent::Truncated { from, to, leader } => write!(
                 f,
-                "truncated the uncommitted end of the metadata log from {from} to {to} to match leader {leader}"
+                "truncated the uncommitted end of the metadata log from {from} to {to} to match leader \
+                 {leader}"
             ),
             RaftEvent::VotersCommitted { offset, voters } => {
                 write!(f, "the voter set at offset {offset} is committed: {voters}")
             }
             RaftEvent::AdmittingVoter { voter, old, new } => write!(
                 f,
-                "voter {voter} came back with the directory {new} instead of {old}: it neither votes nor counts until its new \
+                "voter {voter} came back with the directory {new} instead of {old}: it neither votes nor \
+                 counts until its new \
                  directory is committed"
             ),
-            RaftEvent::TransferStarted { to } => write!(f, "hands leadership over to controller {to}"),
+            RaftEvent::TransferStarted { to } => write!(f, "is transferring leadership to controller {to}"),
             RaftEvent::TransferGivenUp { to } => {
-                write!(f, "controller {to} did not take leadership over in time; leads on")
+                write!(f, "controller {to} did not take over in time; leadership transfer cancelled")
             }
             RaftEvent::SendingSnapshot { to, end, size } => {
                 write!(f, "sends controller {to} the snapshot that ends at {end} ({size} bytes)")

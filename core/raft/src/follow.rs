@@ -1,4 +1,4 @@
-//! A follower: takes the leader's entries and says what it holds.
+//! The follower role: appends the leader's entries and acknowledges them.
 
 use minikafka_model::{ControllerId, MetadataOffset, Mono, Term};
 
@@ -7,8 +7,8 @@ use crate::seeded::SeededBug;
 use crate::{AppendRequest, AppendResponse, Broken, Conflict, Effect, Entry, Message, RaftEvent};
 
 impl Raft {
-    /// Somebody acts as leader of `term`. False where it is an old one.
-    pub(crate) fn hear_leader(
+    /// Handles contact from the leader of `term`. Returns false if the term is stale.
+    pub(crate) fn on_leader_contact(
         &mut self,
         now: Mono,
         from: ControllerId,
@@ -51,7 +51,7 @@ impl Raft {
             return Err(Broken::TwoLeaders { other: from, term: request.term });
         }
         let (sequence, sent_at) = (request.sequence, request.sent_at);
-        if !self.hear_leader(now, from, request.term, out) {
+        if !self.on_leader_contact(now, from, request.term, out) {
             let answer = self.append_answer(MetadataOffset::ZERO, None, sequence, sent_at);
             out.push(Effect::Send { to: from, message: answer });
             return Ok(());
@@ -84,7 +84,7 @@ impl Raft {
     }
 
     fn conflict(&self, request: &AppendRequest) -> Option<Conflict> {
-        // What lies before the log's start is in a snapshot, and so committed: it cannot differ.
+        // Entries before the log start are in a snapshot, so they are committed and cannot conflict.
         if request.start < self.view.start()
             || (request.start <= self.view.end() && self.faults.has(SeededBug::TakesEntriesBlindly))
         {
@@ -97,7 +97,7 @@ impl Raft {
         }
     }
 
-    /// Appends what is new; removes what contradicts the leader.
+    /// Appends new entries, truncating any that conflict with the leader's.
     fn take(&mut self, from: ControllerId, entries: Vec<Entry>, out: &mut Vec<Effect>) -> Result<(), Broken> {
         let known = |entry: &Entry| {
             entry.offset < self.view.start()

@@ -1,4 +1,4 @@
-//! The leader: sends entries, counts who holds them, steps down without a majority.
+//! The leader role: replicates entries, advances the commit offset, and steps down without a majority.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,8 @@ impl Raft {
             transfer: None,
         });
         self.following = None;
-        // The first entry of a cluster is its voter set; of a later term, one that commits what earlier terms left.
+        // A cluster's first entry is its voter set. Later terms begin with an entry that commits those of
+        // earlier terms.
         let first = if self.trusted().is_none() { Payload::Voters(VoterSet(votes)) } else { Payload::NoOp };
         if first != Payload::NoOp || !self.faults.has(SeededBug::NoEntryAtStart) {
             self.append_own(vec![first], out);
@@ -196,13 +197,14 @@ impl Raft {
         self.advance_commit(out);
         self.try_transfer(out);
         if self.committed > before {
-            // Followers feed brokers too: they hear at once what is committed.
+            // Followers also serve metadata to brokers, so send them the new commit offset immediately.
             return self.broadcast(now, log, true, out);
         }
         self.speak(now, log, from, false, out)
     }
 
-    /// An entry is committed once a majority holds it durably and it, or a later one, is of this term (KAFKA-12619, Raft figure 8).
+    /// An entry is committed once a majority holds it durably and it, or a later one, is of this term
+    /// (KAFKA-12619, Raft figure 8).
     pub(crate) fn advance_commit(&mut self, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else { return };
         let mut held: Vec<MetadataOffset> = leader
@@ -243,7 +245,7 @@ impl Raft {
         contacts.into_iter().nth_back(self.majority() - 1)
     }
 
-    /// A leader that is cut off from a majority of the voters that count leads no more (check-quorum, KAFKA-15489).
+    /// Steps down if a majority of the trusted voters is unreachable (check-quorum, KAFKA-15489).
     fn step_down_alone(&mut self, now: Mono, out: &mut Vec<Effect>) -> bool {
         if self.faults.has(SeededBug::StaysLeaderAlone) {
             return false;

@@ -1,11 +1,12 @@
-//! Which voters count.
+//! Determines which voters count towards a majority.
 //!
-//! The voter set (ids with directory ids) is the first entry of every log. Until a log holds one, an election needs every configured voter,
-//! each with an empty log; so a cluster is founded once, and a wiped majority cannot found another beside a voter that remembers.
+//! The voter set (ids with directory ids) is the first entry of every log. Until a log holds one, an election
+//! needs every configured voter, each with an empty log; so a cluster is founded once, and a wiped majority
+//! cannot found another beside a voter that remembers.
 //!
-//! The *trusted* set is the newest one known to be committed, or, before any is known to be, the first one in the log. A voter whose
-//! directory is not the trusted one was wiped: it neither votes nor campaigns, and its acknowledgements do not count, until a set with its
-//! new directory is committed by a majority without it.
+//! The *trusted* set is the newest one known to be committed, or, before any is known to be, the first one in
+//! the log. A voter whose directory is not the trusted one was wiped: it neither votes nor campaigns, and its
+//! acknowledgements do not count, until a set with its new directory is committed by a majority without it.
 
 use minikafka_model::{ControllerId, DirectoryId};
 
@@ -36,7 +37,7 @@ impl Raft {
         self.trusted().map_or(self.may_bootstrap, has_own_directory)
     }
 
-    /// Whether what this voter says counts.
+    /// Whether this voter's votes and acknowledgements count.
     pub(crate) fn counts(&self, voter: ControllerId, directory: DirectoryId) -> bool {
         self.faults.has(SeededBug::WipedVoterCounts)
             || self.trusted().is_none_or(|set| set.voters.directory(voter) == Some(directory))

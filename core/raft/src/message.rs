@@ -1,11 +1,12 @@
-//! Messages between voters. Each travels with the sender's id; the transport may lose, delay, repeat and reorder them.
+//! Messages between voters. Each travels with the sender's id; the transport may lose, delay, repeat and
+//! reorder them.
 
 use bytes::Bytes;
 use minikafka_model::{DirectoryId, MetadataOffset, Mono, Term};
 
 use crate::{Entry, SnapshotInfo};
 
-/// The end of a log, as votes compare it: terms first, then length (Kafka semantics 8.3).
+/// The end of a log, as votes compare it: terms first, then length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
     /// Term of the last entry; `Term(0)` while the log is empty.
@@ -21,20 +22,20 @@ impl LogEnd {
     }
 }
 
-/// Anything one voter says to another.
+/// A message between voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// Asks for a vote, or whether one would be given.
+    /// A vote or pre-vote request.
     VoteRequest(VoteRequest),
     /// Answers it.
     VoteResponse(VoteResponse),
     /// The leader's entries, or none as heartbeat.
     AppendRequest(AppendRequest),
-    /// What the follower holds.
+    /// The follower's response to an append.
     AppendResponse(AppendResponse),
     /// A piece of a snapshot.
     SnapshotRequest(SnapshotRequest),
-    /// How far the follower is with it.
+    /// The follower's progress in a snapshot transfer.
     SnapshotResponse(SnapshotResponse),
     /// The leader asks the receiver to campaign at once (leadership transfer).
     TimeoutNow {
@@ -58,18 +59,19 @@ impl Message {
     }
 }
 
-/// Asks for a vote.
+/// A vote request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteRequest {
     /// The term the candidate would lead.
     pub term: Term,
-    /// Only asks: changes nothing at the receiver (KIP-996).
+    /// Whether this is a pre-vote, which changes no state at the receiver (KIP-996).
     pub pre_vote: bool,
     /// The candidate's log.
     pub log: LogEnd,
     /// The candidate's directory.
     pub directory: DirectoryId,
-    /// The directory that the candidate's log trusts the *receiver* to have; `None` while the candidate's log is empty.
+    /// The directory that the candidate's log trusts the *receiver* to have; `None` while the candidate's log
+    /// is empty.
     pub expected: Option<DirectoryId>,
     /// The old leader asked for this election: a voter may forsake it.
     pub transfer: bool,
@@ -97,13 +99,14 @@ pub struct VoteResponse {
 pub enum VoteRefusal {
     /// The request is of an old term.
     OldTerm,
-    /// The voter hears from a leader.
+    /// The voter is in contact with a leader.
     HasLeader,
     /// The candidate's log ends before the voter's.
     LogBehind,
     /// The voter gave its vote of this term to another.
     AlreadyVoted,
-    /// The voter's directory is new to the quorum (wiped): it takes part again once the leader has committed it.
+    /// The voter's directory is new to the quorum (wiped): it takes part again once the leader has committed
+    /// it.
     NotAdmitted,
 }
 
@@ -153,7 +156,7 @@ pub struct AppendRequest {
     pub sent_at: Mono,
 }
 
-/// What the follower holds.
+/// The follower's response to an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendResponse {
     /// The follower's term; above the leader's it ends the leader.
@@ -186,7 +189,7 @@ pub struct Conflict {
 pub struct SnapshotRequest {
     /// The leader's term.
     pub term: Term,
-    /// Which snapshot.
+    /// Identifies the snapshot.
     pub info: SnapshotInfo,
     /// Where this piece begins.
     pub position: u64,
@@ -198,12 +201,12 @@ pub struct SnapshotRequest {
     pub sent_at: Mono,
 }
 
-/// How far the follower is with a snapshot.
+/// The follower's progress in a snapshot transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotResponse {
     /// The follower's term.
     pub term: Term,
-    /// Which snapshot.
+    /// Identifies the snapshot.
     pub end: MetadataOffset,
     /// The next byte wanted.
     pub next_position: u64,

@@ -1,4 +1,4 @@
-//! What a leader knows of one voter.
+//! The leader's replication state for one voter.
 
 use std::collections::VecDeque;
 

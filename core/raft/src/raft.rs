@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(crate) enum Role {
     Follower,
-    /// Pre-vote (`pre`) or election. Who granted, with the directory each named.
+    /// A pre-vote (`pre`) or an election, with the granting voters and their directory ids.
     Campaign {
         pre: bool,
         transfer: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Following {
     pub(crate) sent_at: Mono,
 }
 
-/// A Raft node. Drive it as the crate's documentation says.
+/// A Raft node. See the crate documentation for how to drive it.
 #[derive(Debug, Clone)]
 pub struct Raft {
     pub(crate) config: RaftConfig,
@@ -75,7 +75,7 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// A node as it stands on disk. Everything in the log is durable at this moment.
+    /// Restores a node from its stored state. The entire log must be durable.
     ///
     /// # Errors
     /// The node is not among the configured voters, the log belongs to other voters, or it cannot be read.
@@ -153,7 +153,7 @@ impl Raft {
         }
     }
 
-    /// Who leads, if known.
+    /// The leader, if known.
     pub fn leader(&self) -> Option<ControllerId> {
         match &self.role {
             Role::Leader(_) => Some(self.config.id),
@@ -162,12 +162,12 @@ impl Raft {
         }
     }
 
-    /// The newest term this node has heard of.
+    /// The newest term this node has seen.
     pub fn term(&self) -> Term {
         self.hard.term
     }
 
-    /// What is known to be committed (exclusive).
+    /// The end of the entries known to be committed (exclusive).
     pub fn committed(&self) -> MetadataOffset {
         self.committed
     }
@@ -324,7 +324,7 @@ impl Raft {
         if matches!(self.role, Role::Leader(_)) {
             return self.speak(now, log, peer, true, out);
         }
-        // A candidacy under way is let alone; whoever only asks, or waits, asks soon.
+        // Leaves a running election alone. Otherwise schedules an early pre-vote.
         let candidate = matches!(self.role, Role::Campaign { pre: false, .. });
         if self.leader().is_none() && !candidate {
             let soon = now.after(self.random.draw(self.config.timers.hurry));
@@ -333,7 +333,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Raises what is committed; never lowers it.
+    /// Advances the commit offset. It never decreases.
     pub(crate) fn commit(&mut self, end: MetadataOffset, out: &mut Vec<Effect>) {
         if end <= self.committed {
             return;
@@ -415,7 +415,7 @@ impl Raft {
     /// Whether a proposal would be appended now.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason it would be rejected.
     pub fn accepts_proposals(&self) -> Result<(), RefusedProposal> {
         match &self.role {
             Role::Leader(Leader { transfer: Some(transfer), .. }) => {
@@ -439,7 +439,7 @@ impl Raft {
             && (self.leads() || announced.is_some_and(|end| end <= self.committed))
     }
 
-    /// Where the next entry goes.
+    /// The offset of the next entry.
     pub fn log_end(&self) -> MetadataOffset {
         self.view.end()
     }

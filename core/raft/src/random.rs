@@ -1,4 +1,7 @@
-//! Waiting times from a seed: the only chance in this room, and repeatable.
+//! Seeded random timeouts, the only randomness in this crate.
+//!
+//! The transcripts in `tests/data` depend on this exact sequence, so the generator does not come from a
+//! library.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Seeded bugs: one-line faults behind a cargo feature. A test shows that each one is caught, so that a guard which nothing would
-//! miss is found out. Without the feature every question is the constant `false`.
+//! Seeded bugs: one-line faults behind a cargo feature. The tests must catch each one, which shows that every
+//! guard is covered. Without the feature every check is the constant `false`.
 
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
@@ -25,13 +25,13 @@ pub enum SeededBug {
     FoundsWithMajority,
     /// A leader without contact to a majority stays.
     StaysLeaderAlone,
-    /// A voter that hears from its leader helps others to an election.
+    /// A voter grants votes while it is in contact with its leader.
     ForsakesLiveLeader,
-    /// Entries are taken without looking at what stands before them.
+    /// Entries are appended without checking the preceding entry.
     TakesEntriesBlindly,
     /// A snapshot replaces a log that holds more.
     SnapshotDropsEntries,
-    /// An election goes to the vote without having asked before.
+    /// An election skips the pre-vote.
     SkipsPreVote,
     /// No entry is written at the start of a term.
     NoEntryAtStart,

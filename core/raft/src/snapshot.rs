@@ -1,4 +1,4 @@
-//! Snapshots between voters, in pieces: for a log that begins after what a voter holds.
+//! Chunked snapshot transfer to a voter whose log ends before the leader's starts.
 
 use minikafka_model::{ControllerId, Mono};
 
@@ -72,7 +72,7 @@ impl Raft {
         if matches!(self.role, Role::Leader(_)) && request.term <= self.hard.term {
             return;
         }
-        let heard = self.hear_leader(now, from, request.term, out);
+        let heard = self.on_leader_contact(now, from, request.term, out);
         if let Some(following) = &mut self.following
             && heard
             && request.sequence > following.sequence
@@ -117,8 +117,8 @@ impl Raft {
         out.push(Effect::Send { to: from, message: Message::SnapshotResponse(answer) });
     }
 
-    /// Whether all that is in a snapshot is here already. A log that contains the snapshot's last entry equals the leader's up to it; it
-    /// is kept, because entries behind it may have been acknowledged.
+    /// Whether the log already covers a snapshot. A log that contains the snapshot's last entry matches the
+    /// leader's up to there. It is kept because later entries may have been acknowledged.
     fn holds(&mut self, info: &SnapshotInfo, out: &mut Vec<Effect>) -> bool {
         if info.end <= self.committed {
             return true;

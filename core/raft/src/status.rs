@@ -1,4 +1,4 @@
-//! What a Raft node says about itself: for `/v1/state`, DescribeQuorum and texts.
+//! The status of a Raft node, for `/v1/state`, DescribeQuorum and messages.
 
 use std::fmt;
 
@@ -9,9 +9,9 @@ use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Mono, Term};
 pub enum RoleName {
     /// Follows, or waits for, a leader.
     Follower,
-    /// Asks whether it could win an election (Kafka: prospective).
+    /// Running a pre-vote (Kafka's prospective state).
     PreCandidate,
-    /// Asks for votes.
+    /// Running an election.
     Candidate,
     /// Leads.
     Leader,
@@ -44,28 +44,28 @@ pub struct Status {
     pub role: RoleName,
     /// Its term.
     pub term: Term,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<ControllerId>,
-    /// What is known to be committed (exclusive): Kafka's high watermark of the metadata log.
+    /// The end of the committed entries (exclusive): the high watermark of the metadata log.
     pub committed: MetadataOffset,
     /// First offset of the log.
     pub log_start: MetadataOffset,
     /// Log end offset.
     pub log_end: MetadataOffset,
-    /// What of the log is durable.
+    /// The end of the durable part of the log.
     pub durable: MetadataOffset,
     /// One for each voter. The numbers are known only to the leader (and everyone's own to itself).
     pub voters: Vec<VoterStatus>,
     /// Why there is no leader yet, or why this node takes no part.
     pub waiting: Option<Waiting>,
-    /// To whom leadership is being handed over.
+    /// The target of a leadership transfer in progress.
     pub transferring_to: Option<ControllerId>,
 }
 
 /// A voter as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoterStatus {
-    /// Who.
+    /// The voter's id.
     pub id: ControllerId,
     /// Its directory, where known.
     pub directory: Option<DirectoryId>,
@@ -86,7 +86,7 @@ pub struct VoterStatus {
 pub enum Waiting {
     /// The very first start needs every voter once, with an empty log.
     FirstStart {
-        /// Not heard from yet, or without an empty log.
+        /// Voters that have not responded or whose log is not empty.
         missing: Vec<ControllerId>,
     },
     /// This node's directory is not the one the quorum knows: it waits until the leader has admitted it.
@@ -98,7 +98,7 @@ pub enum Waiting {
     },
     /// More voters are needed for a majority.
     Majority {
-        /// Not heard from since the last election attempt, or refusing.
+        /// Voters that did not respond to the last election attempt or rejected it.
         missing: Vec<ControllerId>,
     },
 }
@@ -113,10 +113,11 @@ impl fmt::Display for Waiting {
             }
             Waiting::Admission { known, own } => write!(
                 f,
-                "the directory of this voter is {own}, the quorum knows {known}: waiting until the leader has admitted the new one"
+                "the directory of this voter is {own}, the quorum knows {known}: waiting until the leader \
+                 has admitted the new one"
             ),
             Waiting::Majority { missing } => {
-                write!(f, "no leader; waiting for a majority, not heard from {}", names(missing))
+                write!(f, "no leader; waiting for a majority, no response from {}", names(missing))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What goes into a Raft node and what comes out.
+//! The inputs and effects of a Raft node.
 
 use bytes::Bytes;
 use minikafka_model::{ControllerId, MetadataOffset, Term, Ticket};
@@ -10,11 +10,11 @@ use crate::{Entry, HardState, Message, RaftEvent, RoleName, SnapshotInfo};
 pub enum Input {
     /// Time passed (the time is an argument of `step`).
     Tick,
-    /// A voter said something.
+    /// A message arrived from a voter.
     Message {
-        /// Who.
+        /// The sender.
         from: ControllerId,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// Entries to be appended, one per payload, in order. Answered at once by `Proposed` or `Refused`.
@@ -31,11 +31,11 @@ pub enum Input {
         /// Term of the last entry before `end`: a report from before a truncation is recognised by it.
         last_term: Term,
     },
-    /// The connection from this voter was closed by its process (or its machine said it is gone). A silence is not a close.
+    /// The voter closed or reset its connection. A timeout does not count.
     PeerClosed(ControllerId),
     /// A connection with this voter came to be.
     PeerOpened(ControllerId),
-    /// Hand leadership over: to this voter, or to the one that holds most.
+    /// Transfer leadership to this voter or, by default, the most up-to-date one.
     TransferLeadership {
         /// To whom.
         to: Option<ControllerId>,
@@ -54,7 +54,7 @@ pub enum Input {
 /// Something to do, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Make this durable (file written, synced, renamed) before anything behind it is done.
+    /// Persist this state (write, sync, rename) before performing any later effect.
     SaveVote(HardState),
     /// Remove all entries from `to` on.
     Truncate {
@@ -65,11 +65,11 @@ pub enum Effect {
     Append(Vec<Entry>),
     /// Make the log durable soon (once for many of these) and report `Persisted`.
     Sync,
-    /// Say this to a voter. May be lost.
+    /// Send a message to a voter. Delivery is not guaranteed.
     Send {
         /// To whom.
         to: ControllerId,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// Everything before `end` is committed and may be applied.
@@ -83,13 +83,14 @@ pub enum Effect {
         role: RoleName,
         /// The term now.
         term: Term,
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<ControllerId>,
     },
-    /// A proposal was appended as the entries `first..end` of `term`. Whether they commit shows later: they did when
-    /// `Committed` reaches `end` while this node still leads `term`; after a step down the outcome is unknown.
+    /// A proposal was appended as the entries `first..end` of `term`. Whether they commit shows later: they
+    /// did when `Committed` reaches `end` while this node still leads `term`; after a step down the outcome
+    /// is unknown.
     Proposed {
-        /// Whose.
+        /// Identifies the proposal.
         ticket: Ticket,
         /// First entry.
         first: MetadataOffset,
@@ -100,22 +101,22 @@ pub enum Effect {
     },
     /// A proposal was not appended: it certainly has no effect.
     Refused {
-        /// Whose.
+        /// Identifies the proposal.
         ticket: Ticket,
-        /// Why.
+        /// The reason.
         why: RefusedProposal,
     },
-    /// Write these bytes of a snapshot that is being received; `position` 0 begins anew.
+    /// Write these bytes of a snapshot that is being received; `position` 0 restarts.
     WriteSnapshot {
-        /// Which.
+        /// Identifies the snapshot.
         info: SnapshotInfo,
-        /// Where.
+        /// The byte position within the snapshot.
         position: u64,
         /// The bytes.
         chunk: Bytes,
     },
-    /// All bytes of the snapshot were written: check it, make it durable, replace the log and the state by it, and report
-    /// `SnapshotInstalled` or `SnapshotRejected`.
+    /// All bytes of the snapshot were written: check it, make it durable, replace the log and the state by
+    /// it, and report `SnapshotInstalled` or `SnapshotRejected`.
     InstallSnapshot(SnapshotInfo),
     /// Something worth telling.
     Event(RaftEvent),
@@ -126,12 +127,12 @@ pub enum Effect {
 /// Why a proposal was not appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusedProposal {
-    /// Another node leads, or nobody.
+    /// This node is not the leader.
     NotLeader {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<ControllerId>,
     },
-    /// Leadership is being handed over.
+    /// Leadership is being transferred.
     Transferring {
         /// To whom.
         to: ControllerId,
@@ -146,11 +147,11 @@ pub enum Broken {
     /// A leader wants an entry removed that is committed.
     #[error("leader {leader} of term {term} contradicts the committed entry {offset}")]
     CommittedConflict {
-        /// Who.
+        /// The leader that sent the conflicting entry.
         leader: ControllerId,
         /// Its term.
         term: Term,
-        /// Which entry.
+        /// The offset of the committed entry.
         offset: MetadataOffset,
     },
     /// Two leaders in one term.
@@ -164,9 +165,9 @@ pub enum Broken {
     /// The leader names more committed than its own log holds.
     #[error("controller {peer} holds {end} committed entries, more than the log of the leader")]
     LostCommitted {
-        /// Who knows of them.
+        /// The peer that reported the entries.
         peer: ControllerId,
-        /// What it knows.
+        /// The peer's committed end offset.
         end: MetadataOffset,
     },
     /// The log cannot be read.

@@ -1,4 +1,4 @@
-//! What Raft remembers of its log: bounds, the term of every entry as spans, the voter sets, and the entries not committed yet.
+//! Raft's in-memory view of its log: bounds, term ranges, voter sets and uncommitted entries.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,8 @@ pub(crate) struct View {
     spans: VecDeque<(MetadataOffset, Term)>,
     /// Voter sets of the snapshot and of the log, ascending.
     voters: VecDeque<VotersAt>,
-    /// The entries at the end of the log that were written by this process and may not be readable or committed yet.
+    /// The entries at the end of the log that were written by this process and may not be readable or
+    /// committed yet.
     tail: VecDeque<Entry>,
 }
 
@@ -70,7 +71,8 @@ impl View {
         self.tail.retain(|entry| entry.offset < to);
     }
 
-    /// Entries below are committed and on their way to the disk of a majority: they are read from the log from now on.
+    /// Entries below are committed and on their way to the disk of a majority: they are read from the log
+    /// from now on.
     pub(crate) fn forget_tail_below(&mut self, offset: MetadataOffset) {
         while self.tail.front().is_some_and(|entry| entry.offset < offset) {
             self.tail.pop_front();
@@ -117,7 +119,8 @@ impl View {
         LogEnd { last_term: self.term_before(self.end).unwrap_or(Term(0)), end: self.end }
     }
 
-    /// Term of the entry just before `offset`; `Term(0)` before the first one, `None` where it is not known any more or not yet.
+    /// Term of the entry just before `offset`; `Term(0)` before the first one, `None` where it is not known
+    /// any more or not yet.
     pub(crate) fn term_before(&self, offset: MetadataOffset) -> Option<Term> {
         if offset == MetadataOffset::ZERO {
             return Some(Term(0));

@@ -1,4 +1,4 @@
-//! Elections: pre-vote, vote, and what a voter grants (Kafka semantics 8.3, KIP-996).
+//! Elections: pre-votes (KIP-996), votes, and the rules for granting them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::seeded::SeededBug;
 use crate::{Broken, Effect, HardState, Message, RaftEvent, RaftLog, VoteRefusal, VoteRequest, VoteResponse};
 
 impl Raft {
-    /// Asks the voters: whether an election would be won (`pre`), or for their votes.
+    /// Requests votes, or pre-votes if `pre` is set.
     pub(crate) fn campaign(
         &mut self,
         now: Mono,
@@ -73,7 +73,7 @@ impl Raft {
         if request.term < self.hard.term || (request.pre_vote && request.term == self.hard.term) {
             return Some(VoteRefusal::OldTerm);
         }
-        // A node in contact with a leader helps nobody to an election, unless that leader asked for it.
+        // A node in contact with a leader rejects candidates, except during a leadership transfer.
         let lease = self.config.timers.patience.min;
         let in_contact = self.following.is_some_and(|f| f.leader != from && now.since(f.heard) < lease);
         let leads = matches!(self.role, Role::Leader(_));
@@ -110,7 +110,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) {
         let refusal = self.judge(now, from, request);
-        // A refusal for contact with a leader leaves the term alone: the candidate cannot depose a leader that a majority hears.
+        // This rejection keeps the term, so a candidate cannot depose a leader that a majority can reach.
         let ignore = matches!(refusal, Some(VoteRefusal::HasLeader | VoteRefusal::OldTerm));
         if !request.pre_vote && !ignore {
             self.adopt_term(now, request.term, from, out);
@@ -175,8 +175,8 @@ impl Raft {
         self.count_votes(now, log, out)
     }
 
-    /// A vote that went to another candidate tells of a split: the next attempt comes after a short random time instead of a full one,
-    /// unless this one is won before.
+    /// A vote for another candidate suggests a split. Unless this election is won first, retry after a short
+    /// random backoff instead of the full timeout.
     fn retry_soon_after_a_split(&mut self, now: Mono) {
         let Role::Campaign { pre: false, answered, .. } = &self.role else { return };
         if answered.values().any(|refusal| *refusal == Some(VoteRefusal::AlreadyVoted)) {

@@ -1,4 +1,4 @@
-//! The tests of the tests: with each guard taken out in turn, at least one story goes another way or breaks a rule.
+//! Disables each guard in turn and checks that a transcript changes or an invariant fails.
 
 mod world;
 
@@ -7,19 +7,19 @@ use std::path::Path;
 use minikafka_raft::SeededBug;
 
 #[test]
-fn without_a_guard_a_story_changes() {
+fn without_a_guard_a_transcript_changes() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
-    let mut stories: Vec<_> =
-        std::fs::read_dir(&folder).expect("stories").map(|it| it.expect("one").path()).collect();
-    stories.sort();
+    let mut transcripts: Vec<_> =
+        std::fs::read_dir(&folder).expect("transcripts").map(|it| it.expect("one").path()).collect();
+    transcripts.sort();
     let mut missed = Vec::new();
     for bug in SeededBug::ALL {
-        let changed: Vec<_> = stories
+        let changed: Vec<_> = transcripts
             .iter()
             .filter(|path| {
                 let told = std::fs::read_to_string(path).expect("a text");
-                // A broken rule is as good as another story.
-                std::panic::catch_unwind(|| world::story::run(&told, Some(*bug)))
+                // A failed invariant also counts as caught.
+                std::panic::catch_unwind(|| world::transcript::run(&told, Some(*bug)))
                     .map_or(true, |now| now != told)
             })
             .filter_map(|path| path.file_name())
@@ -29,5 +29,5 @@ fn without_a_guard_a_story_changes() {
             missed.push(*bug);
         }
     }
-    assert!(missed.is_empty(), "no story notices {missed:?}");
+    assert!(missed.is_empty(), "no transcript notices {missed:?}");
 }

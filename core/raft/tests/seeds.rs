@@ -1,5 +1,6 @@
-//! Quorums from seeds: nodes crash (losing what was not synced), are wiped (one at a time), restart, are cut off, and messages are delayed,
-//! dropped, repeated and reordered. `world` judges after every step. After healing: progress.
+//! Randomized tests. Nodes crash (losing unsynced data), are wiped one at a time, restart and are
+//! partitioned; messages are delayed, dropped, duplicated and reordered. `world` checks invariants after
+//! every step, and the quorum must make progress once the faults end.
 
 mod world;
 
@@ -21,7 +22,7 @@ fn disturb(world: &mut World) {
         0 | 1 => world.crash(id, false),
         2 => world.crash(id, true),
         3..=5 if !running => world.start(id),
-        // The budget: one wiped voter at a time, and all the others there to tell what it forgot.
+        // The fault budget allows one wiped voter at a time, with all others available to restore it.
         3 if world.all_admitted() && world.nodes.values().all(|n| n.raft.is_some()) => {
             world.crash(id, false);
             world.wipe(id);

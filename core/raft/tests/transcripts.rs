@@ -1,23 +1,23 @@
-//! Stories of the quorum (`tests/data/*.txt`), told anew and compared line by line. `UPDATE_STORIES=1` writes what happens now; read the
-//! difference before you keep it.
+//! Replays the scenarios in `tests/data/*.txt` and compares the output line by line. `UPDATE_STORIES=1`
+//! rewrites the files; review the diff before committing it.
 
-#![allow(clippy::disallowed_methods, reason = "the stories are read from the disk")]
+#![allow(clippy::disallowed_methods, reason = "the transcripts are read from the disk")]
 
 mod world;
 
 use std::path::Path;
 
 #[test]
-fn every_story_goes_as_it_is_told() {
+fn every_transcript_matches() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
-    let mut stories: Vec<_> =
-        std::fs::read_dir(&folder).expect("stories").map(|it| it.expect("one").path()).collect();
-    stories.sort();
-    assert!(stories.len() >= 9, "stories are missing: {stories:?}");
+    let mut transcripts: Vec<_> =
+        std::fs::read_dir(&folder).expect("transcripts").map(|it| it.expect("one").path()).collect();
+    transcripts.sort();
+    assert!(transcripts.len() >= 9, "transcripts are missing: {transcripts:?}");
     let mut changed = Vec::new();
-    for path in stories {
+    for path in transcripts {
         let told = std::fs::read_to_string(&path).expect("a text");
-        let now = world::story::run(&told, None);
+        let now = world::transcript::run(&told, None);
         if now == told {
             continue;
         }
@@ -28,5 +28,5 @@ fn every_story_goes_as_it_is_told() {
             changed.push(format!("{}: {first:?}", path.display()));
         }
     }
-    assert!(changed.is_empty(), "stories go another way: {changed:#?}");
+    assert!(changed.is_empty(), "transcripts go another way: {changed:#?}");
 }

@@ -9,7 +9,8 @@ pub struct LogConfig {
     pub segment_ms: i64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u32,
-    /// `segment.index.bytes`: size to which the active segment's index files are preallocated, and the most they may take.
+    /// `segment.index.bytes`: size to which the active segment's index files are preallocated, and the most
+    /// they may take.
     pub segment_index_bytes: u32,
     /// `retention.ms`; `None` keeps for ever.
     pub retention_ms: Option<i64>,

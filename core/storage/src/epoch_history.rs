@@ -1,21 +1,21 @@
-//! Which leader epoch began at which offset (Kafka semantics 4.1).
+//! The leader epoch cache: the start offset of each leader epoch (KIP-101).
 
 use std::sync::Arc;
 
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{LeaderEpoch, Offset};
 
-/// One epoch and the offset at which it began: of its first record, or the log end at which its leader took over.
+/// One epoch and the offset at which it began: of its first record, or the log end at which its leader took
+/// over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EpochEntry {
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// Where it began.
+    /// The epoch's start offset.
     pub start: Offset,
 }
 
-/// The epochs of a log. Both columns rise; a subset of what the log holds, but for an epoch at the end in which nothing was appended
-/// yet.
+/// The epochs of a log. Epochs and offsets both increase. The latest epoch may have no records yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EpochHistory {
     /// Shared, because every reader takes a copy.
@@ -48,8 +48,8 @@ impl EpochHistory {
         !self.entries.last().is_some_and(|last| last.epoch == epoch && last.start <= start)
     }
 
-    /// Records that `epoch` began at `start`. Entries that cannot be true beside it (of an epoch not lower, or of a start not lower)
-    /// go: an older epoch erases newer ones. Returns whether anything changed.
+    /// Records that `epoch` starts at `start`, removing conflicting entries (those whose epoch or start is
+    /// not lower). Returns whether anything changed.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if !self.would_assign(epoch, start) {
             return false;
@@ -61,8 +61,9 @@ impl EpochHistory {
         true
     }
 
-    /// Where the records of `epoch` end: the epoch that is meant (the greatest one known that is not above) and the end. `None` if it
-    /// cannot be known: for an epoch newer than all, and without any entry. An epoch below the oldest ends where the oldest begins.
+    /// Returns the largest known epoch not above `epoch`, with its end offset. An epoch older than all
+    /// entries ends where the oldest starts. Returns `None` if the history is empty or `epoch` is newer than
+    /// all entries.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         if self.last_epoch()? == epoch {
             return Some((epoch, log_end));
@@ -100,8 +101,8 @@ impl EpochHistory {
         changed
     }
 
-    /// The log now starts at `start`: of the entries that begin before, the last one stays and begins there. Returns whether anything
-    /// changed.
+    /// The log now starts at `start`: of the entries that begin before, the last one stays and begins there.
+    /// Returns whether anything changed.
     pub fn truncate_start(&mut self, start: Offset) -> bool {
         let before = self.entries.partition_point(|entry| entry.start <= start);
         let Some(last) = before.checked_sub(1) else { return false };

@@ -1,4 +1,4 @@
-//! What can go wrong with a log, and whom it hits.
+//! Log errors and the scope of each failure.
 
 use std::fmt;
 use std::io;
@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use minikafka_model::Offset;
 
-/// What was asked of the disk.
+/// A disk operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum DiskOp {
     Open,
     Create,
@@ -41,7 +41,7 @@ impl fmt::Display for DiskOp {
     }
 }
 
-/// Where and why bytes of a log are not what was written.
+/// The location and nature of corruption in a log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {why} at byte {position}, where offset {offset} is expected", path.display())]
 pub struct Damage {
@@ -51,7 +51,7 @@ pub struct Damage {
     pub position: u64,
     /// The offset expected there.
     pub offset: Offset,
-    /// What does not fit.
+    /// A description of the problem.
     pub why: String,
 }
 
@@ -72,11 +72,11 @@ pub enum LogError {
     /// A disk operation failed. Unless [`LogError::is_resource_exhaustion`], the log directory has failed.
     #[error("cannot {op} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         op: DiskOp,
         /// With which file.
         path: PathBuf,
-        /// As the system said it.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// No space is left. The file was cut back to its previous end; the log is as it was before the batch.
@@ -92,7 +92,7 @@ pub enum LogError {
     Damaged {
         /// Everything below had been synced.
         recovery_point: Offset,
-        /// Where and why.
+        /// The corruption that was found.
         damage: Damage,
     },
     /// A read met bytes that are no batch.
@@ -108,8 +108,8 @@ pub enum LogError {
         /// Log end offset.
         end: Offset,
     },
-    /// A batch does not lie at or after the log end.
-    #[error("a batch at offset {base} does not fit behind the log end {end}")]
+    /// A batch starts before the log end offset.
+    #[error("cannot append a batch at offset {base}: the log end offset is {end}")]
     NotBehindEnd {
         /// Its base offset.
         base: Offset,
@@ -121,13 +121,14 @@ pub enum LogError {
     BadBatch {
         /// Its base offset.
         base: Offset,
-        /// What does not fit.
+        /// A description of the problem.
         why: &'static str,
     },
-    /// The log was truncated while a reader without the lock was at work. Ask the log for a new reader.
+    /// The log was truncated during a read outside the lock. Retry with a new reader.
     #[error("the log was truncated during the read")]
     Truncated,
-    /// The partition was deleted while somebody without the lock was at work on its log. Nothing was done, and nothing is to be done.
+    /// The partition was deleted during an operation outside the lock. The operation had no effect and needs
+    /// no handling.
     #[error("the log in {} was deleted", dir.display())]
     Deleted {
         /// Its directory, which may have become another log's.
@@ -150,11 +151,11 @@ pub enum LogError {
         path: PathBuf,
         /// Line, from 1.
         line: usize,
-        /// What does not fit.
+        /// A description of the problem.
         why: String,
     },
     /// An earlier write or sync failed; nothing more is done with this log.
-    #[error("the log in {} is offline after an earlier error of the disk", dir.display())]
+    #[error("the log in {} is offline after an earlier disk error", dir.display())]
     Offline {
         /// Its directory.
         dir: PathBuf,

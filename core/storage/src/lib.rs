@@ -1,7 +1,8 @@
 //! The log on disk: segments, indexes, epoch history, checkpoints, producer state, recovery.
 //!
-//! Formats and names are Kafka's (`docs/formats.md`). [`Log`] is one partition's log, [`LogReader`] a published view of it,
-//! [`LogDirectory`] a directory of them; [`Disk`] is all they need of the machine, [`SimDisk`] fulfils it in memory.
+//! Formats and names are Kafka's (`docs/formats.md`). [`Log`] is one partition's log, [`LogReader`] a
+//! published view of it, [`LogDirectory`] a directory of them; [`Disk`] is their only interface to the
+//! operating system, [`SimDisk`] implements it in memory.
 
 mod checkpoint;
 mod config;
@@ -24,7 +25,7 @@ pub use checkpoint::{
 };
 pub use config::LogConfig;
 pub use directory::{
-    Checkpoint, Contents, DamagedCopy, DirectoryError, KAFKA_METADATA_TOPIC, LogDirectory, PartitionFolder,
+    Checkpoint, Contents, DamagedCopy, DirectoryError, KAFKA_METADATA_TOPIC, LogDirectory, PartitionDir,
     is_kafka_metadata,
 };
 pub use disk::{DirEntry, Disk, EntryKind, File, OpenMode, read_full};
@@ -41,3 +42,7 @@ pub use producer::{
 };
 pub use segment::tail::{PreparedSegment, SegmentPreparation};
 pub use sim_disk::{SimDisk, SimFault, SimOp, Unsynced};
+
+// Earlier name, kept for compatibility.
+#[doc(hidden)]
+pub use directory::PartitionDir as PartitionFolder;

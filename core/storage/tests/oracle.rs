@@ -1,5 +1,5 @@
-//! The folders that Apache Kafka 4.4.0 itself wrote (`tests/oracle/disk`): stopped in order, killed, torn by hand, and as Kafka left
-//! them after its own recovery. What we find in them, and what we make of them, must be the same.
+//! Reads and recovers directories written by Apache Kafka 4.4.0 (`tests/oracle/disk`): cleanly stopped,
+//! killed, manually torn, and recovered by Kafka. The results must match Kafka's.
 #![allow(clippy::disallowed_methods, reason = "the recorded files are read from the disk")]
 
 mod oracle_texts;
@@ -40,7 +40,7 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The folder on a disk in memory, without what the recorder added and without Kafka's metadata log.
+/// The directory on a disk in memory, without what the recorder added and without Kafka's metadata log.
 fn load(disk: &SimDisk, folder: &str) {
     let root = Path::new(ROOT).join(folder);
     for path in files_below(&root) {
@@ -145,7 +145,7 @@ fn kafkas_own_metadata_log_is_refused_by_name() {
 }
 
 #[test]
-fn a_folder_that_was_stopped_in_order_is_trusted_and_stays_as_it_is() {
+fn a_cleanly_stopped_directory_is_trusted_and_stays_as_it_is() {
     let disk = disk_with("clean");
     let before = disk.copy();
     let (directory, contents) = open_directory(&disk);
@@ -180,7 +180,8 @@ fn a_folder_that_was_stopped_in_order_is_trusted_and_stays_as_it_is() {
         }
         assert_eq!(log.close().unwrap(), Offset(end), "{topic}");
     }
-    // Closed again, every file of the partitions is what Kafka wrote, but for the snapshot of a stop that no start needs any more.
+    // Closed again, every file of the partitions is what Kafka wrote, but for the snapshot of a stop that no
+    // start needs any more.
     for (path, _) in before.files() {
         let kept = !path.ends_with(".kafka_cleanshutdown")
             && !path.ends_with("golden-0/00000000000000000205.snapshot");
@@ -193,7 +194,7 @@ fn a_folder_that_was_stopped_in_order_is_trusted_and_stays_as_it_is() {
 }
 
 #[test]
-fn a_folder_that_was_killed_is_recovered_to_what_was_written() {
+fn a_killed_brokers_directory_is_recovered_to_what_was_written() {
     let disk = disk_with("killed");
     let (directory, contents) = open_directory(&disk);
     assert_eq!(contents.clean, None);
@@ -232,7 +233,7 @@ fn a_folder_that_was_killed_is_recovered_to_what_was_written() {
 }
 
 #[test]
-fn a_torn_folder_is_recovered_as_kafka_did_it() {
+fn a_torn_directory_is_recovered_as_kafka_did_it() {
     let disk = disk_with("killed");
     for (path, _) in disk.files() {
         if path.starts_with("/data/golden-0") {

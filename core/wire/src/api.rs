@@ -17,7 +17,7 @@ use crate::{Versions, WireError};
 pub trait Request: Codec + Default + Clone + fmt::Debug {
     /// Its API.
     const KEY: ApiKey;
-    /// What answers it.
+    /// The response type.
     type Response: Response;
 }
 

@@ -4,7 +4,7 @@
 //! ```text
 //! topic_id: Uuid = TopicId(13+),                                       versions that carry it: 13+, 0-12, 6
 //! error_message: Option<String> = ErrorMessage(8+) null(8+) default(null),
-//! current_leader: LeaderIdAndEpoch = CurrentLeader(10+) tag(0),        written only where it differs from its default
+//! current_leader: LeaderIdAndEpoch = CurrentLeader(10+) tag(0),        omitted if default
 //! ```
 
 /// Turns `3+`, `0-12`, `6` into [`Versions`](crate::Versions).

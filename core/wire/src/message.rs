@@ -18,7 +18,7 @@ pub struct RequestFrame {
     pub version: i16,
     /// Chosen by the client, repeated in the response.
     pub correlation_id: i32,
-    /// What the client calls itself; bytes that are not UTF-8 became U+FFFD.
+    /// The client id; bytes that are not UTF-8 became U+FFFD.
     pub client_id: Option<String>,
     frame: Bytes,
     body_at: usize,
@@ -37,7 +37,7 @@ pub enum RequestRefusal {
         key: i16,
         /// The version asked for.
         version: i16,
-        /// What the client calls itself, as far as the header could be read.
+        /// The client id, as far as the header could be read.
         client_id: Option<String>,
     },
     /// The API is served, but not in this version: close the connection, as Kafka does.
@@ -49,7 +49,7 @@ pub enum RequestRefusal {
         version: i16,
         /// The versions that are served.
         supported: Versions,
-        /// What the client calls itself, as far as the header could be read.
+        /// The client id, as far as the header could be read.
         client_id: Option<String>,
     },
     /// ApiVersions in a version that is not known: answer with [`encode_api_versions_fallback`]; the
@@ -125,7 +125,7 @@ pub struct RequestHeader {
     pub version: i16,
     /// Chosen by the client.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client id.
     pub client_id: Option<String>,
     /// Where the body begins.
     body_at: usize,

@@ -2,8 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Records of one partition in a Fetch response, as slices of the log. No records are zero bytes, never null:
-/// some librdkafka versions refuse null. Two sets are equal if their bytes are, however they are cut.
+/// One partition's records in a Fetch response, as slices of the log. An empty set is encoded as zero bytes,
+/// because some librdkafka versions reject null. Equality compares bytes and ignores slice boundaries.
 #[derive(Debug, Clone, Default)]
 pub struct Records {
     parts: Parts,

@@ -12,7 +12,7 @@ pub const INLINE_RECORDS: usize = 512;
 /// Initial capacity of the header part.
 const HEAD_CAPACITY: usize = 256;
 
-/// Where one frame is put together.
+/// Builds one frame.
 #[derive(Debug)]
 pub struct Writer {
     head: BytesMut,
@@ -144,7 +144,7 @@ impl Writer {
         }
     }
 
-    /// A tagged field: number, size, then what `write` writes. Record sets cannot stand in a tagged field.
+    /// A tagged field: number, size, then what `write` writes. Record sets cannot appear in a tagged field.
     pub(crate) fn tagged(&mut self, tag: u32, write: impl FnOnce(&mut Writer)) {
         self.uvarint(tag);
         let start = self.head.len();

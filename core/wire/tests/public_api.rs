@@ -42,7 +42,7 @@ fn api_versions_in_an_unknown_version_is_answered_with_its_own_range() {
     let read: ApiVersionsResponse =
         decode_response::<ApiVersionsRequest>(&answer.slice(4..), 7, 5).expect("a fallback answer");
     assert_eq!((read.error_code, read.api_keys.len(), read.api_keys[0].max_version), (35, 1, 5));
-    // What librdkafka's mock cluster answers is of no version, but for the error.
+    // The response of librdkafka's mock cluster matches no version, apart from its error code.
     let odd = Bytes::from_static(&[0, 0, 0, 7, 0, 35, 1, 0, 18, 0, 0, 0, 2, 0, 0, 0, 0]);
     let read = decode_response::<ApiVersionsRequest>(&odd, 7, 4).expect("the error counts");
     assert_eq!((read.error_code, read.api_keys.len()), (35, 0));

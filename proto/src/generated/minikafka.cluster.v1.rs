@@ -13,7 +13,7 @@ pub struct Caller {
     #[prost(string, tag = "5")]
     pub trace_parent: ::prost::alloc::string::String,
 }
-/// In every response. Where error is 41 (NOT_CONTROLLER) active_controller and its endpoint say whom to ask, if known.
+/// In every response. With NOT_CONTROLLER it names the active controller and its endpoint, if known.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Status {
     /// Kafka's number, 0 = none
@@ -162,7 +162,7 @@ pub struct AllocateProducerIdsResponse {
     #[prost(int32, tag = "3")]
     pub count: i32,
 }
-/// One command of a client. Its answer has the kind that stands beside it in the table of `admin.rs`; where the whole was refused there is none.
+/// An admin command. `admin.rs` lists its response type. If the command is rejected, there is no result.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdminRequest {
     #[prost(message, optional, tag = "1")]
@@ -237,7 +237,7 @@ pub struct Outcome {
     #[prost(string, optional, tag = "2")]
     pub message: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// One for each item of the command, in its order; none where the whole is one item.
+/// One result per item of the command, in order. Empty if the command has no separate items.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Outcomes {
     #[prost(message, repeated, tag = "1")]
@@ -377,12 +377,12 @@ pub struct Replicas {
 pub struct NewPartitions {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// how many there are afterwards
+    /// the new total
     #[prost(int32, tag = "2")]
     pub count: i32,
     #[prost(message, repeated, tag = "3")]
     pub assignments: ::prost::alloc::vec::Vec<Replicas>,
-    /// the assignments above are meant, even if there are none
+    /// use the assignments above, even if they are empty
     #[prost(bool, tag = "4")]
     pub assigned: bool,
 }
@@ -406,7 +406,7 @@ pub struct ElectLeaders {
     pub unclean: bool,
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionName>,
-    /// every partition there is
+    /// all partitions
     #[prost(bool, tag = "3")]
     pub all: bool,
 }
@@ -414,7 +414,7 @@ pub struct ElectLeaders {
 pub struct Reassignment {
     #[prost(message, optional, tag = "1")]
     pub at: ::core::option::Option<PartitionName>,
-    /// absent: what is under way is cancelled
+    /// absent: cancel the reassignment in progress
     #[prost(message, optional, tag = "2")]
     pub replicas: ::core::option::Option<Replicas>,
 }
@@ -592,7 +592,7 @@ pub struct SnapshotPiece {
     #[prost(bytes = "bytes", tag = "5")]
     pub chunk: ::prost::bytes::Bytes,
 }
-/// Sent when nothing else is, at least every heartbeat: what is committed and who leads.
+/// The commit offset and the leader. Sent at least once per heartbeat interval on an idle stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
     /// offset of the last committed entry
@@ -863,7 +863,7 @@ pub mod cluster_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// What clients ask of the active controller, whichever broker they asked.
+        /// An admin command that a broker forwards to the active controller.
         pub async fn administer(
             &mut self,
             request: impl tonic::IntoRequest<super::AdminRequest>,
@@ -885,7 +885,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("minikafka.cluster.v1.Cluster", "Administer"));
             self.inner.unary(req, path, codec).await
         }
-        /// Committed metadata in order, from the offset asked for: a snapshot first where the log no longer reaches back.
+        /// Streams committed metadata from an offset, starting with a snapshot if the log no longer has it.
         pub async fn follow_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::FollowMetadataRequest>,
@@ -912,7 +912,7 @@ pub mod cluster_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// How far a broker has applied the metadata: what a client was told is done is known to every living broker.
+        /// Reports a broker's applied offset, so that admin responses can wait for all live brokers.
         pub async fn confirm_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfirmMetadataRequest>,
@@ -982,7 +982,7 @@ pub mod cluster_server {
             tonic::Response<super::AllocateProducerIdsResponse>,
             tonic::Status,
         >;
-        /// What clients ask of the active controller, whichever broker they asked.
+        /// An admin command that a broker forwards to the active controller.
         async fn administer(
             &self,
             request: tonic::Request<super::AdminRequest>,
@@ -993,7 +993,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// Committed metadata in order, from the offset asked for: a snapshot first where the log no longer reaches back.
+        /// Streams committed metadata from an offset, starting with a snapshot if the log no longer has it.
         async fn follow_metadata(
             &self,
             request: tonic::Request<super::FollowMetadataRequest>,
@@ -1001,7 +1001,7 @@ pub mod cluster_server {
             tonic::Response<Self::FollowMetadataStream>,
             tonic::Status,
         >;
-        /// How far a broker has applied the metadata: what a client was told is done is known to every living broker.
+        /// Reports a broker's applied offset, so that admin responses can wait for all live brokers.
         async fn confirm_metadata(
             &self,
             request: tonic::Request<super::ConfirmMetadataRequest>,

@@ -34,7 +34,7 @@ pub struct FetchPartition {
     pub acknowledged: i64,
     #[prost(int64, tag = "7")]
     pub log_start_offset: i64,
-    /// answers of an older generation are dropped
+    /// responses of an older generation are dropped
     #[prost(uint64, tag = "8")]
     pub generation: u64,
 }
@@ -64,7 +64,7 @@ pub struct FetchRequest {
     pub max_partition_bytes: u32,
     #[prost(string, tag = "8")]
     pub trace_parent: ::prost::alloc::string::String,
-    /// requests the follower keeps under way
+    /// the follower's limit on in-flight requests
     #[prost(uint32, tag = "9")]
     pub max_outstanding: u32,
 }
@@ -98,7 +98,7 @@ pub struct PartitionData {
     pub leader_epoch: i32,
     #[prost(int64, tag = "10")]
     pub log_end_offset: i64,
-    /// batches in this answer whose way is followed
+    /// the traced batches in this response
     #[prost(message, repeated, tag = "11")]
     pub traced: ::prost::alloc::vec::Vec<TracedBatch>,
 }
@@ -109,7 +109,7 @@ pub struct TracedBatch {
     #[prost(int64, tag = "2")]
     pub last_offset: i64,
 }
-/// An answer is one or more of these; the last one has last = true. At most 1 MiB of record bytes in each.
+/// One part of a response, with at most 1 MiB of records. The final part has last = true.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchResponse {
     #[prost(uint64, tag = "1")]
@@ -261,7 +261,7 @@ pub mod replica_client {
                 .insert(GrpcMethod::new("minikafka.replica.v1.Replica", "Fetch"));
             self.inner.streaming(req, path, codec).await
         }
-        /// First and latest offsets, asked by a follower that is out of range.
+        /// The earliest and latest offsets, for a follower whose fetch offset is out of range.
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplicaOffsetsRequest>,
@@ -311,7 +311,7 @@ pub mod replica_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::FetchRequest>>,
         ) -> std::result::Result<tonic::Response<Self::FetchStream>, tonic::Status>;
-        /// First and latest offsets, asked by a follower that is out of range.
+        /// The earliest and latest offsets, for a follower whose fetch offset is out of range.
         async fn list_offsets(
             &self,
             request: tonic::Request<super::ReplicaOffsetsRequest>,

@@ -137,7 +137,7 @@ pub mod witness_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// What this node knows about a write.
+        /// Returns the node's state relevant to a write.
         pub async fn facts(
             &mut self,
             request: impl tonic::IntoRequest<super::FactsRequest>,
@@ -159,7 +159,7 @@ pub mod witness_client {
                 .insert(GrpcMethod::new("minikafka.witness.v1.Witness", "Facts"));
             self.inner.unary(req, path, codec).await
         }
-        /// What this node saw of a traced write, or did to a partition meanwhile.
+        /// Returns the node's steps of a traced write, or its changes to the partitions involved.
         pub async fn steps(
             &mut self,
             request: impl tonic::IntoRequest<super::StepsRequest>,
@@ -196,12 +196,12 @@ pub mod witness_server {
     /// Generated trait containing gRPC methods that should be implemented for use with WitnessServer.
     #[async_trait]
     pub trait Witness: std::marker::Send + std::marker::Sync + 'static {
-        /// What this node knows about a write.
+        /// Returns the node's state relevant to a write.
         async fn facts(
             &self,
             request: tonic::Request<super::FactsRequest>,
         ) -> std::result::Result<tonic::Response<super::FactsResponse>, tonic::Status>;
-        /// What this node saw of a traced write, or did to a partition meanwhile.
+        /// Returns the node's steps of a traced write, or its changes to the partitions involved.
         async fn steps(
             &self,
             request: tonic::Request<super::StepsRequest>,

@@ -69,7 +69,7 @@ impl Disk {
         self.entries.last().map_or(of_snapshot, |e| e.term)
     }
 
-    /// Throws the oldest entries away behind a snapshot of the state before `end`.
+    /// Replaces the entries before `end` with a snapshot.
     pub fn compact(&mut self, end: i64) -> bool {
         let keep = usize::try_from(end - self.start).unwrap_or(0).min(self.synced);
         let Some(last) = keep.checked_sub(1).map(|at| self.entries[at].term) else { return false };

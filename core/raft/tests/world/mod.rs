@@ -1,14 +1,15 @@
-//! A quorum in memory: nodes with disks that know what was synced, a network that delays, and clocks. Judged at every step:
+//! An in-memory quorum with simulated disks, network and clocks. These invariants are checked at every step:
 //!
 //! - one leader in a term, and no node leads a term twice (C1, C6);
-//! - what was committed at an offset is the same everywhere and for ever, and a new leader holds all of it (C3, C4);
+//! - what was committed at an offset is the same everywhere and for ever, and a new leader holds all of it
+//!   (C3, C4);
 //! - equal offset and term mean equal entries before, too (C2);
-//! - no message tells of a vote or an entry that a crash could take back (C5).
+//! - no message reports a vote or an entry that a crash could take back (C5).
 
 #![allow(dead_code, unreachable_pub, reason = "each test binary uses a part")]
 
 mod disk;
-pub mod story;
+pub mod transcript;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,21 +69,21 @@ pub struct World {
     pub history: BTreeMap<i64, Entry>,
     pub leaders: BTreeMap<Term, ControllerId>,
     tickets: u64,
-    /// How often what happened.
+    /// Event counts by kind.
     pub seen: BTreeMap<&'static str, u64>,
     /// Every start of every node draws other waiting times.
     seed: u64,
     bug: Option<SeededBug>,
-    /// Lines of a story, if one is told.
+    /// The transcript lines, if one is being recorded.
     pub told: Option<Vec<String>>,
     pub tell_messages: bool,
-    /// Pieces of snapshots that were sent, for stories in which they come again.
+    /// Snapshot chunks already sent, for scenarios that replay them.
     pieces: BTreeMap<(ControllerId, ControllerId), Vec<Message>>,
     /// Nodes whose disks do not sync for now.
     pub no_sync: BTreeSet<ControllerId>,
 }
 
-/// The directory a node has in its first, second, ... life with an empty disk.
+/// A node's directory id, which changes each time its disk is wiped.
 fn directory(id: ControllerId, wipes: u128) -> DirectoryId {
     DirectoryId(Uuid(u128::from(id.0.unsigned_abs()) | (wipes << 64)))
 }
@@ -171,8 +172,8 @@ impl World {
         (node.persist_at, node.pending_snapshot) = (None, None);
     }
 
-    /// Ends the process and loses what was not synced, or a part of it. A process that ends closes its connections; one whose machine
-    /// loses power does not.
+    /// Ends the process and loses what was not synced, or a part of it. A process that ends closes its
+    /// connections; one whose machine loses power does not.
     pub fn crash(&mut self, id: ControllerId, silent: bool) {
         let draw = self.rng.next();
         let node = self.node(id);
@@ -200,7 +201,8 @@ impl World {
         self.saw("wiped");
     }
 
-    /// Whether every node has the directory that all nodes know to be the committed one: a next wipe is within the budget.
+    /// Whether every node has the directory that all nodes know to be the committed one: a next wipe is
+    /// within the budget.
     pub fn all_admitted(&self) -> bool {
         self.nodes.values().all(|node| {
             let knows = |by: &Node| {
@@ -288,7 +290,7 @@ impl World {
         }
     }
 
-    /// No message tells of more than the disk would tell after a crash.
+    /// A message must not report state that a crash could lose.
     fn check_promise(&self, id: ControllerId, message: &Message) {
         let disk = &self.nodes[&id].disk;
         match message {
@@ -310,7 +312,7 @@ impl World {
 
     fn post(&mut self, from: ControllerId, to: ControllerId, message: &Message) {
         if self.tell_messages {
-            self.tell(|| format!("  {from} -> {to} {}", story::words(message)));
+            self.tell(|| format!("  {from} -> {to} {}", transcript::words(message)));
         }
         if self.told.is_some() && matches!(message, Message::SnapshotRequest(_)) {
             self.pieces.entry((from, to)).or_default().push(message.clone());

@@ -1,4 +1,4 @@
-//! `.kafka_cleanshutdown`: the last thing an orderly stop writes, and the first thing a start takes away.
+//! `.kafka_cleanshutdown`: a marker written last in a clean shutdown and removed first at startup.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ const VERSION: i64 = 0;
 /// The content of the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanShutdown {
-    /// Epoch of the broker's last life, if it had one.
+    /// Epoch of the broker's previous incarnation, if it had one.
     pub broker_epoch: Option<BrokerEpoch>,
 }
 

@@ -1,4 +1,4 @@
-//! `leader-epoch-checkpoint` of a partition: `epoch start-offset`, rising.
+//! A partition's `leader-epoch-checkpoint`: `epoch start-offset` lines in increasing order.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub(crate) fn epochs_from_text(path: &Path, text: &str) -> Result<EpochHistory, 
     let mut last: Option<EpochEntry> = None;
     let entries = entries(path, text, |line, fields| {
         let [epoch, start] = fields else {
-            return Err(malformed(path, line, "an entry is an epoch and an offset"));
+            return Err(malformed(path, line, "expected an epoch and an offset"));
         };
         let entry = EpochEntry {
             epoch: LeaderEpoch(numbered(path, line, epoch, "epoch")?),
@@ -27,7 +27,7 @@ pub(crate) fn epochs_from_text(path: &Path, text: &str) -> Result<EpochHistory, 
         };
         let rises = last.is_none_or(|last| entry.epoch > last.epoch && entry.start >= last.start);
         if !rises || entry.epoch.0 < 0 || entry.start.0 < 0 {
-            return Err(malformed(path, line, "epochs and offsets must rise"));
+            return Err(malformed(path, line, "epochs and offsets must increase"));
         }
         last = Some(entry);
         Ok(entry)

@@ -1,5 +1,5 @@
-//! `meta.properties`: which cluster, node and directory a log directory belongs to. Java properties, lines in any order, comments
-//! allowed.
+//! `meta.properties`: which cluster, node and directory a log directory belongs to. Java properties, lines in
+//! any order, comments allowed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -36,8 +36,7 @@ impl MetaProperties {
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            let (key, value) =
-                split(line).ok_or_else(|| malformed(path, index + 1, "key=value is wanted"))?;
+            let (key, value) = split(line).ok_or_else(|| malformed(path, index + 1, "expected key=value"))?;
             found.insert(key, (index + 1, value));
         }
         let want = |key: &str| {

@@ -1,4 +1,4 @@
-//! Small files that are replaced as a whole: Kafka's text checkpoints and properties (Kafka semantics 3.5).
+//! Kafka's text checkpoints and properties files. Each is replaced atomically.
 
 mod clean_shutdown;
 mod epochs;
@@ -45,7 +45,7 @@ impl FileWrite {
     /// Writes and syncs the temporary file.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn stage(&self, disk: &dyn Disk) -> Result<(), LogError> {
         self.write_temporary(disk, true)
     }
@@ -65,7 +65,7 @@ impl FileWrite {
     /// Puts the staged file in its place. [`Disk::sync_dir`] of the directory makes it durable.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn publish(&self, disk: &dyn Disk) -> Result<(), LogError> {
         disk.rename(&self.temporary(), &self.path).at(DiskOp::Rename, &self.path)
     }
@@ -73,7 +73,7 @@ impl FileWrite {
     /// All of it.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn run(&self, disk: &dyn Disk) -> Result<(), LogError> {
         self.stage(disk)?;
         self.publish(disk)?;
@@ -95,7 +95,7 @@ pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>
     };
     let size = file.size().at(DiskOp::Read, path)?;
     if size > MOST_BYTES {
-        return Err(malformed(path, 1, format!("{size} bytes are more than such a file can have")));
+        return Err(malformed(path, 1, format!("the file is too large ({size} bytes)")));
     }
     file.read_bytes_at(0, size as usize).at(DiskOp::Read, path).map(|bytes| Some(bytes.to_vec()))
 }

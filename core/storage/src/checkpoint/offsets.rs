@@ -1,4 +1,5 @@
-//! The three checkpoints of a log directory that hold an offset per partition: `topic partition offset`, in no order.
+//! The three checkpoints of a log directory that hold an offset per partition: `topic partition offset`, in
+//! no order.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +16,7 @@ pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 /// Log start offsets above the first segment's base.
 pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 
-/// Topic and partition, as the checkpoints and the folders name them.
+/// Topic and partition, as the checkpoints and the directories name them.
 pub type CheckpointName = (String, PartitionIndex);
 
 /// Reads one of the files.
@@ -28,7 +29,7 @@ pub(crate) fn offsets_from_text(
 ) -> Result<BTreeMap<CheckpointName, Offset>, LogError> {
     let entries = entries(path, text, |line, fields| {
         let [topic, partition, offset] = fields else {
-            return Err(malformed(path, line, "an entry is a topic, a partition and an offset"));
+            return Err(malformed(path, line, "expected a topic, a partition and an offset"));
         };
         let partition = PartitionIndex(numbered(path, line, partition, "partition")?);
         let offset: i64 = numbered(path, line, offset, "offset")?;
@@ -40,7 +41,7 @@ pub(crate) fn offsets_from_text(
     let mut offsets = BTreeMap::new();
     for (line, name, offset) in entries {
         if offsets.insert(name, offset).is_some() {
-            return Err(malformed(path, line, "the partition stands there twice"));
+            return Err(malformed(path, line, "duplicate partition"));
         }
     }
     Ok(offsets)

@@ -1,4 +1,4 @@
-//! `partition.metadata`: which topic, by id, a partition folder belongs to. No line end after the id.
+//! `partition.metadata`: the topic id of a partition directory. The file has no trailing newline.
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ pub(crate) fn partition_metadata_from_text(path: &Path, text: &str) -> Result<To
             Some(("version", value)) => {
                 let value = value
                     .parse()
-                    .map_err(|_| malformed(path, line_number, format!("'{value}' is no version")))?;
+                    .map_err(|_| malformed(path, line_number, format!("invalid version '{value}'")))?;
                 if value > VERSION {
                     return Err(LogError::NewerFormat {
                         path: path.to_owned(),
@@ -49,7 +49,7 @@ pub(crate) fn partition_metadata_from_text(path: &Path, text: &str) -> Result<To
     }
     match (version, topic) {
         (Some(VERSION), Some(topic)) => Ok(topic),
-        _ => Err(malformed(path, 1, "version 0 and topic_id are wanted")),
+        _ => Err(malformed(path, 1, "expected version 0 and a topic_id")),
     }
 }
 

@@ -1,4 +1,5 @@
-//! The common shape of the text checkpoints: a line with the version 0, a line with the number of entries, a line per entry.
+//! The common shape of the text checkpoints: a line with the version 0, a line with the number of entries, a
+//! line per entry.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -12,7 +13,7 @@ pub(crate) fn malformed(path: &Path, line: usize, why: impl Into<String>) -> Log
     LogError::Malformed { path: path.to_owned(), line, why: why.into() }
 }
 
-/// Reads the two leading lines and hands each entry, with its line number, to `entry`.
+/// Parses the two header lines, then calls `entry` with each entry and its line number.
 pub(crate) fn entries<T>(
     path: &Path,
     text: &str,
@@ -30,7 +31,7 @@ pub(crate) fn entries<T>(
         return Err(LogError::NewerFormat { path: path.to_owned(), found: version, known: VERSION });
     }
     if version < VERSION {
-        return Err(malformed(path, 1, format!("{version} is no version")));
+        return Err(malformed(path, 1, format!("invalid version {version}")));
     }
     let count = number("number of entries")?;
     let mut found = Vec::new();
@@ -39,11 +40,7 @@ pub(crate) fn entries<T>(
         found.push(entry(line, &fields)?);
     }
     if i64::try_from(found.len()) != Ok(count) {
-        return Err(malformed(
-            path,
-            2,
-            format!("{count} entries are announced and {} are there", found.len()),
-        ));
+        return Err(malformed(path, 2, format!("expected {count} entries, found {}", found.len())));
     }
     Ok(found)
 }

@@ -1,7 +1,7 @@
 //! A checksum beside `log-start-offset-checkpoint`, whose Kafka format has none.
 //!
-//! One wrong digit in that file would delete records on every replica, because followers adopt the leader's log
-//! start offset.
+//! One wrong digit in that file would delete records on every replica, because followers adopt the leader's
+//! log start offset.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! A log directory: whose it is, which partitions it holds, what its checkpoints say (Kafka semantics 3.5).
+//! A log directory: its identity, its partitions and its checkpoints.
 
 mod log_start_checksum;
 mod names;
@@ -20,7 +20,7 @@ use crate::checkpoint::{
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
 use crate::error::{At, DiskOp, LogError};
-use crate::log::{Log, LogFolder, Opening, RecoveryReport};
+use crate::log::{GuardedDir, Log, Opening, RecoveryReport};
 
 /// A log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -52,9 +52,12 @@ pub enum DirectoryError {
         expected: i32,
     },
     /// It holds the metadata log of a controller of Apache Kafka.
-    #[error("{} is the metadata log of Apache Kafka, which is not read here: take another directory", path.display())]
+    #[error(
+        "{} is the metadata log of Apache Kafka, which minikafka cannot read: use another directory",
+        path.display()
+    )]
     KafkaMetadataLog {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
     /// A file in it cannot be read.
@@ -62,14 +65,14 @@ pub enum DirectoryError {
     Log(#[from] LogError),
 }
 
-/// A partition's folder.
+/// A partition's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PartitionFolder {
+pub struct PartitionDir {
     /// The topic's name.
     pub topic: String,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The folder.
+    /// The directory.
     pub path: PathBuf,
     /// The topic's id, if `partition.metadata` exists.
     pub topic_id: Option<TopicId>,
@@ -81,10 +84,10 @@ pub struct Contents {
     /// The last stop was orderly. The mark of it is gone by now: a crash from here on counts as unclean.
     pub clean: Option<CleanShutdown>,
     /// The partitions, by name.
-    pub partitions: Vec<PartitionFolder>,
-    /// Folders of deleted partitions, to be removed.
+    pub partitions: Vec<PartitionDir>,
+    /// Directories of deleted partitions, to be removed.
     pub deleted: Vec<PathBuf>,
-    /// Folders that were set aside because nobody claimed them.
+    /// Directories of stray partitions, which are not assigned to this broker.
     pub stray: Vec<PathBuf>,
 }
 
@@ -131,15 +134,15 @@ pub struct LogDirectory {
     clean: bool,
     /// Locked while a checkpoint is written.
     checkpoints: Mutex<BTreeMap<Checkpoint, CheckpointEntries>>,
-    /// Of the logs that were opened: before one is renamed, nobody is at work in it any more.
-    folders: Mutex<BTreeMap<PathBuf, Arc<LogFolder>>>,
+    /// The directories of opened logs, so that a rename can wait for operations in progress.
+    folders: Mutex<BTreeMap<PathBuf, Arc<GuardedDir>>>,
 }
 
 impl LogDirectory {
-    /// Whose directory it is; `None` without `meta.properties`.
+    /// Reads the directory's identity. Returns `None` if it has no `meta.properties`.
     ///
     /// # Errors
-    /// The file is malformed or of a newer version, or the disk refuses.
+    /// The file is malformed or of a newer version, or a disk operation fails.
     pub fn read_meta(disk: &dyn Disk, path: &Path) -> Result<Option<MetaProperties>, LogError> {
         let file = path.join(META_PROPERTIES);
         read_text(disk, &file)?.map(|text| MetaProperties::from_text(&file, &text)).transpose()
@@ -148,17 +151,19 @@ impl LogDirectory {
     /// Makes the directory and its `meta.properties`.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn format(disk: &dyn Disk, path: &Path, meta: &MetaProperties) -> Result<(), LogError> {
         disk.create_dir(path).at(DiskOp::CreateDir, path)?;
         FileWrite { path: path.join(META_PROPERTIES), bytes: meta.to_text().into_bytes() }.run(disk)?;
         sync_parent(disk, path)
     }
 
-    /// Opens a directory: checks whose it is, takes the mark of an orderly stop away, reads the checkpoints, lists the partitions.
+    /// Opens a log directory: verifies its identity, removes the clean shutdown marker, reads the checkpoints
+    /// and lists the partitions.
     ///
     /// # Errors
-    /// See [`DirectoryError`]. A malformed checkpoint is an error, as it is in Kafka: nothing tells what it said.
+    /// See [`DirectoryError`]. As in Kafka, a malformed checkpoint is an error, because its values cannot be
+    /// recovered.
     pub fn open(
         disk: &Arc<dyn Disk>,
         path: &Path,
@@ -202,17 +207,17 @@ impl LogDirectory {
         Ok((directory, contents))
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whose it is.
+    /// The directory's identity.
     pub fn meta(&self) -> &MetaProperties {
         &self.meta
     }
 
-    /// What stands in a checkpoint.
+    /// Looks up a checkpointed offset.
     pub fn checkpointed(
         &self,
         checkpoint: Checkpoint,
@@ -223,13 +228,14 @@ impl LogDirectory {
         checkpoints.get(&checkpoint)?.offsets.get(&(topic.to_owned(), partition)).copied()
     }
 
-    /// Opens the log of a folder that [`LogDirectory::open`] found. Different folders may be opened at once.
+    /// Opens the log of a directory that [`LogDirectory::open`] found. Different directories may be opened at
+    /// once.
     ///
     /// # Errors
     /// As [`Log::open`].
     pub fn open_partition(
         &self,
-        folder: &PartitionFolder,
+        folder: &PartitionDir,
         config: LogConfig,
         now: WallMs,
     ) -> Result<(Log, RecoveryReport), LogError> {
@@ -242,7 +248,7 @@ impl LogDirectory {
     /// As [`Log::open_damaged`].
     pub fn open_damaged_partition(
         &self,
-        folder: &PartitionFolder,
+        folder: &PartitionDir,
         config: LogConfig,
         now: WallMs,
     ) -> Result<Log, LogError> {
@@ -251,7 +257,7 @@ impl LogDirectory {
         Ok(log)
     }
 
-    fn opening(&self, folder: &PartitionFolder, now: WallMs) -> Opening {
+    fn opening(&self, folder: &PartitionDir, now: WallMs) -> Opening {
         let stands = |checkpoint| self.checkpointed(checkpoint, &folder.topic, folder.partition);
         Opening {
             clean: self.clean,
@@ -263,11 +269,11 @@ impl LogDirectory {
         }
     }
 
-    /// Makes a partition's folder with its `partition.metadata` and an empty log. What checkpoints say of an older partition of that
-    /// name is dropped before: it must never be taken for the new one's.
+    /// Creates a partition directory with `partition.metadata` and an empty log. Checkpoint entries of an
+    /// earlier partition of the same name are dropped first, so that they never apply to the new one.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn create_partition(
         &self,
         topic: &str,
@@ -277,7 +283,7 @@ impl LogDirectory {
         now: WallMs,
     ) -> Result<Log, LogError> {
         self.forget(topic, partition)?;
-        let path = self.path.join(names::folder_name(topic, partition));
+        let path = self.path.join(names::dir_name(topic, partition));
         self.disk.create_dir(&path).at(DiskOp::CreateDir, &path)?;
         self.write_topic_id(&path, id)?;
         sync_parent(&*self.disk, &path)?;
@@ -302,20 +308,20 @@ impl LogDirectory {
         folders.insert(log.dir().to_owned(), Arc::clone(log.folder()));
     }
 
-    /// Writes `partition.metadata` into a folder.
+    /// Writes `partition.metadata` into a directory.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn write_topic_id(&self, folder: &Path, id: TopicId) -> Result<(), LogError> {
         let path = folder.join(PARTITION_METADATA);
         FileWrite { path, bytes: partition_metadata_to_text(id).into_bytes() }.run(&*self.disk)
     }
 
-    /// Renames a partition's folder so that it counts as deleted, and drops it from the checkpoints. Returns the folder, which a
-    /// janitor removes ([`LogDirectory::remove_folder`]). `id` makes the name unique.
+    /// Renames a partition directory for deletion and drops its checkpoint entries. `id` makes the name
+    /// unique. Returns the new path, to be passed to [`LogDirectory::remove_folder`] later.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn delete_partition(
         &self,
         topic: &str,
@@ -325,10 +331,10 @@ impl LogDirectory {
         self.set_aside(topic, partition, id, "delete")
     }
 
-    /// Renames the folder of a partition that nobody claims. It is kept for a person to look at.
+    /// Renames the directory of a stray partition. It is kept for an operator to inspect.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn set_stray(&self, topic: &str, partition: PartitionIndex, id: Uuid) -> Result<PathBuf, LogError> {
         self.set_aside(topic, partition, id, "stray")
     }
@@ -357,7 +363,7 @@ impl LogDirectory {
         id: Uuid,
         suffix: &str,
     ) -> Result<PathBuf, LogError> {
-        let path = self.path.join(names::folder_name(topic, partition));
+        let path = self.path.join(names::dir_name(topic, partition));
         let to = names::set_aside(&self.path, topic, partition, id, suffix);
         let folder = self.folders.lock().unwrap_or_else(PoisonError::into_inner).remove(&path);
         if let Some(folder) = folder {
@@ -374,10 +380,10 @@ impl LogDirectory {
         }
     }
 
-    /// Removes a folder that was set aside.
+    /// Removes a directory that was set aside.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn remove_folder(&self, folder: &Path) -> Result<(), LogError> {
         match self.disk.remove_dir(folder) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -387,11 +393,12 @@ impl LogDirectory {
         }
     }
 
-    /// Writes a checkpoint: the entries given, beside those that stand there already (of replicas that are offline). An entry of
-    /// `None` is dropped. Nothing is written if nothing changes. The entries are asked for while the checkpoint is locked.
+    /// Merges entries into a checkpoint, keeping the others (those of offline replicas). `None` removes an
+    /// entry. The entries are collected under the checkpoint's lock, and the file is written only if it
+    /// changes.
     ///
     /// # Errors
-    /// The disk refuses; the directory is to be taken offline.
+    /// A disk operation fails; the directory is to be taken offline.
     pub fn save(
         &self,
         checkpoint: Checkpoint,
@@ -424,10 +431,11 @@ impl LogDirectory {
         results.into_iter().collect()
     }
 
-    /// The very last step of an orderly stop, after every log was closed and every checkpoint written without an error.
+    /// Writes the clean shutdown marker. Call it last, once all logs are closed and all checkpoints written
+    /// successfully.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn mark_clean(&self, broker_epoch: Option<BrokerEpoch>) -> Result<(), LogError> {
         let path = self.path.join(CLEAN_SHUTDOWN_FILE);
         let file = self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
@@ -438,7 +446,7 @@ impl LogDirectory {
     }
 }
 
-/// Reads the mark of an orderly stop and takes it away before anything else happens. One that cannot be read counts as none.
+/// Reads and removes the clean shutdown marker. An unreadable marker counts as absent.
 fn take_clean_mark(disk: &dyn Disk, dir: &Path) -> Result<Option<CleanShutdown>, LogError> {
     let path = dir.join(CLEAN_SHUTDOWN_FILE);
     let text = match read_text(disk, &path) {
@@ -457,10 +465,11 @@ fn take_clean_mark(disk: &dyn Disk, dir: &Path) -> Result<Option<CleanShutdown>,
     Ok(mark)
 }
 
-/// Whether a folder is the metadata log of Apache Kafka: it has the name and, unlike ours, the file `partition.metadata`.
+/// Whether a directory is the metadata log of Apache Kafka: it has the name and, unlike ours, the file
+/// `partition.metadata`.
 ///
 /// # Errors
-/// The disk refuses.
+/// A disk operation fails.
 pub fn is_kafka_metadata(disk: &dyn Disk, folder: &Path) -> Result<bool, LogError> {
     let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if names::parse(name) != FolderKind::KafkaMetadata {
@@ -485,9 +494,9 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Contents, DirectoryError> {
                 let file = path.join(PARTITION_METADATA);
                 let text = read_text(disk, &file)?;
                 let topic_id = text.map(|text| partition_metadata_from_text(&file, &text)).transpose()?;
-                contents.partitions.push(PartitionFolder { topic, partition, path, topic_id });
+                contents.partitions.push(PartitionDir { topic, partition, path, topic_id });
             }
-            // What a move between directories left behind has no claim: the move begins anew.
+            // The remains of an interrupted move between directories are not used: the move restarts.
             FolderKind::Deleted | FolderKind::Future => contents.deleted.push(path),
             FolderKind::Stray => contents.stray.push(path),
             FolderKind::KafkaMetadata if is_kafka_metadata(disk, &path)? => {

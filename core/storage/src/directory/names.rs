@@ -1,4 +1,4 @@
-//! Names of the folders in a log directory.
+//! Names of the directories in a log directory.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use minikafka_model::{PartitionIndex, Uuid};
 
 /// The topic of the metadata log. Kafka's own holds records that are not ours.
 pub const KAFKA_METADATA_TOPIC: &str = "__cluster_metadata";
-/// Longest name of a folder.
+/// Longest name of a directory.
 const MOST_BYTES: usize = 255;
 
 pub(crate) const DAMAGED: &str = "damaged";
@@ -31,7 +31,7 @@ impl DamagedCopy {
     }
 }
 
-/// What a folder stands for.
+/// A parsed directory name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FolderKind {
     Partition(String, PartitionIndex),
@@ -45,7 +45,7 @@ pub(crate) enum FolderKind {
     Other,
 }
 
-pub(crate) fn folder_name(topic: &str, partition: PartitionIndex) -> String {
+pub(crate) fn dir_name(topic: &str, partition: PartitionIndex) -> String {
     format!("{topic}-{partition}")
 }
 
@@ -75,8 +75,8 @@ fn is_hex(id: &str) -> bool {
     id.len() == 32 && id.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// The name of a folder that is to go, or that nobody claims: `<topic>-<partition>.<32 hex digits>-<suffix>`, the topic shortened to
-/// fit.
+/// The name of a deleted or stray directory: `<topic>-<partition>.<32 hex digits>-<suffix>`, with the topic
+/// shortened to fit.
 pub(crate) fn set_aside(
     dir: &Path,
     topic: &str,
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_are_told_apart() {
+    fn directory_names_are_classified() {
         assert_eq!(parse("a-b-12"), FolderKind::Partition("a-b".to_owned(), PartitionIndex(12)));
         assert_eq!(parse("__cluster_metadata-0"), FolderKind::KafkaMetadata);
         assert_eq!(parse("metadata"), FolderKind::Other);

@@ -44,7 +44,8 @@ fn a_foreign_directory_is_refused_and_not_touched() {
 #[test]
 fn meta_properties_are_java_properties() {
     let path = Path::new("meta.properties");
-    let text = "#\n#Mon Nov 30\n! more\n\nnode.id : 3\ndirectory.id=AAAAAAAAAAAAAAAAAAAATQ\nversion 1\ncluster.id=a\\=b\n";
+    let text = "#\n#Mon Nov 30\n! more\n\nnode.id : 3\ndirectory.id=AAAAAAAAAAAAAAAAAAAATQ\nversion \
+     1\ncluster.id=a\\=b\n";
     let meta = MetaProperties::from_text(path, text).unwrap();
     assert_eq!((meta.node, meta.cluster.0.as_str(), meta.directory), (3, "a=b", DirectoryId(Uuid(77))));
     let newer = text.replace("version 1", "version 2");
@@ -111,8 +112,8 @@ fn a_malformed_checkpoint_is_an_error_with_its_line() {
         ("1\n0\n", "has format version 1"),
         ("0\n1\na 0 x\n", "line 3: 'x' is no offset"),
         ("0\n1\na 0 -1\n", "line 3"),
-        ("0\n2\na 0 1\na 0 2\n", "line 4: the partition stands there twice"),
-        ("0\n3\na 0 1\n", "3 entries are announced and 1 are there"),
+        ("0\n2\na 0 1\na 0 2\n", "line 4: duplicate partition"),
+        ("0\n3\na 0 1\n", "expected 3 entries, found 1"),
     ] {
         sim.put(&path, text.as_bytes());
         let error = LogDirectory::open(&disk, Path::new(ROOT), None, 3).unwrap_err().to_string();
@@ -148,7 +149,8 @@ fn partitions_are_made_found_deleted_and_made_again() {
     assert!(open(&disk).1.deleted.is_empty());
     assert!(sim.files().iter().all(|(path, _)| !path.starts_with(&aside)));
 
-    // A recovery point of an older partition of that name, left by a process that died: it must not condemn the new one.
+    // A crash left the recovery point of an earlier partition of this name. It must not make the new log look
+    // damaged.
     directory.save(Checkpoint::RecoveryPoint, [(name("t"), Some(Offset(500)))]).unwrap();
     let log = directory
         .create_partition("t", PartitionIndex(0), TopicId(Uuid(6)), LogConfig::default(), NOW)
@@ -161,8 +163,8 @@ fn partitions_are_made_found_deleted_and_made_again() {
     assert_eq!(open(&disk).1.stray, [stray]);
 }
 
-/// What a janitor, a fetcher and a consumer hold of a log while its partition is deleted: none of it may reach the folder that has the
-/// name by then, and none of it says that the disk failed.
+/// Handles that outlive a deleted partition must neither touch a new directory of the same name nor report a
+/// disk failure.
 #[test]
 fn work_on_a_deleted_log_leaves_its_successor_alone() {
     let config = LogConfig { segment_bytes: 1000, ..LogConfig::default() };
@@ -176,7 +178,7 @@ fn work_on_a_deleted_log_leaves_its_successor_alone() {
             log.append(&[batch(n * 3, 0, 3, 100)], NOW).unwrap();
         }
         drop(log);
-        // Opened anew, so that the indexes of old segments are not in memory.
+        // Opened again, so that the indexes of old segments are not in memory.
         let (directory, contents) = open(&disk);
         let create =
             |id| directory.create_partition("t", PartitionIndex(0), TopicId(Uuid(id)), config.clone(), NOW);

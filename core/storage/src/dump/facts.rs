@@ -1,4 +1,5 @@
-//! The facts as types that serialise to JSON under Kafka's names. Numbers are as stored, sentinels included: this is a codec's view.
+//! Decoded file contents, serialized to JSON with Kafka's field names. Values are as stored, including
+//! sentinels.
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, Record, Records, TimestampType};
@@ -9,7 +10,7 @@ use crate::producer::SnapshotEntry;
 /// Set if the base timestamp is the time at which a tombstone may go.
 const DELETE_HORIZON_BIT: i16 = 0x40;
 
-/// What stands in one file.
+/// The decoded contents of one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", rename_all_fields = "camelCase")]
 pub enum Facts {
@@ -59,7 +60,7 @@ pub enum Facts {
     },
     /// `.kafka_cleanshutdown`.
     CleanShutdown {
-        /// Epoch of the broker's last life.
+        /// Epoch of the broker's previous incarnation.
         broker_epoch: Option<i64>,
     },
 }
@@ -154,7 +155,7 @@ impl ProducerFacts {
 /// An entry of `leader-epoch-checkpoint`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct EpochFacts {
     pub epoch: i32,
     pub start_offset: i64,
@@ -163,7 +164,7 @@ pub struct EpochFacts {
 /// An entry of a checkpoint of offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct CheckpointEntry {
     pub topic: String,
     pub partition: i32,
@@ -217,7 +218,7 @@ pub struct RecordFacts {
     pub value_size: i64,
     pub sequence: i32,
     pub header_keys: Vec<String>,
-    /// What is not UTF-8 is replaced.
+    /// Invalid UTF-8 is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

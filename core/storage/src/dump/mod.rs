@@ -1,5 +1,4 @@
-//! What stands in a file of a log directory, as plain facts: for `log dump` and for tests. The names of the fields are those of
-//! Kafka's dump tool (Kafka semantics 12.6).
+//! Decodes the files of a log directory for `log dump` and for tests. Field names follow Kafka's dump tool.
 
 mod facts;
 
@@ -32,16 +31,20 @@ const TRANSACTION_ENTRY_BYTES: usize = 34;
 /// A file cannot be dumped.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
-    /// It lies in the metadata log of Apache Kafka.
-    #[error("{} belongs to the metadata log of Apache Kafka, whose records are not known here", path.display())]
+    /// The file is part of an Apache Kafka metadata log.
+    #[error(
+        "{} belongs to the metadata log of Apache Kafka, whose records minikafka cannot decode",
+        path.display()
+    )]
     KafkaMetadataLog {
         /// The file.
         path: PathBuf,
     },
-    /// Its name says nothing.
+    /// The file name is not of a known type.
     #[error(
-        "{}: not a known file; .log, .index, .timeindex, .txnindex, .snapshot, the checkpoints, partition.metadata, \
-         meta.properties and .kafka_cleanshutdown are",
+        "{}: unknown file type; expected one of .log, .index, .timeindex, .txnindex, .snapshot, the \
+         checkpoints, partition.metadata, \
+         meta.properties or .kafka_cleanshutdown",
         path.display()
     )]
     UnknownFile {
@@ -54,12 +57,12 @@ pub enum DumpError {
         /// The file.
         path: PathBuf,
     },
-    /// Its content is not what its name says.
+    /// The content is invalid for the file's type.
     #[error("{}: {why}", path.display())]
     Bad {
         /// The file.
         path: PathBuf,
-        /// What does not fit.
+        /// A description of the problem.
         why: String,
     },
     /// A producer snapshot that is not one.
@@ -67,7 +70,7 @@ pub enum DumpError {
     Snapshot {
         /// The file.
         path: PathBuf,
-        /// What does not fit.
+        /// A description of the problem.
         error: SnapshotError,
     },
     /// The disk's error, or a text file's.
@@ -75,10 +78,10 @@ pub enum DumpError {
     Log(#[from] LogError),
 }
 
-/// Says what stands in a file, by its name. With `records` the records of every batch too.
+/// Decodes a file according to its name. If `records` is set, includes the records of every batch.
 ///
 /// # Errors
-/// See [`DumpError`]. Damaged batches are facts, not errors.
+/// See [`DumpError`]. Damaged batches are reported in the result.
 pub fn dump_file(disk: &dyn Disk, path: &Path, records: bool) -> Result<Facts, DumpError> {
     refuse_kafka_metadata(disk, path)?;
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -101,11 +104,11 @@ fn refuse_kafka_metadata(disk: &dyn Disk, path: &Path) -> Result<(), DumpError> 
     if foreign { Err(DumpError::KafkaMetadataLog { path: path.to_owned() }) } else { Ok(()) }
 }
 
-/// Goes through the batches of a `.log` file, handing over each with its facts, and returns the number of bytes at the end that are
-/// no batch. A batch with a wrong checksum is told as such and passed over by its length.
+/// Visits each batch of a `.log` file and returns the number of trailing bytes that do not form a batch. A
+/// batch with a bad checksum is reported as invalid and skipped by its length.
 ///
 /// # Errors
-/// The disk refuses, or the file is missing.
+/// A disk operation fails, or the file is missing.
 pub fn dump_log(
     disk: &dyn Disk,
     path: &Path,
@@ -164,7 +167,7 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
         }
         SegmentFile::TransactionIndex => {
             if !bytes.len().is_multiple_of(TRANSACTION_ENTRY_BYTES) {
-                return Err(bad("its size is no multiple of 34"));
+                return Err(bad("its size is not a multiple of 34"));
             }
             let entries =
                 bytes.chunks_exact(TRANSACTION_ENTRY_BYTES).map(TransactionIndexEntry::of).collect();
@@ -217,7 +220,7 @@ fn dump_text(disk: &dyn Disk, path: &Path, name: &str) -> Result<Facts, DumpErro
     }
 }
 
-/// For tests and tools that have a batch in hand.
+/// Describes a single batch, for tests and tools.
 impl BatchFacts {
     /// The facts of a batch that begins at `position` of its file.
     pub fn of(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchFacts {

@@ -1,4 +1,4 @@
-//! Appending: one positional write per call and segment, then memory only.
+//! Appends batches, with one positional write per call and segment.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::segment::tail::{Tail, create_segment};
 /// Largest size of a segment: positions in the index are 31 bits.
 const MOST_SEGMENT_BYTES: u64 = i32::MAX as u64;
 
-/// What an append did.
+/// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
@@ -33,12 +33,12 @@ pub struct Appended {
 }
 
 impl Log {
-    /// Appends batches that lie at or after the log end, in order; between them offsets may be missing (a follower of a compacted
-    /// log). A leader hands over `Batch<Assigned>`, a follower `Batch<Replicated>`; all batches of a call go out in one vectored
-    /// write per segment.
+    /// Appends ordered batches that start at or after the log end. Gaps are allowed, for followers of
+    /// compacted logs. A leader passes `Batch<Assigned>` and a follower `Batch<Replicated>`. Each segment
+    /// gets one vectored write.
     ///
-    /// A follower's empty log may be given a batch that begins before its end and reaches beyond it (the leader's log start lies in
-    /// the middle of a batch): the log then begins anew with that batch.
+    /// A follower's empty log may be given a batch that begins before its end and reaches beyond it (the
+    /// leader's log start lies in the middle of a batch): the log then restarts with that batch.
     ///
     /// `Ok(None)` if there is no batch.
     ///
@@ -122,7 +122,7 @@ impl Log {
         self.tail.discard_partial_write(&self.segments[self.segments.len() - 1])
     }
 
-    /// Whether a batch must not go into the newest segment, into which `before` bytes go first (Kafka semantics 10.2).
+    /// Whether the active segment must roll for this batch, given `before` bytes queued ahead of it.
     fn must_roll(&self, header: &BatchHeader, before: u64, now: WallMs) -> bool {
         let newest = self.newest();
         let size = newest.size() + before;
@@ -215,9 +215,9 @@ impl Log {
         self.save_first_segment(self.first_segment())
     }
 
-    /// Records the start of an epoch in memory: a new leader at its log end before any record exists, a follower before the first
-    /// batch of a new epoch. Returns the checkpoint to be written (without the lock) before records of the epoch are appended;
-    /// `None` if nothing changed.
+    /// Records the start of an epoch in memory: a new leader at its log end before any record exists, a
+    /// follower before the first batch of a new epoch. Returns the checkpoint to be written (without the
+    /// lock) before records of the epoch are appended; `None` if nothing changed.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> Option<EpochCheckpoint> {
         if !self.epochs.assign(epoch, start) {
             return None;
@@ -238,10 +238,10 @@ fn check<S: Stored>(batches: &[Batch<S>], end: Offset) -> Result<(), LogError> {
         if header.last_offset_delta < 0
             || base.0.checked_add(i64::from(header.last_offset_delta) + 1).is_none()
         {
-            return Err(LogError::BadBatch { base, why: "its offsets cannot be right" });
+            return Err(LogError::BadBatch { base, why: "its offsets are invalid" });
         }
         if header.size as u64 > MOST_SEGMENT_BYTES || header.size != batch.bytes().len() {
-            return Err(LogError::BadBatch { base, why: "its size cannot be right" });
+            return Err(LogError::BadBatch { base, why: "its size is invalid" });
         }
         end = header.next_offset();
     }

@@ -9,7 +9,7 @@ use minikafka_model::Offset;
 use super::epoch_recovery::read_epochs;
 use super::open::Found;
 use super::read::each_header;
-use super::{Log, LogFolder, Opening};
+use super::{GuardedDir, Log, Opening};
 use crate::config::LogConfig;
 use crate::disk::{Disk, File};
 use crate::error::{At, DiskOp, LogError, unless_damaged};
@@ -20,8 +20,8 @@ impl Log {
     /// directory, and operations that would change log data fail with [`LogError::Unreadable`].
     ///
     /// The log ends after its last intact batch, which is below the recovery point if the tail is lost. It
-    /// keeps its start even if the first segment is lost, so that no follower deletes its copy. Reading a lost
-    /// offset fails with [`LogError::Unreadable`].
+    /// keeps its start even if the first segment is lost, so that no follower deletes its copy. Reading a
+    /// lost offset fails with [`LogError::Unreadable`].
     ///
     /// # Errors
     /// A disk operation fails.
@@ -31,7 +31,7 @@ impl Log {
         config: LogConfig,
         opening: Opening,
     ) -> Result<Log, LogError> {
-        let dir = Arc::new(LogFolder::new(dir).read_only());
+        let dir = Arc::new(GuardedDir::new(dir).read_only());
         let Found { mut segments, extent } = if disk.exists(&dir).at(DiskOp::List, &dir)? {
             Found::list(disk, &dir, &config)?
         } else {

@@ -1,10 +1,10 @@
-//! Writing `leader-epoch-checkpoint` without the lock of the log, and never an older text over a newer one.
+//! Writes `leader-epoch-checkpoint` outside the log's lock. An older version never replaces a newer one.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Log, LogFolder};
+use super::{GuardedDir, Log};
 use crate::checkpoint::{FileWrite, LEADER_EPOCH_CHECKPOINT, epochs_to_text};
 use crate::disk::Disk;
 use crate::error::{LogError, Reach};
@@ -27,11 +27,12 @@ impl EpochFile {
     }
 }
 
-/// The epoch history of one moment, to be written to its file. Run it without the lock of the log; several may be in flight.
+/// The epoch history of one moment, to be written to its file. Run it without the log's lock; several may be
+/// in flight.
 #[derive(Debug)]
 pub struct EpochCheckpoint {
     disk: Arc<dyn Disk>,
-    dir: Arc<LogFolder>,
+    dir: Arc<GuardedDir>,
     file: Arc<EpochFile>,
     failed: Arc<std::sync::atomic::AtomicBool>,
     version: u64,
@@ -44,7 +45,8 @@ impl EpochCheckpoint {
         &self.write
     }
 
-    /// Writes, syncs, renames, and syncs the folder; nothing if a newer one was written meanwhile, or the log deleted.
+    /// Writes, syncs, renames, and syncs the directory; nothing if a newer one was written meanwhile, or the
+    /// log deleted.
     ///
     /// # Errors
     /// A disk operation fails. After resource exhaustion it can be run again.
@@ -55,7 +57,7 @@ impl EpochCheckpoint {
         }
     }
 
-    /// For who is at work in the folder already.
+    /// For callers that already hold the directory guard.
     pub(super) fn run_within(&self) -> Result<(), LogError> {
         let mut written = self.file.written.lock().unwrap_or_else(PoisonError::into_inner);
         if *written >= self.version {

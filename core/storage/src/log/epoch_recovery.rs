@@ -1,7 +1,7 @@
 //! Recovers the epoch history when a log is opened.
 //!
-//! Neither `leader-epoch-checkpoint` nor the epoch field of a batch has a checksum, so each is checked against
-//! the other.
+//! Neither `leader-epoch-checkpoint` nor the epoch field of a batch has a checksum, so each is checked
+//! against the other.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Records which offsets the segments must cover, so that lost data can be told from retention or compaction.
+//! Records which offsets the segments must cover, so that lost data can be distinguished from retention or
+//! compaction.
 //!
 //! The record is the name of an empty file. A rename is atomic and works on a full disk.
 

@@ -1,11 +1,11 @@
-//! A partition's log (Kafka semantics 10): segments, epoch history, producer state; append, roll, truncation, retention, sync.
+//! A partition's log: segments, epoch history, producer state; append, roll, truncation, retention, sync.
 
 mod append;
 mod damaged;
 mod epoch_file;
 mod epoch_recovery;
 mod extent;
-mod folder;
+mod guarded_dir;
 mod open;
 mod read;
 mod recovery;
@@ -44,19 +44,20 @@ use crate::segment::Segment;
 use crate::segment::tail::{PreparedSegment, SegmentPreparation, Tail};
 use epoch_file::EpochFile;
 use extent::Extent;
-pub(crate) use folder::LogFolder;
+pub(crate) use guarded_dir::GuardedDir;
 
 /// The log of one replica.
 ///
-/// It is used behind the lock of its replica. Nothing here syncs a file but [`SyncPlan::run`], [`EpochCheckpoint::run`],
-/// [`Log::close`], a truncation that removes whole segments or goes below the recovery point, and retention
-/// that must save producer state first.
+/// It is used behind the lock of its replica. Nothing here syncs a file but [`SyncPlan::run`],
+/// [`EpochCheckpoint::run`], [`Log::close`], a truncation that removes whole segments or goes below the
+/// recovery point, and retention that must save producer state first.
 ///
-/// An operation that fails with [`LogError::is_resource_exhaustion`] leaves the log usable and can be retried.
+/// An operation that fails with [`LogError::is_resource_exhaustion`] leaves the log usable and can be
+/// retried.
 #[derive(Debug)]
 pub struct Log {
     disk: Arc<dyn Disk>,
-    dir: Arc<LogFolder>,
+    dir: Arc<GuardedDir>,
     config: LogConfig,
     /// Never empty; the last one is written to.
     segments: Arc<Vec<Arc<Segment>>>,
@@ -72,11 +73,11 @@ pub struct Log {
     generation: Arc<AtomicU64>,
     /// Set by the first failed write or sync: nothing is done any more.
     failed: Arc<AtomicBool>,
-    /// Counts changes of names in the folder, and those of them that are durable.
+    /// Counts changes of names in the directory, and those of them that are durable.
     names_changed: u64,
     names_durable: u64,
     unsynced_records: u64,
-    /// Whether a note of a truncation below the checkpointed recovery point lies on the disk.
+    /// Whether a truncation marker exists on disk.
     truncation_noted: bool,
     /// The extent recorded in the directory.
     extent: Option<Extent>,
@@ -88,13 +89,13 @@ pub struct Log {
 }
 
 impl Log {
-    /// The folder.
+    /// The directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
     /// The same, for the moment when it is renamed.
-    pub(crate) fn folder(&self) -> &Arc<LogFolder> {
+    pub(crate) fn folder(&self) -> &Arc<GuardedDir> {
         &self.dir
     }
 
@@ -128,12 +129,12 @@ impl Log {
         self.epochs.last_epoch()
     }
 
-    /// Where the records of an epoch end (Kafka semantics 4.1).
+    /// Looks up the end offset of a leader epoch (KIP-101).
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.end)
     }
 
-    /// What is known of producers.
+    /// The idempotent producer state.
     pub fn producers(&self) -> &ProducerStates {
         &self.producers
     }
@@ -174,12 +175,12 @@ impl Log {
         self.segments.iter().map(|segment| segment.size()).sum()
     }
 
-    /// What must stand in the checkpoint of log start offsets: only a start above the first segment's base.
+    /// The log start offset to checkpoint. Needed only if it is above the first segment's base offset.
     pub fn start_to_checkpoint(&self) -> Option<Offset> {
         (self.start > self.first_segment()).then_some(self.start)
     }
 
-    /// Whether the files of the next segment should be made by now, so that the roll finds them.
+    /// Whether it is time to create the next segment's files ahead of the roll.
     pub fn needs_next_segment(&self) -> bool {
         self.prepared.is_none()
             && !self.dir.is_read_only()

@@ -1,4 +1,5 @@
-//! Opening a log: after an orderly end its files are trusted, else everything from the recovery point on is verified.
+//! Opens a log. After a clean shutdown its files are trusted; otherwise they are verified from the recovery
+//! point on.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +13,7 @@ use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
 use super::removal::remove;
 use super::truncate::{note_path, synced_upto};
-use super::{Extent, Log, LogFolder};
+use super::{Extent, GuardedDir, Log};
 use crate::checkpoint::sync_parent;
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
@@ -27,7 +28,7 @@ use crate::segment::walk::{NEVER, Place};
 /// Kafka's log cleaner keeps this file in every log directory.
 const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
-/// What the checkpoints and the last stop say of a log.
+/// A log's checkpointed offsets and shutdown state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Opening {
     /// The last stop was orderly: the files are trusted.
@@ -43,11 +44,11 @@ pub struct Opening {
 }
 
 impl Log {
-    /// Opens the log in a folder, making both if need be.
+    /// Opens the log in a directory, creating both if necessary.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if bytes below the recovery point are not what was written: the replica is offline, nothing was changed.
-    /// Otherwise a disk operation fails. An existing log opens on a full disk.
+    /// [`LogError::Damaged`] if bytes below the recovery point are not what was written: the replica is
+    /// offline, nothing was changed. Otherwise a disk operation fails. An existing log opens on a full disk.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -60,7 +61,7 @@ impl Log {
             sync_parent(&**disk, dir).inspect_err(|_| drop(disk.remove_dir(dir)))?;
         }
         let recovery_point = synced_upto(&**disk, dir, &opening)?;
-        let dir = Arc::new(LogFolder::new(dir));
+        let dir = Arc::new(GuardedDir::new(dir));
         Log::recover(disk, &dir, config, opening, recovery_point).map_err(|error| match error {
             LogError::Unreadable(damage) => LogError::Damaged { recovery_point, damage },
             error => error,
@@ -69,7 +70,7 @@ impl Log {
 
     fn recover(
         disk: &Arc<dyn Disk>,
-        dir: &Arc<LogFolder>,
+        dir: &Arc<GuardedDir>,
         config: LogConfig,
         opening: Opening,
         recovery_point: Offset,
@@ -138,7 +139,7 @@ impl Log {
         }
     }
 
-    /// The log start: as checkpointed, but within the log. A log that ends below it begins anew there.
+    /// The log start: as checkpointed, but within the log. A log that ends below it restarts there.
     fn take_up_start(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let start = opening.start_offset.unwrap_or(Offset::ZERO).max(self.first_segment());
         if start > self.end {
@@ -157,8 +158,8 @@ impl Log {
         Ok(())
     }
 
-    /// Producer state. After a scan the snapshots behind the first scanned segment's base are not trusted, and one of the log end is
-    /// written.
+    /// Producer state. After a scan the snapshots after the first scanned segment's base are not trusted, and
+    /// one of the log end is written.
     fn take_up_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let first_scanned = self.segments.get(self.segments.len().saturating_sub(report.scanned_segments));
         let trusted = first_scanned.map_or(self.end, |segment| segment.base);
@@ -193,7 +194,7 @@ impl Found {
     /// Opens the segment files and determines where gaps are allowed. Writes nothing.
     pub(super) fn list(
         disk: &Arc<dyn Disk>,
-        dir: &Arc<LogFolder>,
+        dir: &Arc<GuardedDir>,
         config: &LogConfig,
     ) -> Result<Found, LogError> {
         let mode = if dir.is_read_only() { OpenMode::Read } else { OpenMode::ReadWrite };
@@ -237,8 +238,8 @@ impl Found {
         pairs.try_for_each(|pair| pair[0].check_reaches(pair[1].base))
     }
 
-    /// Finds the log end and the epoch history, verifying what is not trusted. Only after everything was verified anything is
-    /// changed on the disk.
+    /// Finds the log end and the epoch history, verifying untrusted data. Nothing on disk changes until
+    /// verification is complete.
     fn check(
         mut self,
         dir: &Path,
@@ -263,7 +264,7 @@ impl Found {
             first -= 1;
         }
         if let Some(below) = first.checked_sub(1).filter(|_| !opening.clean) {
-            // It may have been cut where the recovery point is, by a process that died before it could sync.
+            // A process may have truncated it at the recovery point and crashed before syncing.
             self.segments[below].cuts.fetch_add(1, Ordering::AcqRel);
         }
         // Without any checkpoint the log is taken as it is. That is how an operator accepts a loss.
@@ -357,7 +358,7 @@ impl Found {
                 path: SegmentFile::Log.path(dir, end),
                 position: 0,
                 offset: end,
-                why: "the folder holds no segment".to_owned(),
+                why: "the directory holds no segment".to_owned(),
             };
             return Err(LogError::Damaged { recovery_point, damage });
         }
@@ -392,8 +393,8 @@ impl Found {
     }
 }
 
-/// The end of a segment that was not synced is missing while a later segment is there: what follows is cut off. (Kafka takes such a
-/// log as it is; only compaction leaves gaps, and what is compacted was synced.)
+/// If an unsynced segment lost its tail, later segments are dropped. Kafka accepts such a gap, but only
+/// compaction leaves valid gaps, and compacted data is always synced.
 fn gap(
     scanned: &mut Scanned,
     segment: &Segment,
@@ -418,13 +419,13 @@ fn gap(
     Ok(())
 }
 
-/// Whether a segment that need not be scanned reaches beyond the base of the next one: it was cut there, and the cut was not durable.
-/// One that cannot be read is scanned too, to say where.
+/// Whether a trusted segment overlaps the next one, which means that a truncation was not durable. An
+/// unreadable segment is also scanned, to locate the damage.
 fn overlaps(segment: &Segment, next: Offset) -> Result<bool, LogError> {
     Ok(unless_damaged(segment.offset_at(segment.size()))?.is_none_or(|end| end > next))
 }
 
-/// Whether the indexes and the batches behind the last index entry of the newest segment hold together.
+/// Whether the active segment's indexes are consistent with the batches after the last index entry.
 fn trust(newest: &Segment) -> Result<bool, LogError> {
     let Some(indexes) = newest.load()? else { return Ok(false) };
     newest.set_indexes(indexes);

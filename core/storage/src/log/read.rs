@@ -1,4 +1,4 @@
-//! Reading, with or without the lock of the log.
+//! Reading, with or without the log's lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use crate::error::{At, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::walk::{BatchScan, Place, check_large};
 
-/// How much to read.
+/// The limits of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimit {
     /// Most bytes.
@@ -23,7 +23,7 @@ pub struct ReadLimit {
     pub at_least_one: bool,
 }
 
-/// What was read: whole batches of one segment, one behind the other.
+/// The result of a read: consecutive complete batches from one segment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadRecords {
     /// The batches; the first one may begin before the offset asked for.
@@ -65,18 +65,20 @@ impl LogReader {
         self.end
     }
 
-    /// Whether the log was truncated since: what is read now may be of another history.
+    /// Whether the log was truncated after this reader was created, so that its data may have been replaced.
     pub fn is_stale(&self) -> bool {
         self.current.load(Ordering::Acquire) != self.generation
     }
 
-    /// Reads batches from the one that holds `from`, or the first after it. Of one segment at a time; nothing at the log end.
+    /// Reads batches from the one that holds `from`, or the first after it. Of one segment at a time; nothing
+    /// at the log end.
     ///
-    /// Every batch is checked: its CRC, its offsets and its leader epoch. A read stops before a damaged batch,
-    /// and fails only if that is its first.
+    /// Every batch is checked: its CRC, its offsets and its leader epoch. A read stops before a damaged
+    /// batch, and fails only if that is its first.
     ///
     /// # Errors
-    /// [`LogError::OutOfRange`], [`LogError::Unreadable`], the disk's, and [`LogError::Truncated`] if the log was truncated meanwhile.
+    /// [`LogError::OutOfRange`], [`LogError::Unreadable`], the disk's, and [`LogError::Truncated`] if the log
+    /// was truncated meanwhile.
     pub fn read(&self, from: Offset, limit: ReadLimit) -> Result<ReadRecords, LogError> {
         if from < self.start || from > self.end {
             return Err(LogError::OutOfRange { asked: from, start: self.start, end: self.end });
@@ -182,7 +184,7 @@ fn segments_from(segments: &[Arc<Segment>], from: Offset) -> &[Arc<Segment>] {
     &segments[segments.partition_point(|segment| segment.base <= from).saturating_sub(1)..]
 }
 
-/// The headers of all batches of a log from an offset on, until `each` says no.
+/// Visits the batch headers from an offset on, until `each` returns false.
 pub(super) fn each_header(
     segments: &[Arc<Segment>],
     from: Offset,

@@ -1,4 +1,4 @@
-//! What a start finds in a folder, and what it does about it (Kafka semantics 10.4).
+//! Verifies segments at startup and reports the repairs made.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,20 +14,21 @@ use crate::segment::Segment;
 use crate::segment::index::Indexes;
 use crate::segment::walk::Place;
 
-/// The end of a log that was cut off because it holds no whole batches.
+/// An incomplete log tail that recovery truncated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TornTail {
     /// The file.
     pub path: PathBuf,
-    /// Where it was cut.
+    /// The byte position of the truncation.
     pub position: u64,
     /// The log end offset since.
     pub offset: Offset,
-    /// Bytes cut off that file.
+    /// The number of bytes removed from the file.
     pub bytes: u64,
-    /// What did not fit there.
+    /// The reason the data was invalid.
     pub why: String,
-    /// A whole batch follows the bad one: not what a crash leaves behind, but Kafka's rule above the recovery point is the same.
+    /// A valid batch follows the bad one, which a crash does not cause. Above the recovery point Kafka treats
+    /// both cases alike.
     pub batches_follow: bool,
     /// Later segments that were dropped with it, with their bytes.
     pub later_segments: Vec<(Offset, u64)>,
@@ -44,10 +45,10 @@ impl fmt::Display for TornTail {
     }
 }
 
-/// What the opening of a log found and did.
+/// The findings and repairs from opening a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Whether the folder was trusted.
+    /// Whether the directory was trusted.
     pub clean: bool,
     /// First offset that may be read.
     pub log_start: Option<Offset>,
@@ -59,21 +60,21 @@ pub struct RecoveryReport {
     pub scanned_segments: usize,
     /// Bytes of these.
     pub scanned_bytes: u64,
-    /// A cut, if one was needed.
+    /// The truncated tail, if any.
     pub torn: Option<TornTail>,
-    /// Bytes of a time before a truncation that were found below a later segment and cut off.
+    /// Bytes removed because they predate a truncation and overlap a later segment.
     pub stale_bytes: u64,
     /// Why the epoch history was rebuilt from the batches, if it was.
     pub epochs_rebuilt: Option<String>,
     /// Producer snapshots that could not be used.
     pub bad_snapshots: usize,
-    /// The log ended below its start and began anew there.
+    /// The log ended below its start and restarted there.
     pub began_anew: Option<Offset>,
-    /// Files to be removed by the janitor.
+    /// Files for log maintenance to delete.
     pub removal: Removal,
 }
 
-/// What one segment's scan gives.
+/// The result of scanning one segment.
 pub(super) struct Scanned {
     pub(super) end: Place,
     pub(super) indexes: Indexes,
@@ -84,11 +85,11 @@ pub(super) struct Scanned {
     pub(super) stale: u64,
 }
 
-/// Verifies all batches of a segment up to the base of the next one. What does not hold at or above `recovery_point` is told as torn,
-/// below as an error.
+/// Verifies a segment's batches up to the next segment's base offset. An invalid batch at or above
+/// `recovery_point` is a torn write; below it, an error.
 ///
-/// Batches whose offsets the next segment holds are of a time before a truncation: the cut was not durable, the segment that was begun
-/// there was.
+/// Batches that overlap the next segment predate a truncation that did not become durable, although the new
+/// segment did.
 pub(super) fn scan(
     segment: &Segment,
     interval: u32,
@@ -146,8 +147,8 @@ pub(super) fn scan(
 }
 
 impl Log {
-    /// A history that begins behind the log start (or is empty) was cut at a log start that was lost in a crash: the epochs of the
-    /// batches before are put in front. Whether anything changed.
+    /// Prepends the epochs of early batches if the history is empty or starts after the log start. This
+    /// happens when a crash loses an advance of the log start. Returns whether anything changed.
     pub(super) fn fill_history(&mut self) -> Result<bool, LogError> {
         let first = self.epochs.entries().first().map_or(self.end, |first| first.start);
         if first <= self.start {

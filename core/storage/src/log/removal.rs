@@ -1,4 +1,4 @@
-//! Files that were taken out of a log and wait for their removal.
+//! Delayed deletion of files that are no longer part of a log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 use crate::segment::names::{SegmentFile, deleted};
 
-/// Files, already renamed, for a janitor to remove after `file.delete.delay.ms`. A start removes what is left of them.
+/// Renamed files to delete after `file.delete.delay.ms`. Any that remain are deleted at the next startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use = "files stay on the disk until they are removed"]
 pub struct Removal {
@@ -30,7 +30,7 @@ impl Removal {
     /// Removes the files; one that is gone already is no error.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn run(&self, disk: &dyn Disk) -> Result<(), LogError> {
         self.paths.iter().try_for_each(|path| remove(disk, path))
     }

@@ -1,4 +1,4 @@
-//! Deleting old segments (Kafka semantics 10.5).
+//! Retention: deletes old segments.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::segment::Segment;
 pub enum DeletionReason {
     /// `retention.ms`: its largest timestamp, or its last change where records carry none.
     Time {
-        /// Which timestamp counted.
+        /// The timestamp that was compared with the retention time.
         largest: WallMs,
     },
     /// `retention.bytes`: the log was too large by so many bytes.
@@ -33,11 +33,11 @@ pub struct DeletedSegment {
     pub base: Offset,
     /// Its bytes.
     pub size: u64,
-    /// Why.
+    /// The reason.
     pub reason: DeletionReason,
 }
 
-/// What retention did.
+/// The result of retention.
 #[derive(Debug, Default)]
 pub struct Retained {
     /// The segments that went, oldest first.
@@ -49,8 +49,8 @@ pub struct Retained {
 }
 
 impl Log {
-    /// Renames the segments that retention lets go. Never one that reaches `high_watermark`; the newest one only if it is wholly
-    /// expired and not empty, after a roll.
+    /// Renames expired segments for deletion, except those that reach `high_watermark`. The active segment is
+    /// rolled and deleted only if it is non-empty and fully expired.
     ///
     /// # Errors
     /// A disk operation fails, or a segment is damaged. A full disk prevents at most the deletion of the

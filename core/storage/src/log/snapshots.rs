@@ -1,8 +1,8 @@
 //! Saves and restores the producer state of a log.
 //!
-//! Kafka's `N.snapshot` holds one batch per producer. That is enough for a broker that handles one request per
-//! connection at a time. This one appends pipelined requests, so any of the last five batches may be retried,
-//! and `N.window` holds them.
+//! Kafka's `N.snapshot` holds one batch per producer. That is enough for a broker that handles one request
+//! per connection at a time. This one appends pipelined requests, so any of the last five batches may be
+//! retried, and `N.window` holds them.
 
 use std::path::PathBuf;
 use std::sync::Arc;

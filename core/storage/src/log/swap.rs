@@ -1,5 +1,5 @@
-//! What a compaction leaves behind when its process dies: `.cleaned` (not finished) and `.swap` (finished, to take the place of the
-//! segments it was made of).
+//! Recovers from an interrupted compaction. `.cleaned` files are incomplete; `.swap` files are complete and
+//! replace their source segments.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Syncing, and the orderly end. A failed sync of log data is final: it is never retried.
+//! Syncs and closes a log. A failed sync of log data is never retried.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use minikafka_model::Offset;
 
-use super::{EpochCheckpoint, Log, LogFolder};
+use super::{EpochCheckpoint, GuardedDir, Log};
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, Reach};
 use crate::segment::Segment;
@@ -22,11 +22,11 @@ pub enum SyncUpto {
     End,
 }
 
-/// Syncs to be done without the lock of the log; hand the outcome to [`Log::synced`].
+/// Syncs to run outside the log's lock. Pass the result to [`Log::synced`].
 #[derive(Debug)]
 pub struct SyncPlan {
     disk: Arc<dyn Disk>,
-    dir: Arc<LogFolder>,
+    dir: Arc<GuardedDir>,
     failed: Arc<AtomicBool>,
     /// Each with the number of its cuts.
     segments: Vec<(Arc<Segment>, u64)>,
@@ -43,7 +43,7 @@ pub struct SyncPlan {
 
 /// What a [`SyncPlan`] made durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use = "hand it to Log::synced"]
+#[must_use = "pass it to Log::synced"]
 pub struct Synced {
     upto: Offset,
     records: u64,
@@ -88,7 +88,7 @@ impl SyncPlan {
         Ok(Synced { upto: self.upto, records: self.records, names: self.names, generation: self.generation })
     }
 
-    /// What has to be found by its name.
+    /// Runs the syncs that access files by path.
     fn sync_names(&self) -> Result<(), LogError> {
         for path in &self.paths {
             match self.disk.open(path, OpenMode::ReadWrite) {
@@ -99,7 +99,8 @@ impl SyncPlan {
                 Err(source) => return Err(LogError::Io { op: DiskOp::Open, path: path.clone(), source }),
             }
         }
-        // The history must not be behind what is durable: a recovery does not look below the recovery point.
+        // The epoch history must cover all durable data, because recovery does not scan below the recovery
+        // point.
         if let Some(epochs) = &self.epochs {
             epochs.run_within()?;
         }
@@ -111,7 +112,7 @@ impl SyncPlan {
 }
 
 impl Log {
-    /// What a sync up to there takes; `None` if everything is durable already.
+    /// Plans a sync. Returns `None` if the data is already durable.
     pub fn sync_plan(&self, upto: SyncUpto) -> Option<SyncPlan> {
         let newest = self.newest().base;
         let upto = match upto {
@@ -123,7 +124,8 @@ impl Log {
         let due = |at: usize| {
             let segment = &self.segments[at];
             let unsynced = ends_after(at, self.recovery_point) && segment.base < upto;
-            // A cut must be durable before the recovery point passes it, or what was cut off comes back below.
+            // A truncation must be durable before the recovery point passes it, or the removed data could
+            // reappear.
             (unsynced || segment.cut_pending())
                 .then(|| (Arc::clone(segment), segment.cuts.load(Ordering::Acquire)))
         };
@@ -180,11 +182,11 @@ impl Log {
         Ok(())
     }
 
-    /// The orderly end: index files completed and trimmed, producer snapshot of the log end, epoch history, all synced. Returns the
-    /// recovery point to be checkpointed, which is the log end.
+    /// Closes the log cleanly: completes and trims the indexes, writes a producer snapshot and the epoch
+    /// history, and syncs everything. Returns the recovery point to checkpoint, which is the log end.
     ///
     /// # Errors
-    /// The disk refuses: the directory must not be marked as cleanly stopped.
+    /// A disk operation fails: the directory must not be marked as cleanly stopped.
     pub fn close(mut self) -> Result<Offset, LogError> {
         self.modify(|log| {
             log.discard_partial_write()?;
@@ -215,7 +217,8 @@ impl Log {
             plan.segments.extend(cut.map(|segment| (Arc::clone(segment), 0)));
         }
         plan.names_due = true;
-        // A note of a truncation stays until the recovery point is known to be checkpointed: the next clean start drops it.
+        // The truncation marker stays until the recovery point is checkpointed. The next clean startup
+        // removes it.
         plan.run().map(|synced| synced.upto)
     }
 }

@@ -76,8 +76,8 @@ impl LogReader {
         self.search(segment, from.max(self.start), |record| record >= timestamp)
     }
 
-    /// The first record of the segment from `from` on, not below the log start, whose timestamp is `wanted`. Batches are opened only
-    /// if their largest timestamp is.
+    /// The first record of the segment from `from` on, not below the log start, whose timestamp is `wanted`.
+    /// Batches are opened only if their largest timestamp is.
     fn search(
         &self,
         segment: &Segment,

@@ -1,4 +1,4 @@
-//! Cutting the log at its end, moving its start, beginning it anew.
+//! Truncates a log, advances its start offset, or restarts it at a new offset.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::segment::names::SegmentFile;
 use crate::segment::tail::{Tail, create_log_file};
 use crate::segment::walk::Place;
 
-/// What a truncation did.
+/// The result of a truncation.
 #[derive(Debug)]
 pub struct Truncated {
     /// The log end before.
     pub from: Offset,
     /// The log end now: the offset asked for, or the base of the batch that held it.
     pub end: Offset,
-    /// Bytes cut off.
+    /// The number of bytes removed.
     pub bytes: u64,
     /// Files of segments that were dropped as a whole.
     pub removal: Removal,
@@ -31,9 +31,9 @@ pub struct Truncated {
     pub epochs: Option<EpochCheckpoint>,
 }
 
-/// Name of our own note that the log was cut below its checkpointed recovery point: the version 0, the number 1, and the offset, as
-/// lines. It exists from before the cut until [`Log::recovery_point_saved`]. Without it a process that dies in between would find
-/// the log shorter than it claims to be durable, which else means loss.
+/// The marker for a truncation below the checkpointed recovery point (not a Kafka file). Its lines are the
+/// version 0, the count 1 and the offset. It exists from before the truncation until
+/// [`Log::recovery_point_saved`]. Without it, a crash in between would look like the loss of durable data.
 pub(super) const TRUNCATION_NOTE: &str = "minikafka-truncation-checkpoint";
 
 pub(super) fn note_path(dir: &Path) -> PathBuf {
@@ -47,7 +47,7 @@ fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, L
     let offsets = read_text(disk, &path).and_then(|text| {
         entries(&path, &text.unwrap_or_default(), |line, fields| match fields {
             [offset] => numbered(&path, line, offset, "offset").map(Offset),
-            _ => Err(malformed(&path, line, "an entry is an offset")),
+            _ => Err(malformed(&path, line, "expected an offset")),
         })
     });
     match offsets {
@@ -64,8 +64,9 @@ pub(super) fn synced_upto(disk: &dyn Disk, dir: &Path, opening: &Opening) -> Res
 }
 
 impl Log {
-    /// Cuts the log so that it ends at `to`, or at the base of the batch that holds `to`. At or behind the log end no record goes, but
-    /// the epochs that began there do (KAFKA-10706); below the oldest segment the log begins anew at `to`. The recovery point falls with the log end.
+    /// Truncates the log to `to`, or to the base offset of the batch that contains it. At or beyond the log
+    /// end, only epochs that start there are removed (KAFKA-10706). Below the oldest segment, the log
+    /// restarts at `to`. The recovery point is lowered with the log end.
     ///
     /// # Errors
     /// A disk operation fails or the log is damaged. After resource exhaustion no record was removed.
@@ -82,8 +83,8 @@ impl Log {
         self.modify(|log| log.cut(to, now))
     }
 
-    /// Drops epochs that began at the log end and have no record: of a leader that wrote nothing, or of a first batch that was not
-    /// appended after all. In memory only; whether anything changed.
+    /// Drops epochs that began at the log end and have no record: of a leader that wrote nothing, or of a
+    /// first batch that was not appended after all. In memory only; whether anything changed.
     pub fn drop_empty_epochs(&mut self) -> bool {
         let changed = self.epochs.truncate_end(self.end);
         if changed {
@@ -133,7 +134,8 @@ impl Log {
         Ok(Truncated { from, end, bytes: size - self.size(), removal, epochs })
     }
 
-    /// Drops everything and begins anew at `at`: a follower whose position the leader does not have.
+    /// Deletes all records and restarts the log at `at`. Used by a follower whose fetch offset is out of
+    /// range.
     ///
     /// # Errors
     /// A disk operation fails or the log is damaged. After resource exhaustion no record was removed.
@@ -173,11 +175,11 @@ impl Log {
         Ok(Truncated { from, end: at, bytes, removal, epochs })
     }
 
-    /// Moves the log start up; segments below go with the next [`Log::retain`]. The caller has made sure that `to` is not above the
-    /// high watermark. Returns the epoch history to be written, if it changed.
+    /// Advances the log start offset; the next [`Log::retain`] deletes the segments below it. `to` must not
+    /// exceed the high watermark. Returns the epoch history to write, if it changed.
     ///
     /// # Errors
-    /// [`LogError::OutOfRange`]: `to` is behind the log end.
+    /// [`LogError::OutOfRange`] if `to` is beyond the log end.
     pub fn advance_start(&mut self, to: Offset) -> Result<Option<EpochCheckpoint>, LogError> {
         if to > self.end {
             return Err(LogError::OutOfRange { asked: to, start: self.start, end: self.end });
@@ -193,8 +195,8 @@ impl Log {
         Ok(Some(self.epoch_checkpoint()))
     }
 
-    /// Retires the segments from index `from` on, durably renames `files` for removal, and then runs `commit`,
-    /// the step that cannot be undone. If resources are lacking, the files get their names back.
+    /// Retires the segments from index `from` on, durably renames `files` for removal, and then runs
+    /// `commit`, the step that cannot be undone. If resources are lacking, the files get their names back.
     fn replace_segments(
         &mut self,
         from: usize,
@@ -224,7 +226,7 @@ impl Log {
         Err(error)
     }
 
-    /// Leaves the note, if the cut goes below the recovery point.
+    /// Writes the truncation marker if the target is below the recovery point.
     fn note_truncation(&mut self, end: Offset) -> Result<(), LogError> {
         if end >= self.recovery_point && !self.truncation_noted {
             return Ok(());
@@ -239,10 +241,10 @@ impl Log {
             .run(&*self.disk)
     }
 
-    /// Tells the log that a recovery point not above `offset` stands in the checkpoint by now.
+    /// Records that the checkpoint now holds a recovery point no higher than `offset`.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// A disk operation fails.
     pub fn recovery_point_saved(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.truncation_noted && offset <= self.recovery_point {
             self.drop_truncation_note()

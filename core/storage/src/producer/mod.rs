@@ -1,4 +1,4 @@
-//! What a partition knows of the idempotent producers that wrote to it (Kafka semantics 9).
+//! The state of the idempotent producers that wrote to a partition (KIP-98).
 
 mod snapshot;
 mod window;
@@ -49,7 +49,7 @@ pub struct ProducerEntry {
     pub epoch: ProducerEpoch,
     /// Its newest batches of this epoch, oldest first, at most [`WINDOW`].
     pub batches: VecDeque<ProducerBatch>,
-    /// Largest timestamp of its newest batch or marker: what expiry goes by.
+    /// The largest timestamp of its latest batch or marker, used for expiry.
     pub last_timestamp: i64,
     /// Epoch of the transaction coordinator that wrote its last marker.
     pub coordinator_epoch: Option<i32>,
@@ -145,7 +145,8 @@ impl ProducerStates {
         &self.entries
     }
 
-    /// Judges a batch that a client sent (Kafka semantics 9.3). Batches without a producer id and control batches pass.
+    /// Validates the epoch and sequence of a client's batch. Control batches and batches without a producer
+    /// id always pass.
     pub fn validate(&self, batch: &BatchHeader) -> ProducerVerdict {
         let Some(producer) = batch.producer_id.filter(|_| !batch.is_control()) else {
             return ProducerVerdict::Accept;
@@ -175,7 +176,8 @@ impl ProducerStates {
         }
         let expected = match entry.last_sequence() {
             Some(last) if epoch == entry.epoch => last.plus(1),
-            // A raised epoch begins at 0, unless nothing is known of the old one (epoch -1, only after a foreign snapshot).
+            // A raised epoch begins at 0, unless nothing is known of the old one (epoch -1, only after a
+            // foreign snapshot).
             _ if epoch > entry.epoch && entry.epoch.0 < 0 => first,
             _ => Sequence(0),
         };
@@ -217,8 +219,8 @@ impl ProducerStates {
         self.last_append = self.entries.keys().map(|producer| (*producer, time)).collect();
     }
 
-    /// Remembers a batch that was appended, on leaders and followers alike. `bytes` is the whole batch; only of control batches more
-    /// than the header is looked at.
+    /// Remembers a batch that was appended, on leaders and followers alike. `bytes` is the whole batch; only
+    /// of control batches more than the header is looked at.
     pub fn appended(&mut self, header: &BatchHeader, bytes: &Bytes) {
         if let Some(producer) = header.producer_id {
             if header.is_control() {
@@ -257,8 +259,8 @@ impl ProducerStates {
         entry.transaction_start = None;
     }
 
-    /// Forgets producers whose last append and last record timestamp are both `after_ms` old, unless they have
-    /// an open transaction. Returns how many.
+    /// Forgets producers whose last append and last record timestamp are both `after_ms` old, unless they
+    /// have an open transaction. Returns how many.
     pub fn expire(&mut self, now: WallMs, after_ms: i64) -> usize {
         let before = self.entries.len();
         let recent = |time: i64| now.0.saturating_sub(time) < after_ms;

@@ -1,5 +1,5 @@
-//! `<offset>.snapshot`: version i16, CRC-32C u32 of what follows it, count i32, then 46 bytes per producer; all big endian (Kafka
-//! semantics 9.4).
+//! `<offset>.snapshot`: version i16, CRC-32C u32 of what follows it, count i32, then 46 bytes per producer;
+//! all big endian.
 
 use minikafka_model::{Offset, ProducerEpoch, ProducerId, Sequence};
 
@@ -32,7 +32,7 @@ pub struct SnapshotEntry {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// Another version.
-    #[error("version {0} of a producer snapshot is not known; {SNAPSHOT_VERSION} is")]
+    #[error("unsupported producer snapshot version {0}, expected {SNAPSHOT_VERSION}")]
     Version(i16),
     /// Size and count do not fit.
     #[error("a producer snapshot of {size} bytes cannot hold {count} producers")]
@@ -43,7 +43,7 @@ pub enum SnapshotError {
         count: i32,
     },
     /// Fewer bytes than the fields before the entries.
-    #[error("a producer snapshot of {0} bytes is cut short")]
+    #[error("a producer snapshot of {0} bytes is truncated")]
     CutShort(usize),
     /// The checksum does not fit the bytes.
     #[error("a producer snapshot is damaged: CRC-32C {stored:08x} is stored, {computed:08x} computed")]

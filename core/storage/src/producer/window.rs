@@ -1,8 +1,8 @@
-//! The recent batches of each producer, which Kafka's snapshot format has no room for.
+//! Stores each producer's recent batches, which Kafka's snapshot format cannot hold.
 //!
-//! `<offset>.window` is big endian: a CRC-32C (u32) of the snapshot file followed by the rest of this file, and
-//! a version (i16). Then, per producer: id (i64), time of its last append (i64), number of batches (u8), and per
-//! batch its last sequence (i32), last offset (i64), offset delta (i32) and timestamp (i64).
+//! `<offset>.window` is big endian: a CRC-32C (u32) of the snapshot file followed by the rest of this file,
+//! and a version (i16). Then, per producer: id (i64), time of its last append (i64), number of batches (u8),
+//! and per batch its last sequence (i32), last offset (i64), offset delta (i32) and timestamp (i64).
 
 use bytes::{Buf, BufMut};
 use minikafka_model::batch::BatchHeader;
@@ -52,8 +52,8 @@ impl ProducerStates {
         [&checksum(snapshot, &body).to_be_bytes()[..], &body].concat()
     }
 
-    /// Adds a window file to the state read from `snapshot`. Returns `None` and changes nothing if the file is
-    /// damaged or belongs to another snapshot.
+    /// Adds a window file to the state read from `snapshot`. Returns `None` and changes nothing if the file
+    /// is damaged or belongs to another snapshot.
     pub(crate) fn restore_window(&mut self, mut bytes: &[u8], snapshot: &[u8]) -> Option<()> {
         if bytes.try_get_u32().ok()? != checksum(snapshot, bytes) || bytes.try_get_i16().ok()? != VERSION {
             return None;

@@ -1,4 +1,4 @@
-//! The two sparse indexes of a segment (Kafka semantics 10.3), and the rule by which they are filled.
+//! The two sparse indexes of a segment, and the rule by which they are filled.
 
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{Offset, WallMs};
@@ -75,7 +75,8 @@ impl Indexes {
         self.holes.first().map_or(Ok(()), |hole| Err(LogError::Unreadable(hole.damage.clone())))
     }
 
-    /// Adds what a batch at `position` calls for. `since` counts the bytes since the last entry, without this batch.
+    /// Adds what a batch at `position` calls for. `since` counts the bytes since the last entry, without this
+    /// batch.
     pub(crate) fn batch(
         &mut self,
         base: Offset,
@@ -156,10 +157,10 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
 /// Offset entries of a file; the zeros of a preallocated file are left out.
 ///
 /// # Errors
-/// What does not fit.
+/// A description of the problem.
 pub(crate) fn offsets_from_bytes(bytes: &[u8]) -> Result<Vec<OffsetEntry>, &'static str> {
     if !bytes.len().is_multiple_of(OFFSET_ENTRY_BYTES) {
-        return Err("its size is no multiple of 8");
+        return Err("its size is not a multiple of 8");
     }
     let mut entries: Vec<OffsetEntry> = Vec::new();
     for chunk in bytes.chunks_exact(OFFSET_ENTRY_BYTES) {
@@ -171,7 +172,7 @@ pub(crate) fn offsets_from_bytes(bytes: &[u8]) -> Result<Vec<OffsetEntry>, &'sta
             .last()
             .is_some_and(|last| entry.relative <= last.relative || entry.position <= last.position)
         {
-            return Err("its entries do not rise");
+            return Err("its entries are not in increasing order");
         }
         entries.push(entry);
     }
@@ -181,10 +182,10 @@ pub(crate) fn offsets_from_bytes(bytes: &[u8]) -> Result<Vec<OffsetEntry>, &'sta
 /// Time entries of a file; the zeros of a preallocated file are left out.
 ///
 /// # Errors
-/// What does not fit.
+/// A description of the problem.
 pub(crate) fn times_from_bytes(bytes: &[u8]) -> Result<Vec<TimeEntry>, &'static str> {
     if !bytes.len().is_multiple_of(TIME_ENTRY_BYTES) {
-        return Err("its size is no multiple of 12");
+        return Err("its size is not a multiple of 12");
     }
     let mut entries: Vec<TimeEntry> = Vec::new();
     for chunk in bytes.chunks_exact(TIME_ENTRY_BYTES) {
@@ -197,7 +198,7 @@ pub(crate) fn times_from_bytes(bytes: &[u8]) -> Result<Vec<TimeEntry>, &'static 
             .last()
             .is_some_and(|last| entry.timestamp <= last.timestamp || entry.relative <= last.relative)
         {
-            return Err("its entries do not rise");
+            return Err("its entries are not in increasing order");
         }
         entries.push(entry);
     }

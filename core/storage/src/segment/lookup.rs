@@ -33,7 +33,7 @@ impl Segment {
             Some((position, header)) if header.last_offset() == self.absolute(entry.relative) => {
                 Ok(Place::of(position, &header))
             }
-            _ => Err(self.unreadable(place, "an index entry names no batch")),
+            _ => Err(self.unreadable(place, "an index entry does not point to a batch")),
         }
     }
 
@@ -51,7 +51,7 @@ impl Segment {
             {
                 Ok(Place::of(position, &header))
             }
-            _ => Err(self.unreadable(self.start(), "a time index entry names no batch")),
+            _ => Err(self.unreadable(self.start(), "a time index entry does not point to a batch")),
         }
     }
 

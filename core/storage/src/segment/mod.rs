@@ -1,5 +1,5 @@
-//! One segment: a file of batches and its two indexes. The part that readers share; the write side of the newest segment is
-//! [`tail::Tail`].
+//! One segment: a file of batches and its two indexes. The part that readers share; the write side of the
+//! newest segment is [`tail::Tail`].
 
 pub(crate) mod index;
 mod index_files;
@@ -17,7 +17,7 @@ use minikafka_model::batch::{BatchHeader, PREFIX_BYTES};
 
 use crate::disk::{Disk, File};
 use crate::error::{At, Damage, DiskOp, LogError};
-use crate::log::LogFolder;
+use crate::log::GuardedDir;
 use index::Indexes;
 use names::SegmentFile;
 use walk::{BatchScan, HeaderWalk, Place};
@@ -26,7 +26,7 @@ use walk::{BatchScan, HeaderWalk, Place};
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) dir: Arc<LogFolder>,
+    pub(crate) dir: Arc<GuardedDir>,
     pub(crate) base: Offset,
     pub(crate) log: Arc<dyn File>,
     pub(crate) path: PathBuf,
@@ -38,7 +38,7 @@ pub(crate) struct Segment {
     pub(crate) cuts_synced: AtomicU64,
     /// Whether the index files are known to be durable. Those of the newest segment never are.
     pub(crate) indexes_synced: AtomicBool,
-    /// Whether the largest timestamp was compared with the batches behind the last time entry.
+    /// Whether the largest timestamp was compared with the batches after the last time entry.
     largest_known: AtomicBool,
     /// Set once retention or truncation has taken the segment out of the log. Readers may still hold it.
     retired: AtomicBool,
@@ -49,7 +49,7 @@ pub(crate) struct Segment {
 impl Segment {
     pub(crate) fn new(
         disk: &Arc<dyn Disk>,
-        dir: &Arc<LogFolder>,
+        dir: &Arc<GuardedDir>,
         base: Offset,
         log: Arc<dyn File>,
         size: u64,
@@ -81,7 +81,7 @@ impl Segment {
         self.size.store(size, Ordering::Release);
     }
 
-    /// Whether a cut of the file is not durable yet.
+    /// Whether a truncation of the file is not durable yet.
     pub(crate) fn cut_pending(&self) -> bool {
         self.cuts_synced.load(Ordering::Acquire) < self.cuts.load(Ordering::Acquire)
     }

@@ -45,12 +45,12 @@ impl SegmentFile {
         }
     }
 
-    /// The path of such a file in the folder of a partition.
+    /// The path of such a file in the directory of a partition.
     pub(crate) fn path(self, dir: &Path, offset: Offset) -> PathBuf {
         dir.join(format!("{:020}.{}", offset.0, self.suffix()))
     }
 
-    /// What a name stands for; `None` if it is not one of these.
+    /// Parses a segment file name. Returns `None` for any other name.
     pub(crate) fn parse(name: &str) -> Option<(Offset, SegmentFile)> {
         let (digits, suffix) = name.split_once('.')?;
         if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {

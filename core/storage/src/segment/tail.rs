@@ -13,7 +13,7 @@ use super::names::SegmentFile;
 use crate::config::LogConfig;
 use crate::disk::{Disk, File, OpenMode};
 use crate::error::{At, DiskOp, LogError, best_effort};
-use crate::log::LogFolder;
+use crate::log::GuardedDir;
 
 /// Index entries are written in groups of this size. Those lost in a crash are rebuilt by recovery.
 const INDEX_BACKLOG: usize = 128;
@@ -23,11 +23,11 @@ const PREPARED_LOG: &str = "prepared.log";
 #[derive(Debug)]
 pub struct PreparedSegment(());
 
-/// Creates the file of the next segment. To be run without the lock of the log.
+/// Creates the file of the next segment. To be run without the log's lock.
 #[derive(Debug)]
 pub struct SegmentPreparation {
     disk: Arc<dyn Disk>,
-    dir: Arc<LogFolder>,
+    dir: Arc<GuardedDir>,
     config: LogConfig,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn is_prepared(name: &str) -> bool {
 }
 
 impl SegmentPreparation {
-    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Arc<LogFolder>, config: &LogConfig) -> SegmentPreparation {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Arc<GuardedDir>, config: &LogConfig) -> SegmentPreparation {
         SegmentPreparation { disk: Arc::clone(disk), dir: Arc::clone(dir), config: config.clone() }
     }
 
@@ -73,7 +73,7 @@ pub(crate) fn create_log_file(
 /// file behind.
 pub(crate) fn create_segment(
     disk: &Arc<dyn Disk>,
-    dir: &Arc<LogFolder>,
+    dir: &Arc<GuardedDir>,
     base: Offset,
     config: &LogConfig,
     prepared: Option<PreparedSegment>,

@@ -1,4 +1,4 @@
-//! Going through the batches of a segment file: quickly by their headers, or slowly with their checksums.
+//! Iterates over the batches of a segment file, either by header only or with checksum verification.
 
 use std::path::Path;
 
@@ -32,7 +32,7 @@ impl Place {
 /// As the offset from which a log is contiguous: any gap is allowed.
 pub(crate) const NEVER: Offset = Offset(i64::MAX);
 
-/// What a header must fulfil to stand at a place of a segment.
+/// Validates a batch header against its position in the segment.
 fn judge(
     header: &BatchHeader,
     base: Offset,
@@ -47,7 +47,7 @@ fn judge(
         return Err("a batch has a negative count".to_owned());
     }
     if header.base_offset < place.offset || header.base_offset > place.offset.max(contiguous_from) {
-        return Err(format!("a batch of offset {} follows", header.base_offset));
+        return Err(format!("unexpected batch at offset {}", header.base_offset));
     }
     let relative =
         header.base_offset.0.saturating_sub(base.0).saturating_add(i64::from(header.last_offset_delta));

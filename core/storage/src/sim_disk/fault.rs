@@ -1,4 +1,4 @@
-//! Which operation fails, and how.
+//! Fault injection for the simulated disk.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,7 +7,7 @@ use crate::error::EMFILE;
 
 /// Kinds of operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum SimOp {
     Open,
     Create,

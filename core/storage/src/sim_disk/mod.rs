@@ -1,9 +1,11 @@
-//! A disk in memory that knows what was synced, can crash, and fails on request. For tests and the simulation.
+//! An in-memory disk for tests and the simulator. It tracks synced data and simulates crashes and I/O errors.
 //!
 //! - A crash of the process keeps what was written; open files are dead afterwards.
-//! - A loss of power keeps what was synced; of the rest nothing, or (torn) a random prefix of the changes of each file, the last one
-//!   cut at a random byte, and a random prefix of the changes to names. Names are durable only after `sync_dir`.
-//! - A sync that fails drops the dirty pages: a later sync reports success and the bytes are gone all the same.
+//! - A power loss keeps what was synced; of the rest nothing, or (torn) a random prefix of the changes of
+//!   each file, the last one cut at a random byte, and a random prefix of the changes to names. Names are
+//!   durable only after `sync_dir`.
+//! - A sync that fails drops the dirty pages: a later sync reports success and the bytes are gone all the
+//!   same.
 
 mod fault;
 mod tree;
@@ -19,7 +21,7 @@ use fault::Faults;
 pub use fault::{SimFault, SimOp};
 use tree::{Node, Tree};
 
-/// What a loss of power leaves of the changes that were not synced.
+/// What a power loss leaves of the changes that were not synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unsynced {
     /// Nothing.
@@ -149,7 +151,7 @@ impl SimDisk {
         state.faults.clear();
     }
 
-    /// The power fails: only what was synced stays, and of the rest what `unsynced` says.
+    /// Simulates a power loss. Synced data survives, and `unsynced` determines how much of the rest does.
     pub fn power_loss(&self, unsynced: Unsynced) {
         let state = &mut *self.state();
         state.life += 1;
@@ -179,7 +181,8 @@ impl SimDisk {
         });
     }
 
-    /// Lets the `nth` of the coming operations (1 is the next) fail; with [`SimFault::Crash`] all later ones too.
+    /// Lets the `nth` of the coming operations (1 is the next) fail; with [`SimFault::Crash`] all later ones
+    /// too.
     pub fn fail_op(&self, nth: u64, fault: SimFault) {
         self.state().faults.at(nth, fault);
     }
@@ -221,7 +224,7 @@ impl SimDisk {
         self.state().short_reads = short;
     }
 
-    /// What [`Disk::modified`] says of every file.
+    /// Sets the time that [`Disk::modified`] returns for every file.
     pub fn set_modified(&self, at: Option<WallMs>) {
         self.state().modified = at;
     }
@@ -256,7 +259,7 @@ impl SimDisk {
         state.tree.files().map(|(path, id)| (path.to_owned(), state.inodes[id].live.len)).collect()
     }
 
-    /// A disk with the same content, all of it durable. What was opened here does not reach it.
+    /// Copies the disk, with all content durable. Open files still refer to the original.
     pub fn copy(&self) -> SimDisk {
         let copy = SimDisk::new();
         for (path, _) in self.files() {

@@ -1,4 +1,4 @@
-//! The names on the disk: as they are, and as they would be after a loss of power.
+//! The directory tree, both current and as it would be after a power loss.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -141,14 +141,15 @@ impl Tree {
         }
     }
 
-    /// Keeps as many of the pending changes as `keep` says of their number, the oldest ones: a journal loses its end.
+    /// Keeps the oldest pending changes, like a journal that loses its tail. `keep` maps their count to the
+    /// number kept.
     pub(super) fn power_loss(&mut self, keep: impl FnOnce(usize) -> usize) {
         let keep = keep(self.pending.len());
         for change in self.pending.drain(..).take(keep) {
             apply(&mut self.durable, &change);
         }
         self.pending.clear();
-        // What lies in a directory that was lost is lost too.
+        // The contents of a lost directory are lost too.
         let orphans: Vec<PathBuf> = self
             .durable
             .keys()

@@ -87,7 +87,8 @@ fn lines(file: &Path, facts: &Facts) -> Vec<String> {
 
 fn batch_line(it: &BatchFacts) -> String {
     format!(
-        "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
+        "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} \
+         producerEpoch: {} \
          partitionLeaderEpoch: {} isTransactional: {} isControl: {} deleteHorizonMs: {} position: {} {}: {} size: {} \
          magic: {} compresscodec: {} crc: {} isvalid: {}",
         it.base_offset,

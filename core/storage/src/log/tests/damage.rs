@@ -1,4 +1,5 @@
-//! Every file cut at every byte, and a bit of every byte flipped: what each means is one table. Nothing panics.
+//! Truncates every file at every byte and flips a bit in every byte, checking the outcome of each. Nothing
+//! may panic.
 
 use super::*;
 use crate::segment::names::SegmentFile;
@@ -8,7 +9,8 @@ use minikafka_model::batch::Batch;
 
 const RECOVERY_POINT: i64 = 12;
 
-/// Two segments, closed in order: batches of three records, the second segment from offset 12 on. Idempotent producer 7.
+/// Two segments, closed in order: batches of three records, the second segment from offset 12 on. Idempotent
+/// producer 7.
 fn closed() -> (SimDisk, Vec<Bytes>) {
     let disk = new_disk();
     let config =
@@ -90,7 +92,8 @@ fn a_flipped_bit_ends_the_log_above_the_recovery_point_and_is_damage_below() {
         let bit = (byte % 8) as u32;
         let flipped = disk.copy();
         flipped.flip_bit(&path, byte, bit).unwrap();
-        // Base offset and leader epoch are not covered by the checksum: a flip there need not be seen, but never by a panic.
+        // The checksum does not cover the base offset and leader epoch. A flip there may go undetected but
+        // must not panic.
         let covered = !(0..8).contains(&(byte % batch)) && !(12..16).contains(&(byte % batch));
         let outcome = open_with(&flipped.copy(), small(), unclean(21));
         if covered {

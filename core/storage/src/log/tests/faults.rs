@@ -72,7 +72,7 @@ fn short_reads_are_read_on() {
     assert_eq!(open(&disk, unclean(0)).0.end_offset(), Offset(9));
 }
 
-/// A day in the life of a log. What was acknowledged is kept in `acked`, what was made durable in `durable`.
+/// A typical workload. Tracks acknowledged data in `acked` and synced data in `durable`.
 fn live(disk: &SimDisk, acked: &mut Offset, durable: &mut Offset) -> Result<(), LogError> {
     let (mut log, _) = open_with(disk, small(), unclean(0))?;
     let append = |log: &mut Log, epoch, acked: &mut Offset| {
@@ -159,7 +159,8 @@ fn whichever_operation_fails_nothing_synced_is_lost_with_the_power() {
     }
 }
 
-/// A log that was synced to 27, cut to 9 and gone on with in a new segment whose name became durable while the cut did not.
+/// A log synced to 27, truncated to 9 and continued in a new segment. The new file is durable but the
+/// truncation is not.
 #[test]
 fn batches_of_a_time_before_a_cut_do_not_come_back_below_a_newer_segment() {
     let disk = new_disk();

@@ -1,4 +1,4 @@
-//! The log against a list of batches, with crashes at any point.
+//! Model test: compares the log with a list of batches, with crashes at any point.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +78,7 @@ struct World {
     written: BTreeMap<i64, Vec<Bytes>>,
     epoch: i32,
     sequence: BTreeMap<i64, i32>,
-    /// What the checkpoint of the directory says.
+    /// The checkpointed recovery point.
     saved: Offset,
     death: Option<Death>,
 }
@@ -272,7 +272,7 @@ impl World {
         if matches!(death, Death::Process) {
             self.check_process_crash(before, &found, &report);
         }
-        // Deleted segments and an advanced start may come back: what was found is what is there now.
+        // A crash may undo segment deletions and log start advances, so adopt the recovered state.
         self.batches = found;
         self.log = Some(log);
         self.check_producers();
@@ -280,7 +280,7 @@ impl World {
     }
 
     fn check_process_crash(&self, before: &[Bytes], found: &[Bytes], report: &RecoveryReport) {
-        // The log is as it was before the step, as it would be after, or on the way: what both have in common is there.
+        // The step may be partly applied. Data common to the states before and after it must survive.
         let common: Vec<&Bytes> = before.iter().filter(|batch| self.batches.contains(batch)).collect();
         let first = found.first().map(|batch| header(batch).base_offset);
         for batch in common {

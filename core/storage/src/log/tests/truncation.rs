@@ -56,7 +56,7 @@ fn a_reader_of_a_truncated_log_says_so() {
 }
 
 #[test]
-fn a_log_can_begin_anew_elsewhere() {
+fn a_log_can_restart_at_another_offset() {
     let (disk, mut log) = filled();
     let truncated = log.truncate_fully_at(Offset(500), now()).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (Offset(500), Offset(500)));
@@ -72,7 +72,7 @@ fn a_log_can_begin_anew_elsewhere() {
 }
 
 #[test]
-fn a_cut_below_the_oldest_segment_begins_the_log_anew() {
+fn truncating_below_the_oldest_segment_restarts_the_log() {
     let disk = new_disk();
     let (mut log, _) = open(&disk, unclean(0));
     let _ = log.truncate_fully_at(Offset(100), now()).unwrap();
@@ -92,7 +92,7 @@ fn a_cut_below_the_recovery_point_is_no_loss_after_a_crash() {
     // The checkpoint still says 90.
     let (mut log, report) = open(&disk, unclean(90));
     assert_eq!((log.end_offset(), log.recovery_point(), report.torn), (Offset(30), Offset(30), None));
-    // Once a lower one is checkpointed the note goes, and a later loss is a loss.
+    // Checkpointing a lower recovery point removes the marker, so later loss is reported.
     log.recovery_point_saved(log.recovery_point()).unwrap();
     disk.process_crash();
     let error = open_with(&disk, small(), unclean(90)).unwrap_err();

@@ -17,7 +17,7 @@ wire_structs! {
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+) default(null),
         /// 1: brokers; 2: controllers.
         endpoint_type: i8 = EndpointType(1+) default(1),

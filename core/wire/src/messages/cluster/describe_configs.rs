@@ -31,7 +31,7 @@ wire_structs! {
     pub struct ConfigResult {
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
         /// 2: topic; 4: broker; 8: broker logger.
         resource_type: i8 = ResourceType(0+),

@@ -23,7 +23,7 @@ wire_structs! {
     pub struct DescribeQuorumResponse {
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(2+) null(2+),
         topics: Vec<TopicState> = Topics(0+),
         nodes: Vec<QuorumNode> = Nodes(2+),
@@ -40,7 +40,7 @@ wire_structs! {
         partition_index: i32 = PartitionIndex(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(2+) null(2+),
         /// Node id of the leader; -1 without one.
         leader_id: i32 = LeaderId(0+),

@@ -25,18 +25,18 @@ wire_structs! {
         value: Option<String> = Value(0+) null(0+),
     }
 
-    /// What became of each resource.
+    /// The result for each resource.
     pub struct IncrementalAlterConfigsResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         responses: Vec<ResourceResponse> = Responses(0+),
     }
 
-    /// What became of one resource.
+    /// The result for one resource.
     pub struct ResourceResponse {
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
         /// 2: topic; 4: broker; 8: broker logger.
         resource_type: i8 = ResourceType(0+),

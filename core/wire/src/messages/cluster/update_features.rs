@@ -19,23 +19,23 @@ wire_structs! {
         upgrade_type: i8 = UpgradeType(1+) default(1),
     }
 
-    /// What became of each feature.
+    /// The result for each feature.
     pub struct UpdateFeaturesResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
         results: Vec<FeatureResult> = Results(0-1),
     }
 
-    /// What became of one feature.
+    /// The result for one feature.
     pub struct FeatureResult {
         feature: String = Feature(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
     }
 }

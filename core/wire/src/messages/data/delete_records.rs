@@ -21,7 +21,7 @@ wire_structs! {
         offset: i64 = Offset(0+),
     }
 
-    /// What became of each partition.
+    /// The result for each partition.
     pub struct DeleteRecordsResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
@@ -34,7 +34,7 @@ wire_structs! {
         partitions: Vec<PartitionResponse> = Partitions(0+),
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     pub struct PartitionResponse {
         partition_index: i32 = PartitionIndex(0+),
         /// The lowest offset at which a living replica begins; -1 with an error.

@@ -30,7 +30,7 @@ wire_structs! {
         rack_id: String = RackId(11+) default(String::new()),
     }
 
-    /// Who fetches, if it is a replica (KIP-903). A broker here never lets it move progress.
+    /// The fetching replica, if any (KIP-903). minikafka never uses it to advance replication progress.
     pub struct ReplicaState {
         /// Node id of a replica; -1 for a consumer.
         replica_id: i32 = ReplicaId(15+) default(-1),
@@ -86,7 +86,7 @@ wire_structs! {
         node_endpoints: Vec<NodeEndpoint> = NodeEndpoints(16+) tag(0),
     }
 
-    /// What was read of one topic.
+    /// The data fetched from one topic.
     pub struct TopicResponse {
         topic: String = Topic(0-12),
         /// Id of the topic; zero if it is asked for by name.
@@ -94,7 +94,7 @@ wire_structs! {
         partitions: Vec<PartitionResponse> = Partitions(0+),
     }
 
-    /// What was read of one partition.
+    /// The data fetched from one partition.
     pub struct PartitionResponse {
         partition_index: i32 = PartitionIndex(0+),
         /// 0, or what went wrong (`ErrorCode`).

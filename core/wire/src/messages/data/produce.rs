@@ -39,7 +39,7 @@ wire_structs! {
         node_endpoints: Vec<NodeEndpoint> = NodeEndpoints(10+) tag(0),
     }
 
-    /// What became of the writes to one topic.
+    /// The result of the writes to one topic.
     pub struct TopicResponse {
         name: String = Name(0-12),
         /// Id of the topic; zero if it is asked for by name.
@@ -47,7 +47,7 @@ wire_structs! {
         partition_responses: Vec<PartitionResponse> = PartitionResponses(0+),
     }
 
-    /// What became of the write to one partition.
+    /// The result of the write to one partition.
     pub struct PartitionResponse {
         index: i32 = Index(0+),
         /// 0, or what went wrong (`ErrorCode`).
@@ -59,7 +59,7 @@ wire_structs! {
         /// First offset of the log; -1 if unknown.
         log_start_offset: i64 = LogStartOffset(5+) default(-1),
         record_errors: Vec<RecordError> = RecordErrors(8+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(8+) null(8+) default(null),
         /// Set if the client should retry on another leader.
         current_leader: LeaderIdAndEpoch = CurrentLeader(10+) tag(0),

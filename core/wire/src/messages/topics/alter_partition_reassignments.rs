@@ -23,7 +23,7 @@ wire_structs! {
         replicas: Option<Vec<i32>> = Replicas(0+) null(0+) default(null),
     }
 
-    /// What became of each.
+    /// The result for each partition.
     pub struct AlterPartitionReassignmentsResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
@@ -31,7 +31,7 @@ wire_structs! {
         allow_replication_factor_change: bool = AllowReplicationFactorChange(1+) default(true),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
         responses: Vec<TopicResponse> = Responses(0+),
     }
@@ -47,7 +47,7 @@ wire_structs! {
         partition_index: i32 = PartitionIndex(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
     }
 }

@@ -23,19 +23,19 @@ wire_structs! {
         broker_ids: Vec<i32> = BrokerIds(0+),
     }
 
-    /// What became of each topic.
+    /// The result for each topic.
     pub struct CreatePartitionsResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         results: Vec<TopicResult> = Results(0+),
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     pub struct TopicResult {
         name: String = Name(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+) default(null),
     }
 }

@@ -37,21 +37,21 @@ wire_structs! {
         value: Option<String> = Value(0+) null(0+),
     }
 
-    /// What became of each topic.
+    /// The result for each topic.
     pub struct CreateTopicsResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(2+),
         topics: Vec<TopicResult> = Topics(0+),
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     pub struct TopicResult {
         name: String = Name(0+),
         /// Id of the topic; zero if it is asked for by name.
         topic_id: Uuid = TopicId(7+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(1+) null(0+),
         topic_config_error_code: i16 = TopicConfigErrorCode(5+) tag(0),
         /// Number of partitions; -1 for the broker's default.

@@ -18,21 +18,21 @@ wire_structs! {
         topic_id: Uuid = TopicId(6+),
     }
 
-    /// What became of each topic.
+    /// The result for each topic.
     pub struct DeleteTopicsResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(1+),
         responses: Vec<TopicResult> = Responses(0+),
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     pub struct TopicResult {
         name: Option<String> = Name(0+) null(6+),
         /// Id of the topic; zero if it is asked for by name.
         topic_id: Uuid = TopicId(6+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(5+) null(5+) default(null),
     }
 }

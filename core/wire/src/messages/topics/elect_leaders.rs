@@ -17,7 +17,7 @@ wire_structs! {
         partitions: Vec<i32> = Partitions(0+),
     }
 
-    /// What became of each election.
+    /// The result for each election.
     pub struct ElectLeadersResponse {
         /// Milliseconds the client was throttled; 0 here as there are no quotas.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
@@ -37,7 +37,7 @@ wire_structs! {
         partition_id: i32 = PartitionId(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
-        /// What went wrong, in words.
+        /// The error message.
         error_message: Option<String> = ErrorMessage(0+) null(0+),
     }
 }

@@ -1,4 +1,4 @@
-//! What a controller shows over HTTP.
+//! The controller's HTTP handler.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use minikafka_node::{Inquired, Inquiry, Scrape, Surface};
 use minikafka_raft::VoterStatus;
 use serde_json::{Value, json};
 
+use crate::diagnostics::ControllerDiagnostics;
 use crate::shared::{Picture, Shared};
-use crate::witness::ControllerWitness;
 
 /// The controller's side of the node's HTTP server.
 #[derive(Debug)]
-pub(crate) struct ControllerSurface {
+pub(crate) struct ControllerHttpHandler {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) witness: ControllerWitness,
+    pub(crate) diagnostics: ControllerDiagnostics,
     pub(crate) given: BTreeMap<String, String>,
 }
 
@@ -29,7 +29,7 @@ fn waiting_for(picture: &Picture) -> Option<String> {
     picture.blocked.clone().or_else(|| picture.quorum.waiting.as_ref().map(ToString::to_string))
 }
 
-impl Surface for ControllerSurface {
+impl Surface for ControllerHttpHandler {
     fn not_ready_because(&self) -> Vec<String> {
         let id = self.shared.id;
         if let Some(why) = self.shared.failed.borrow().clone() {
@@ -71,13 +71,13 @@ impl Surface for ControllerSurface {
     fn ask(&self, inquiry: Inquiry, words: BTreeMap<String, String>) -> Inquired {
         match inquiry {
             Inquiry::Explain => {
-                let witness = self.witness.clone();
-                Box::pin(async move { Ok(witness.explain(Question::from_words(&words)?).await) })
+                let diagnostics = self.diagnostics.clone();
+                Box::pin(async move { Ok(diagnostics.explain(Question::from_words(&words)?).await) })
             }
             Inquiry::Trace => {
-                let witness = self.witness.clone();
+                let diagnostics = self.diagnostics.clone();
                 let id = words.get("id").map_or("", String::as_str).parse::<TraceId>();
-                Box::pin(async move { Ok(witness.trace(id.map_err(|error| error.to_string())?).await) })
+                Box::pin(async move { Ok(diagnostics.trace(id.map_err(|error| error.to_string())?).await) })
             }
         }
     }
@@ -87,7 +87,7 @@ impl Surface for ControllerSurface {
     }
 }
 
-impl ControllerSurface {
+impl ControllerHttpHandler {
     fn raft(&self, picture: &Picture) -> Value {
         let (quorum, now) = (&picture.quorum, self.shared.clock.mono());
         let voter = |voter: &VoterStatus| {

@@ -1,4 +1,4 @@
-//! What this controller knows about a write, and the question put to all nodes (`/v1/explain`).
+//! Diagnostics: reports this controller's state and queries all nodes for `/v1/explain`.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use minikafka_node::net::host_port;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_asker, facts_answer, hear_steps, hear_witnesses, partition_facts, read_question, steps_answer,
+    Peer, check_caller, collect_reports, collect_trace, facts_answer, partition_facts, read_question,
+    steps_answer,
 };
 use minikafka_quorum::ControllerEvent;
 use serde_json::Value;
@@ -21,25 +22,25 @@ use crate::shared::Shared;
 /// Decisions about one partition that are looked at.
 const DECISIONS: usize = 100;
 
-/// What can be asked about this controller.
+/// Serves diagnostic queries about this controller.
 #[derive(Debug, Clone)]
-pub(crate) struct ControllerWitness {
+pub(crate) struct ControllerDiagnostics {
     pub(crate) shared: Arc<Shared>,
-    /// `inter.broker.listener.name`, where the controllers were told it: the listener on which brokers speak gRPC.
+    /// The brokers' gRPC listener (`inter.broker.listener.name`), if it is configured on the controllers.
     pub(crate) broker_listener: String,
 }
 
-impl ControllerWitness {
-    /// Asks every node, this one included, and judges.
+impl ControllerDiagnostics {
+    /// Queries every node, including this one, and explains the write.
     pub(crate) async fn explain(self, question: Question) -> Value {
-        let witnesses = hear_witnesses(self.peers(), &self.shared.cluster, &question).await;
-        let explanation = minikafka_explain::judge(&question, &witnesses);
+        let reports = collect_reports(self.peers(), &self.shared.cluster, &question).await;
+        let explanation = minikafka_explain::diagnose(&question, &reports);
         serde_json::to_value(explanation).unwrap_or_default()
     }
 
-    /// What all nodes saw of a traced write.
+    /// Collects the trace of a write from all nodes.
     pub(crate) async fn trace(self, trace: TraceId) -> Value {
-        let story = hear_steps(self.peers(), &self.shared.cluster, trace).await;
+        let story = collect_trace(self.peers(), &self.shared.cluster, trace).await;
         serde_json::to_value(story).unwrap_or_default()
     }
 
@@ -59,7 +60,7 @@ impl ControllerWitness {
         picture.image.brokers().values().map(broker).chain(voters).collect()
     }
 
-    /// What was decided about these partitions in the time that is meant.
+    /// The controller's changes to these partitions within the requested time range.
     fn decisions(&self, partitions: &[TracedPartition]) -> Vec<Step> {
         let about = |it: &TracedPartition| {
             let told = self.shared.events.newest(DECISIONS, |event| match event {
@@ -107,18 +108,18 @@ impl ControllerWitness {
 }
 
 #[tonic::async_trait]
-impl Witness for ControllerWitness {
+impl Witness for ControllerDiagnostics {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
-        check_asker(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
+        check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
         let question = read_question(it)?;
-        let facts = Facts { broker: None, controller: Some(ControllerWitness::facts(self, &question)) };
+        let facts = Facts { broker: None, controller: Some(ControllerDiagnostics::facts(self, &question)) };
         Ok(Response::new(facts_answer(&facts)))
     }
 
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {
         let it = request.get_ref();
-        check_asker(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
+        check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
         Ok(Response::new(steps_answer(&self.decisions(&it.partitions))))
     }
 }

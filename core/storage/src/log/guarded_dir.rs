@@ -1,4 +1,4 @@
-//! The folder of a log, for those who work in it without the lock of the log: its name may go to another log meanwhile.
+//! Guards a log's directory against being renamed during operations that run outside the log's lock.
 
 use std::io;
 use std::ops::Deref;
@@ -11,21 +11,23 @@ use minikafka_model::Offset;
 use crate::disk::Disk;
 use crate::error::{Damage, LogError};
 
-/// A partition's folder. It is used as its path by whoever has the log; all others go through [`LogFolder::within`].
+/// A partition directory. The holder of the log's lock uses it as a path; other code must use
+/// [`GuardedDir::within`].
 ///
-/// A deleted partition's folder is renamed, and a new topic of the same name gets a folder of the same path. A sync, an epoch checkpoint
-/// or an index that is loaded late would else fail there as if the disk did, or change the files of the new log.
+/// Deleting a partition renames its directory, and a new topic of the same name reuses the path. Without the
+/// guard, a late sync, epoch checkpoint or index load would look like a disk failure or modify the new log's
+/// files.
 #[derive(Debug)]
-pub(crate) struct LogFolder {
+pub(crate) struct GuardedDir {
     path: PathBuf,
     given_up: RwLock<bool>,
     contiguous_from: AtomicI64,
     read_only: bool,
 }
 
-impl LogFolder {
-    pub(crate) fn new(path: &Path) -> LogFolder {
-        LogFolder {
+impl GuardedDir {
+    pub(crate) fn new(path: &Path) -> GuardedDir {
+        GuardedDir {
             path: path.to_owned(),
             given_up: RwLock::new(false),
             contiguous_from: AtomicI64::new(0),
@@ -34,8 +36,8 @@ impl LogFolder {
     }
 
     /// For a damaged log, whose files must stay as they are.
-    pub(crate) fn read_only(self) -> LogFolder {
-        LogFolder { read_only: true, ..self }
+    pub(crate) fn read_only(self) -> GuardedDir {
+        GuardedDir { read_only: true, ..self }
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
@@ -51,7 +53,7 @@ impl LogFolder {
         self.contiguous_from.store(offset.0, Ordering::Release);
     }
 
-    /// Works with names in the folder, which stays where it is until that is done. Not to be nested.
+    /// Runs an operation during which the directory cannot be renamed. Calls must not nest.
     pub(crate) fn within<T>(&self, work: impl FnOnce() -> Result<T, LogError>) -> Result<T, LogError> {
         let given_up = self.given_up.read().unwrap_or_else(PoisonError::into_inner);
         if *given_up { Err(LogError::Deleted { dir: self.path.clone() }) } else { work() }
@@ -72,13 +74,13 @@ impl LogFolder {
         }
     }
 
-    /// Waits for those who are at work, and lets nobody in any more: the folder can be renamed.
+    /// Waits for running operations and rejects new ones, so that the directory can be renamed.
     pub(crate) fn give_up(&self) {
         *self.given_up.write().unwrap_or_else(PoisonError::into_inner) = true;
     }
 }
 
-impl Deref for LogFolder {
+impl Deref for GuardedDir {
     type Target = Path;
 
     fn deref(&self) -> &Path {

@@ -1,6 +1,6 @@
-//! Stories: a text of commands, each followed by what comes of it. Run anew, the text must come out the same.
+//! Transcripts: commands followed by their output. A replay must produce the same text.
 //!
-//! Lines that begin with `#` tell, lines that begin with `> ` command, all others are what happened.
+//! Lines starting with `#` are comments, lines starting with `> ` are commands, and the rest is output.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use minikafka_raft::{Input, Message, Payload, Raft, SeededBug};
 
 use super::World;
 
-/// The story as it goes with this code.
+/// Replays the commands and returns the resulting transcript.
 pub fn run(text: &str, bug: Option<SeededBug>) -> String {
     let mut world = World::new(3, 1, bug);
     world.told = Some(Vec::new());
@@ -18,7 +18,7 @@ pub fn run(text: &str, bug: Option<SeededBug>) -> String {
         if let Some(command) = line.strip_prefix("> ") {
             lines.push(line.to_owned());
             world = perform(world, command);
-            lines.append(world.told.as_mut().expect("a story is told"));
+            lines.append(world.told.as_mut().expect("a transcript is told"));
         } else if line.starts_with('#') || line.is_empty() {
             lines.push(line.to_owned());
         }
@@ -75,7 +75,7 @@ fn perform(mut world: World, command: &str) -> World {
         ("compact", [id]) => world.compact(*id),
         ("messages", []) => world.tell_messages = rest == ["on"],
         ("show", []) => show(&mut world),
-        _ => panic!("the story commands '{command}', which nobody understands"),
+        _ => panic!("the transcript commands '{command}', which nobody understands"),
     }
     world
 }

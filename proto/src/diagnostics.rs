@@ -1,10 +1,10 @@
-//! Asks every node at once what it knows about a write, or saw of one, and what a node needs to answer that.
+//! Collects state and trace steps from all nodes, and provides helpers for serving those requests.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, select_ok};
-use minikafka_explain::{Facts, Node, PartitionFacts, Question, Step, Story, Witness};
+use minikafka_explain::{Facts, Node, NodeReport, PartitionFacts, Question, Step, Trace};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
 use tonic::transport::{Channel, Endpoint};
@@ -14,29 +14,30 @@ use crate::PROTOCOL_LEVEL;
 use crate::witness::witness_client::WitnessClient;
 use crate::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 
-/// How long a node may take to say what it knows.
+/// The timeout for querying one node.
 pub const FACTS_WITHIN: Duration = Duration::from_millis(500);
 
 /// A node to be asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Who.
+    /// The node's role and id.
     pub node: Node,
-    /// Where it may be reached, `host:port` each.
+    /// Its addresses, as `host:port`.
     pub addresses: Vec<String>,
 }
 
-/// Asks all of them side by side; whoever has not answered within [`FACTS_WITHIN`] is a silent witness.
-pub async fn hear_witnesses(peers: Vec<Peer>, cluster: &ClusterId, question: &Question) -> Vec<Witness> {
+/// Queries all nodes concurrently. A node that does not respond within [`FACTS_WITHIN`] is reported as
+/// failed.
+pub async fn collect_reports(peers: Vec<Peer>, cluster: &ClusterId, question: &Question) -> Vec<NodeReport> {
     let request = FactsRequest {
         cluster_id: cluster.0.clone(),
         protocol_level: PROTOCOL_LEVEL,
         question: serde_json::to_string(question).unwrap_or_default(),
     };
-    join_all(peers.into_iter().map(|peer| hear(peer, request.clone()))).await
+    join_all(peers.into_iter().map(|peer| collect_report(peer, request.clone()))).await
 }
 
-async fn hear(peer: Peer, request: FactsRequest) -> Witness {
+async fn collect_report(peer: Peer, request: FactsRequest) -> NodeReport {
     let begun = Instant::now();
     let Peer { node, addresses } = peer;
     let call = |mut client: WitnessClient<Channel>| {
@@ -44,14 +45,14 @@ async fn hear(peer: Peer, request: FactsRequest) -> Witness {
         async move { client.facts(request).await }
     };
     let said = ask(addresses, &call).await.and_then(|answer| {
-        serde_json::from_str::<Facts>(&answer.facts).map_err(|error| format!("it spoke nonsense: {error}"))
+        serde_json::from_str::<Facts>(&answer.facts).map_err(|error| format!("malformed response: {error}"))
     });
     let age_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-    Witness { node, age_ms, said }
+    NodeReport { node, age_ms, said }
 }
 
-/// What became of a traced write: first the brokers tell where it went, then the controllers what they decided about those partitions.
-pub async fn hear_steps(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -> Story {
+/// Collects a trace: first the brokers' steps, then the controllers' changes to the partitions involved.
+pub async fn collect_trace(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -> Trace {
     let (brokers, controllers): (Vec<Peer>, Vec<Peer>) =
         peers.into_iter().partition(|peer| matches!(peer.node, Node::Broker(_)));
     let request = StepsRequest {
@@ -65,7 +66,7 @@ pub async fn hear_steps(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -
     if !partitions.is_empty() {
         steps.extend(steps_of(controllers, &StepsRequest { partitions, ..request }).await);
     }
-    minikafka_explain::tell(steps)
+    minikafka_explain::merge_trace(steps)
 }
 
 async fn steps_of(peers: Vec<Peer>, request: &StepsRequest) -> Vec<Step> {
@@ -74,7 +75,7 @@ async fn steps_of(peers: Vec<Peer>, request: &StepsRequest) -> Vec<Step> {
         async move { client.steps(request).await }
     };
     let answers = join_all(peers.into_iter().map(|peer| ask(peer.addresses, &call))).await;
-    // A node that is silent saw nothing that anybody could tell; the others' steps show the gap.
+    // An unreachable node contributes no steps. Those of the other nodes show the gap.
     let steps = |answer: StepsResponse| serde_json::from_str::<Vec<Step>>(&answer.steps).unwrap_or_default();
     answers.into_iter().flatten().flat_map(steps).collect()
 }
@@ -95,7 +96,7 @@ fn partitions_of(steps: &[Step]) -> Vec<TracedPartition> {
     spans.into_iter().map(partition).collect()
 }
 
-/// Asks one node at all of its addresses; the first that answers counts.
+/// Queries a node at all of its addresses and returns the first response.
 async fn ask<T, F, C>(addresses: Vec<String>, call: C) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
@@ -107,7 +108,7 @@ where
     let tries = select_ok(addresses.into_iter().map(|address| Box::pin(ask_at(address, call))));
     match tokio::time::timeout(FACTS_WITHIN, tries).await {
         Ok(answered) => answered.map(|(answer, _)| answer),
-        Err(_) => Err(format!("no answer within {FACTS_WITHIN:?}")),
+        Err(_) => Err(format!("no response within {FACTS_WITHIN:?}")),
     }
 }
 
@@ -119,7 +120,7 @@ where
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
     let connecting = endpoint.connect_timeout(FACTS_WITHIN).tcp_nodelay(true);
-    let channel = connecting.connect().await.map_err(|_| format!("{address} takes no connection"))?;
+    let channel = connecting.connect().await.map_err(|_| format!("cannot connect to {address}"))?;
     // With the default limit of 4 MiB a node with a large trace would look silent.
     let answer = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
     answer.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
@@ -131,16 +132,17 @@ fn with_deadline<T>(message: T) -> Request<T> {
     request
 }
 
-/// Whether a question comes from this cluster.
+/// Checks the caller's cluster id and protocol level.
 ///
 /// # Errors
-/// What does not fit, with both sides.
-pub fn check_asker(cluster_id: &str, protocol_level: u32, cluster: &ClusterId) -> Result<(), Status> {
+/// Returns a status with both sides' values if they differ.
+pub fn check_caller(cluster_id: &str, protocol_level: u32, cluster: &ClusterId) -> Result<(), Status> {
     if cluster_id == cluster.0 && protocol_level == PROTOCOL_LEVEL {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "asked from cluster '{cluster_id}' at protocol level {protocol_level}; this is cluster '{cluster}' at level {PROTOCOL_LEVEL}"
+        "request from cluster '{cluster_id}' at protocol level {protocol_level}; this is cluster \
+         '{cluster}' at level {PROTOCOL_LEVEL}"
     )))
 }
 
@@ -150,7 +152,7 @@ pub fn check_asker(cluster_id: &str, protocol_level: u32, cluster: &ClusterId) -
 /// It cannot be read.
 pub fn read_question(request: &FactsRequest) -> Result<Question, Status> {
     serde_json::from_str(&request.question)
-        .map_err(|error| Status::invalid_argument(format!("the question cannot be read: {error}")))
+        .map_err(|error| Status::invalid_argument(format!("malformed explain request: {error}")))
 }
 
 /// The trace in a request.

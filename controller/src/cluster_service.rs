@@ -1,4 +1,5 @@
-//! The door for brokers: the gRPC service of `cluster.proto`. Commands go to the raft thread; what is known without it is answered here.
+//! The gRPC service for brokers (`cluster.proto`). Commands are queued for the Raft thread; reads of
+//! published state are served directly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,24 +22,24 @@ use crate::cluster_codec as codec;
 use crate::feed_stream;
 use crate::shared::{Contact, Shared, Work, WorkQueue};
 
-/// How long a command waits whose caller names no time.
+/// The timeout of a command whose caller sets none.
 const DEFAULT_WAIT: Duration = Duration::from_secs(5);
-/// The longest a command waits, whatever its caller says.
+/// The upper bound on a command's timeout.
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
-/// How long the answer to a client waits for the brokers to know what was done: about a hundred times what they need.
+/// How long an admin response waits for brokers to apply the change: about 100 times the usual delay.
 const KNOWN_WITHIN: Duration = Duration::from_millis(500);
 /// Pieces of the feed that wait to be sent to one broker.
 const FEED_QUEUE: usize = 16;
 
-/// The door.
+/// Serves requests from brokers.
 #[derive(Debug, Clone)]
-pub(crate) struct ClusterDoor {
+pub(crate) struct ClusterService {
     shared: Arc<Shared>,
     queue: WorkQueue,
     shutdown: Shutdown,
 }
 
-/// Who asks, as checked.
+/// The validated sender of a request.
 struct Caller {
     broker: BrokerId,
     directory: DirectoryId,
@@ -46,12 +47,12 @@ struct Caller {
 
 type Refused = wire::Status;
 
-impl ClusterDoor {
-    pub(crate) fn new(shared: Arc<Shared>, queue: WorkQueue, shutdown: Shutdown) -> ClusterDoor {
-        ClusterDoor { shared, queue, shutdown }
+impl ClusterService {
+    pub(crate) fn new(shared: Arc<Shared>, queue: WorkQueue, shutdown: Shutdown) -> ClusterService {
+        ClusterService { shared, queue, shutdown }
     }
 
-    /// The status of an answer: who is active goes with every one.
+    /// Builds a response status, which always includes the active controller if it is known.
     fn status(&self, code: ErrorCode, message: impl Into<String>) -> wire::Status {
         let picture = self.shared.picture.load();
         let leader = picture.quorum.leader;
@@ -75,7 +76,7 @@ impl ClusterDoor {
     fn welcome(&self, caller: Option<&wire::Caller>) -> Result<Caller, Refused> {
         let us = self.shared.id;
         let Some(caller) = caller else {
-            return Err(self.status(ErrorCode::InvalidRequest, "a request without its caller"));
+            return Err(self.status(ErrorCode::InvalidRequest, "the request does not identify its caller"));
         };
         let them = caller.node_id;
         if caller.protocol_level != PROTOCOL_LEVEL {
@@ -106,7 +107,7 @@ impl ClusterDoor {
         let (reply, answered) = oneshot::channel();
         let work = Work::Command(minikafka_quorum::Request { command, deadline, reply });
         if !self.queue.put(work) {
-            let text = "the controller has too much to do, or ends; nothing was done";
+            let text = "the controller is overloaded or shutting down; nothing was done";
             return Err(self.status(ErrorCode::RequestTimedOut, text));
         }
         match answered.await {
@@ -115,9 +116,8 @@ impl ClusterDoor {
             }
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(CommandError { code, message })) => Err(self.status(code, message)),
-            Err(_) => {
-                Err(self.status(ErrorCode::NotController, "the controller ends; the outcome is unknown"))
-            }
+            Err(_) => Err(self
+                .status(ErrorCode::NotController, "the controller is shutting down; the outcome is unknown")),
         }
     }
 
@@ -144,8 +144,8 @@ impl ClusterDoor {
     }
 
     fn unexpected(&self, answer: &Answer) -> wire::Status {
-        tracing::error!("the engine gave an answer that does not fit its question: {answer:?}");
-        self.status(ErrorCode::UnknownServerError, "the controller gave an answer that does not fit")
+        tracing::error!("the engine's response does not match the request type: {answer:?}");
+        self.status(ErrorCode::UnknownServerError, "the controller produced a response of the wrong type")
     }
 
     async fn register(&self, it: wire::RegisterBrokerRequest) -> Result<i64, Refused> {
@@ -199,12 +199,12 @@ impl ClusterDoor {
 
     async fn carry_out(&self, it: wire::AdminRequest) -> Result<admin_response::Answer, Refused> {
         self.welcome(it.caller.as_ref())?;
-        let command = it.command.ok_or_else(|| self.bad("a request without its command"))?;
+        let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
         let Some(command) = admin_codec::command(command).map_err(|bad| self.bad(&bad))? else {
             return self.quorum().map(admin_response::Answer::QuorumState);
         };
         let answer = self.ask(command, wait_of(it.timeout_ms)).await?;
-        // Whoever hears that a topic exists asks any broker for it next.
+        // A client that has created a topic may query any broker for it next.
         self.shared.known_everywhere(KNOWN_WITHIN).await;
         admin_codec::answer(answer).map_err(|other| self.unexpected(&other))
     }
@@ -259,7 +259,7 @@ fn wait_of(millis: i64) -> Duration {
 }
 
 #[tonic::async_trait]
-impl Cluster for ClusterDoor {
+impl Cluster for ClusterService {
     async fn register_broker(
         &self,
         request: Request<wire::RegisterBrokerRequest>,
