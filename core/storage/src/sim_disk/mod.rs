@@ -158,16 +158,15 @@ impl SimDisk {
         state.faults.clear();
         let mut random = match unsynced {
             Unsynced::Lost => None,
-            Unsynced::Torn(seed) => Some(Random(seed)),
+            Unsynced::Torn(seed) => Some(fastrand::Rng::with_seed(seed)),
         };
         for inode in &mut state.inodes {
-            let keep =
-                random.as_mut().map_or(0, |random| random.below(inode.pending.len() as u64 + 1)) as usize;
-            let torn = random.as_mut().is_some_and(|random| random.below(2) == 1);
+            let keep = random.as_mut().map_or(0, |random| random.u64(..=inode.pending.len() as u64)) as usize;
+            let torn = random.as_mut().is_some_and(fastrand::Rng::bool);
             for (place, change) in inode.pending.drain(..).enumerate().take(keep) {
                 match (change, &mut random) {
                     (Change::Write { at, mut bytes }, Some(random)) if torn && place + 1 == keep => {
-                        bytes.truncate(random.below(bytes.len() as u64 + 1) as usize);
+                        bytes.truncate(random.u64(..=bytes.len() as u64) as usize);
                         inode.durable.apply(&Change::Write { at, bytes });
                     }
                     (change, _) => inode.durable.apply(&change),
@@ -176,9 +175,9 @@ impl SimDisk {
             inode.pending.clear();
             inode.live.clone_from(&inode.durable);
         }
-        state.tree.power_loss(|pending| {
-            random.as_mut().map_or(0, |random| random.below(pending as u64 + 1)) as usize
-        });
+        state
+            .tree
+            .power_loss(|pending| random.as_mut().map_or(0, |random| random.u64(..=pending as u64)) as usize);
     }
 
     /// Lets the `nth` of the coming operations (1 is the next) fail; with [`SimFault::Crash`] all later ones
@@ -500,19 +499,6 @@ impl File for SimFile {
                 Err(error)
             }
         })
-    }
-}
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound.max(1)
     }
 }
 
