@@ -170,12 +170,16 @@ fn batches_of_a_time_before_a_cut_do_not_come_back_below_a_newer_segment() {
     log.sync().unwrap();
     let durable = log.recovery_point();
     assert_eq!(durable, Offset(27));
+    let path = log.newest().path.clone();
+    let uncut = disk.content(&path).unwrap();
     let _ = log.truncate_to(Offset(9), now()).unwrap();
     log.set_config(LogConfig { segment_bytes: 300, ..small() });
     fill(&mut log, 1, 2, 20);
     assert_eq!((log.segment_count(), log.newest().base), (2, Offset(9)));
     log.epoch_checkpoint().run().unwrap();
     disk.power_loss(Unsynced::Lost);
+    // Truncations are synced, but an earlier release can leave this state.
+    disk.put(&path, &uncut);
     let (log, report) = open_with(&disk, config, unclean(durable.0)).unwrap();
     assert_eq!((log.end_offset(), log.segment_count()), (Offset(9), 2));
     assert!(report.stale_bytes > 0);
