@@ -444,7 +444,7 @@ def test_quorum_timers():
             datetime.strptime(
                 re.findall(rf"(?m)^\[(.*?)\].*{text}", leader.log())[-1], "%Y-%m-%d %H:%M:%S,%f"
             )
-            for text in ("hands leadership over", "did not take leadership")
+            for text in ("is transferring leadership", "did not take over in time")
         )
         assert (abandoned - started).total_seconds() > 1.1, "the default is 1 s"
 

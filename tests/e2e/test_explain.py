@@ -40,7 +40,7 @@ def test_nothing_stands_in_the_way(whole, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     for node in c.nodes:
         answer = until("nothing", node, topic)
-        assert answer["outcome"] == "accepted" and "3 of 2" in answer["text"], answer
+        assert answer["outcome"] == "accepted" and "size 3 and acks=all needs 2" in answer["text"], answer
     assert len(answer["facts"]) == 6
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0
 
@@ -114,7 +114,7 @@ def test_follower_disk_slow(whole, topic):
     assert answer["outcome"] == "accepted" and answer["after_ms"] >= 500, answer
 
 
-@pytest.mark.parametrize("direction, lost", [("in", "answers do not reach it"), ("out", "requests do not reach the leader")])
+@pytest.mark.parametrize("direction, lost", [("in", "responses do not reach it"), ("out", "requests do not reach the leader")])
 def test_link_cut_one_way(whole, topic, direction, lost):
     c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)

@@ -66,5 +66,5 @@ def test_what_the_controllers_did_meanwhile(whole, topic):
     assert done.returncode == 0, done
     lines = done.stdout.splitlines()
     decided = next((n for n, line in enumerate(lines) if "controller 10" in line and "Shrinking ISR" in line), None)
-    answered = next(n for n, line in enumerate(lines) if "answered: written" in line)
+    answered = next(n for n, line in enumerate(lines) if "responded with success" in line)
     assert decided and decided < answered and "is committed" in lines[-1], done.stdout
