@@ -1,4 +1,4 @@
-//! Writes that wait for the high watermark (Kafka semantics 1.5).
+//! Writes with acks=all that wait for the high watermark, like Kafka's produce purgatory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,17 @@ use minikafka_model::{LeaderEpoch, Mono, Ticket};
 
 use crate::Written;
 
-/// One write that waits.
+/// A write that is appended but not yet committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Waiter {
     pub(crate) written: Written,
-    /// The epoch it was appended in (for a duplicate: in which it was asked again).
+    /// The leader epoch of the append or, for a duplicate, of the retry.
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) deadline: Mono,
 }
 
-/// The waiting writes of one leader, by the offset they wait for. The shell bounds their number: each belongs to a request
-/// that it holds.
+/// A leader's pending writes, ordered by offset. Each belongs to an open request, so the runtime bounds their
+/// number.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     by_ticket: BTreeMap<Ticket, Waiter>,
@@ -50,7 +50,7 @@ impl Waiters {
         done
     }
 
-    /// Takes the waiters whose time is over.
+    /// Removes and returns the waiters whose deadline has passed.
     pub(crate) fn expired(&mut self, now: Mono) -> Vec<(Ticket, Waiter)> {
         let mut done = Vec::new();
         while let Some((deadline, ticket)) = self.by_deadline.first().copied()
@@ -61,7 +61,7 @@ impl Waiters {
         done
     }
 
-    /// Takes them all, in the order of their offsets.
+    /// Removes and returns all waiters in offset order.
     pub(crate) fn drain(&mut self) -> Vec<(Ticket, Waiter)> {
         let order: Vec<Ticket> = self.by_offset.iter().map(|(_, ticket)| *ticket).collect();
         order.into_iter().filter_map(|ticket| self.remove(ticket).map(|waiter| (ticket, waiter))).collect()

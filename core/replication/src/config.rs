@@ -1,23 +1,23 @@
-//! What can be set about a replica. All of it may change while it runs.
+//! Replica configuration. Every setting can change at runtime.
 
 use std::time::Duration;
 
-use crate::RecentBudget;
+use crate::BatchCacheBudget;
 
 /// The settings of one replica: broker keys, with the topic's overrides already applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// `min.insync.replicas` as configured; the effective value is capped by the number of replicas (Kafka semantics 1.3).
+    /// `min.insync.replicas` as configured; the effective value is capped by the number of replicas.
     pub min_insync_replicas: usize,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max: Duration,
-    /// `replica.fetch.backoff.ms`: how long a follower leaves a partition alone after an error.
+    /// `replica.fetch.backoff.ms`: the delay before a follower retries a partition after an error.
     pub fetch_backoff: Duration,
     /// `message.timestamp.type=LogAppendTime`: the leader stamps the records.
     pub log_append_time: bool,
-    /// Memory for what was just written and is not on every replica yet, shared by the leaders of a broker.
-    pub recent: RecentBudget,
-    /// The fault planted for a test of the tests.
+    /// Memory budget for caching batches that are not fully replicated, shared by a broker's leaders.
+    pub recent: BatchCacheBudget,
+    /// The seeded bug to enable, if any.
     #[cfg(feature = "seeded-bugs")]
     pub seeded: Option<crate::SeededBug>,
 }
@@ -30,7 +30,7 @@ impl Default for ReplicaConfig {
             lag_time_max: Duration::from_secs(30),
             fetch_backoff: Duration::from_secs(1),
             log_append_time: false,
-            recent: RecentBudget::default(),
+            recent: BatchCacheBudget::default(),
             #[cfg(feature = "seeded-bugs")]
             seeded: None,
         }
@@ -38,7 +38,7 @@ impl Default for ReplicaConfig {
 }
 
 impl ReplicaConfig {
-    /// How often a leader looks for members that fell behind: half the lag limit (Kafka semantics 2.2).
+    /// How often a leader checks for lagging ISR members: half of `replica.lag.time.max.ms`.
     pub fn isr_check_interval(&self) -> Duration {
         self.lag_time_max / 2
     }

@@ -1,50 +1,51 @@
-//! What consumers ask: records below the high watermark, offsets, ends of epochs.
+//! Consumer requests: Fetch, ListOffsets and OffsetForLeaderEpoch.
 
 use minikafka_model::{LeaderEpoch, Offset, Ticket, WallMs};
 
+use crate::follower_fetch::Place;
 use crate::replica::{Online, Role};
-use crate::serve::Place;
 use crate::{Bounds, Divergence, NotServed, OffsetLookup, ReadLimit, ReadPlan, SeededBug};
 
 /// A consumer's fetch of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ConsumerAsk {
-    /// The leader epoch it knows; absent means no check.
+pub struct ConsumerFetch {
+    /// The consumer's current leader epoch. `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Read from here.
+    /// The fetch offset.
     pub position: Offset,
     /// Epoch of the record before `position` (Fetch v12 and later), checked against the epoch history.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether a follower may serve it: Fetch v11 and later (the oracle: with no selector configured).
+    /// Whether a follower may serve the fetch. Kafka allows it from Fetch v11, even without a replica
+    /// selector.
     pub follower_may_serve: bool,
     /// How much may be read.
     pub limit: ReadLimit,
 }
 
-/// The answer to a consumer's fetch.
+/// The result of a consumer fetch.
 #[derive(Debug)]
-pub enum ConsumerAnswer {
-    /// Records lie between the position and the high watermark: run the plan without the lock.
+pub enum ConsumerFetchResult {
+    /// Committed records are available. Run the plan after releasing the lock.
     Read {
-        /// The read.
+        /// The read to perform.
         plan: ReadPlan,
-        /// The marks at this moment.
+        /// The current log bounds.
         bounds: Bounds,
     },
     /// Nothing to read yet; [`Replica::park`](crate::Replica::park) waits for it.
     Empty {
-        /// The marks at this moment.
+        /// The current log bounds.
         bounds: Bounds,
     },
     /// The reader holds records that this log does not.
     Diverging(Divergence, Bounds),
     /// OFFSET_OUT_OF_RANGE (1).
     OutOfRange(Bounds),
-    /// Not served.
+    /// The replica cannot serve the request.
     Refused(NotServed),
 }
 
-/// What ListOffsets asks.
+/// The offset that a ListOffsets request looks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// -2 and -4: the log start offset.
@@ -57,58 +58,59 @@ pub enum OffsetSpec {
     AtOrAfter(WallMs),
 }
 
-/// The answer to ListOffsets.
+/// The result of ListOffsets.
 #[derive(Debug, Clone)]
-pub enum OffsetAnswer {
-    /// The log has to be looked into: run it without the lock. It gives one of the others.
+pub enum ListOffsetsResult {
+    /// The log must be searched. Run the lookup without the lock; it returns one of the other variants.
     Lookup(OffsetLookup),
-    /// Found.
+    /// A matching offset was found.
     At {
         /// The offset.
         offset: Offset,
         /// The record's timestamp, for the lookups by time.
         timestamp: Option<WallMs>,
-        /// The leader epoch that goes with it.
+        /// The leader epoch at that offset.
         leader_epoch: Option<LeaderEpoch>,
     },
-    /// No record that consumers may see matches.
+    /// No committed record matches.
     NotFound,
-    /// OFFSET_NOT_AVAILABLE (78): this leader's high watermark has not reached the start of its epoch, so the answer might go
-    /// back behind what its predecessor gave (KIP-207).
+    /// OFFSET_NOT_AVAILABLE (78): the high watermark has not reached the start of this leader's epoch, so the
+    /// result could be lower than one the previous leader returned (KIP-207).
     NotAvailable,
-    /// Not served.
+    /// The replica cannot serve the request.
     Refused(NotServed),
 }
 
-/// The answer to OffsetForLeaderEpoch.
+/// The result of OffsetForLeaderEpoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EpochEndAnswer {
-    /// The largest epoch not above the one asked for, and its end offset (the log end for the newest one, not the high watermark).
+pub enum EpochEndResult {
+    /// The largest epoch not above the requested one, and its end offset. The latest epoch ends at the log
+    /// end, not at the high watermark.
     Found(Divergence),
-    /// Undefined: nothing is known of the epoch.
+    /// The epoch is not in the epoch history.
     Unknown,
-    /// Not served.
+    /// The replica cannot serve the request.
     Refused(NotServed),
 }
 
 impl Online {
-    /// What a consumer may read, on a leader or, where it may, on a follower.
-    pub(crate) fn consumer_fetch(&self, ask: &ConsumerAsk) -> ConsumerAnswer {
+    /// Plans a consumer fetch on a leader or, if the request allows it, on a follower.
+    pub(crate) fn consumer_fetch(&self, ask: &ConsumerFetch) -> ConsumerFetchResult {
         if let Err(refused) = self.fence(ask.leader_epoch) {
-            return ConsumerAnswer::Refused(refused);
+            return ConsumerFetchResult::Refused(refused);
         }
         if !matches!(self.role, Role::Leader(_)) && !ask.follower_may_serve {
-            return ConsumerAnswer::Refused(NotServed::NotLeader);
+            return ConsumerFetchResult::Refused(NotServed::NotLeader);
         }
         let bounds = self.bounds();
         match self.place(ask.position, ask.last_epoch) {
             Place::Within => {}
             // The consumer's position is right and this log is wrong: it must not reset its offset.
             _ if self.has_lost_tail() && ask.position >= bounds.log_start => {
-                return ConsumerAnswer::Refused(NotServed::Offline);
+                return ConsumerFetchResult::Refused(NotServed::Offline);
             }
-            Place::Diverging(divergence) => return ConsumerAnswer::Diverging(divergence, bounds),
-            Place::OutOfRange => return ConsumerAnswer::OutOfRange(bounds),
+            Place::Diverging(divergence) => return ConsumerFetchResult::Diverging(divergence, bounds),
+            Place::OutOfRange => return ConsumerFetchResult::OutOfRange(bounds),
         }
         let upto = if self.context.config.has(SeededBug::ReadAboveHighWatermark) {
             bounds.log_end
@@ -117,13 +119,13 @@ impl Online {
         };
         if ask.position < upto {
             let plan = self.plan_read(ask.position, upto, ask.limit);
-            ConsumerAnswer::Read { plan, bounds }
+            ConsumerFetchResult::Read { plan, bounds }
         } else {
-            ConsumerAnswer::Empty { bounds }
+            ConsumerFetchResult::Empty { bounds }
         }
     }
 
-    /// Leaves the caller to be woken when the high watermark passes `position`. False: it already has, look again.
+    /// Parks the caller until the high watermark passes `position`. Returns false if it already has.
     pub(crate) fn park(&mut self, ticket: Ticket, position: Offset) -> bool {
         if position < self.high_watermark {
             return false;
@@ -137,48 +139,48 @@ impl Online {
         leader_epoch: Option<LeaderEpoch>,
         spec: OffsetSpec,
         any_role: bool,
-    ) -> OffsetAnswer {
+    ) -> ListOffsetsResult {
         if let Err(refused) = self.fence(leader_epoch) {
-            return OffsetAnswer::Refused(refused);
+            return ListOffsetsResult::Refused(refused);
         }
         let leader = match &self.role {
             Role::Leader(leader) => Some(leader),
             _ if any_role => None,
-            _ => return OffsetAnswer::Refused(NotServed::NotLeader),
+            _ => return ListOffsetsResult::Refused(NotServed::NotLeader),
         };
         let behind_epoch_start = leader.is_some_and(|leader| self.high_watermark < leader.epoch_start);
         let at_or_after = match spec {
             OffsetSpec::Earliest => {
                 let offset = self.log.start_offset();
                 let leader_epoch = self.log.epochs().epoch_at(offset);
-                return OffsetAnswer::At { offset, timestamp: None, leader_epoch };
+                return ListOffsetsResult::At { offset, timestamp: None, leader_epoch };
             }
-            OffsetSpec::Latest if behind_epoch_start => return OffsetAnswer::NotAvailable,
+            OffsetSpec::Latest if behind_epoch_start => return ListOffsetsResult::NotAvailable,
             OffsetSpec::Latest => {
                 let leader_epoch = Some(self.leader_epoch());
-                return OffsetAnswer::At { offset: self.high_watermark, timestamp: None, leader_epoch };
+                return ListOffsetsResult::At { offset: self.high_watermark, timestamp: None, leader_epoch };
             }
             OffsetSpec::MaxTimestamp => None,
             OffsetSpec::AtOrAfter(time) => Some(time),
         };
         let (reader, high_watermark) = (self.log.reader(), self.high_watermark);
-        OffsetAnswer::Lookup(OffsetLookup { reader, at_or_after, high_watermark, behind_epoch_start })
+        ListOffsetsResult::Lookup(OffsetLookup { reader, at_or_after, high_watermark, behind_epoch_start })
     }
 
     pub(crate) fn end_of_epoch(
         &self,
         leader_epoch: Option<LeaderEpoch>,
         epoch: LeaderEpoch,
-    ) -> EpochEndAnswer {
+    ) -> EpochEndResult {
         if let Err(refused) = self.fence(leader_epoch) {
-            return EpochEndAnswer::Refused(refused);
+            return EpochEndResult::Refused(refused);
         }
         if !matches!(self.role, Role::Leader(_)) {
-            return EpochEndAnswer::Refused(NotServed::NotLeader);
+            return EpochEndResult::Refused(NotServed::NotLeader);
         }
         if self.has_lost_tail() {
-            return EpochEndAnswer::Refused(NotServed::Offline);
+            return EpochEndResult::Refused(NotServed::Offline);
         }
-        self.log_end_offset_for(epoch).map_or(EpochEndAnswer::Unknown, EpochEndAnswer::Found)
+        self.log_end_offset_for(epoch).map_or(EpochEndResult::Unknown, EpochEndResult::Found)
     }
 }

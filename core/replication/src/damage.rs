@@ -1,13 +1,13 @@
 //! What a replica may still do once its log is known to be damaged.
 //!
-//! A damaged replica keeps serving what is intact, because it may be the last eligible one. It never fetches in
-//! a later leader epoch, so once the controller has removed it from the ISR it cannot return unrepaired.
+//! A damaged replica keeps serving what is intact, because it may be the last eligible one. It never fetches
+//! in a later leader epoch, so once the controller has removed it from the ISR it cannot return unrepaired.
 
 use minikafka_model::{LeaderEpoch, Mono, Offset};
 use minikafka_storage::{Log, Reach};
 
 use crate::replica::{Online, Replica, Role};
-use crate::{Effect, FollowerAsk, ProduceDone};
+use crate::{Effect, FollowerFetch, ProduceDone};
 
 /// How much of a damaged log is usable, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,8 +16,8 @@ pub enum Severity {
     Unreadable(Offset),
     /// The log end is known, but the files must not be changed.
     ReadOnly,
-    /// Records are missing at the end. Appending would reuse their offsets, and followers that still have them
-    /// would truncate. The log is known to have reached this offset.
+    /// Records are missing at the end. Appending would reuse their offsets, and followers that still have
+    /// them would truncate. The log is known to have reached this offset.
     TailLost(Offset),
 }
 
@@ -80,11 +80,11 @@ impl Online {
         out.push(Effect::LogFailed { error: reason, reach: Reach::Replica });
     }
 
-    /// A read-only leader that is alone in the ISR looks for a successor among replicas that are not eligible, as
-    /// after a crash of all brokers. Once every follower has reported its log end, the most complete one holds
-    /// all surviving records (the rule of KIP-966's unclean recovery). It is added to the ISR if it also has
-    /// everything that this log is known to have had, so that this replica can resign.
-    pub(crate) fn consider_successor(&mut self, now: Mono, ask: &FollowerAsk, out: &mut Vec<Effect>) {
+    /// A read-only leader that is alone in the ISR looks for a successor among replicas that are not
+    /// eligible, as after a crash of all brokers. Once every follower has reported its log end, the most
+    /// complete one holds all surviving records (the rule of KIP-966's unclean recovery). It is added to the
+    /// ISR if it also has everything that this log is known to have had, so that this replica can resign.
+    pub(crate) fn consider_successor(&mut self, now: Mono, ask: &FollowerFetch, out: &mut Vec<Effect>) {
         let own = (self.log.epochs().epoch_at(Offset(self.log.end_offset().0 - 1)), self.log.end_offset());
         let reached = match self.damage.as_ref().map(|damage| damage.severity) {
             Some(Severity::TailLost(reached)) => reached.max(own.1),

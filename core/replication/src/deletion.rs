@@ -1,25 +1,27 @@
-//! DeleteRecords: a leader's log begins later (Kafka semantics 10). Its followers hear of it with their next fetch and follow.
+//! DeleteRecords: advances the leader's log start offset. Followers adopt it with their next fetch.
 
 use minikafka_model::Offset;
 
 use crate::replica::{Replica, Role};
 use crate::{Effect, NotServed};
 
-/// What became of a wish to delete records.
+/// The result of a DeleteRecords request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deletion {
-    /// The log begins here or later. It is done once [`Replica::low_watermark`] is there.
+    /// The log now starts at or after this offset. Deletion completes when [`Replica::low_watermark`] reaches
+    /// it.
     Begun(Offset),
     /// Above the high watermark: OFFSET_OUT_OF_RANGE (1).
     OutOfRange,
-    /// The topic's `cleanup.policy` is to keep the last value of each key: POLICY_VIOLATION (44).
+    /// POLICY_VIOLATION (44): the topic is compacted.
     Compacted,
-    /// Not served.
+    /// The replica cannot serve the request.
     Refused(NotServed),
 }
 
 impl Replica {
-    /// Deletes what lies below an offset, at most the high watermark; none: all that is committed.
+    /// Deletes the records below an offset, which must not exceed the high watermark. `None` deletes all
+    /// committed records.
     pub fn delete_records(&mut self, below: Option<Offset>, out: &mut Vec<Effect>) -> Deletion {
         self.run(out, |online, out| {
             if online.is_read_only() {
@@ -42,8 +44,8 @@ impl Replica {
         .unwrap_or(Deletion::Refused(NotServed::Offline))
     }
 
-    /// The lowest log start of the leader and its living followers; none where this replica does not lead, or while one of them has not
-    /// told its own.
+    /// The lowest log start offset among the leader and its live followers. `None` if this replica is not the
+    /// leader or a live follower has not reported its offset.
     pub fn low_watermark(&self) -> Option<Offset> {
         let online = self.online()?;
         let Role::Leader(leader) = &online.role else { return None };

@@ -1,4 +1,4 @@
-//! What a replica wants done. The shell performs effects in their order, after it has let go of the replica's lock.
+//! Actions that a replica returns to the runtime, which performs them in order after releasing the lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,71 +8,71 @@ use minikafka_storage::{EpochCheckpoint, Reach, Removal, SyncUpto};
 
 use crate::{ProduceDone, ReplicaEvent};
 
-/// Names a follower's stream to this broker. The shell hands them out and never uses one twice.
+/// Identifies a follower's stream to this broker. The runtime assigns ids and never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
-/// Something to do for a replica.
+/// An action for the runtime to perform.
 #[derive(Debug)]
 pub enum Effect {
-    /// Answer a write that waited.
+    /// Complete a pending write.
     Produced {
-        /// The caller.
+        /// The waiting request.
         ticket: Ticket,
-        /// What became of it.
+        /// The outcome of the write.
         done: ProduceDone,
     },
-    /// A parked consumer fetch should look again. It is no longer parked here.
+    /// Retry a parked consumer fetch. It is no longer parked on this replica.
     WakeFetch {
-        /// The caller.
+        /// The waiting request.
         ticket: Ticket,
     },
-    /// This partition has news for a follower's stream: mark it ready in the stream's [`LeaderSession`](crate::LeaderSession).
+    /// Mark this partition ready in the stream's [`LeaderSession`](crate::LeaderSession).
     WakeStream {
         /// The stream.
         stream: StreamId,
     },
-    /// Ask the controller to change the ISR, and bring the answer to [`Replica::isr_answered`](crate::Replica::isr_answered).
+    /// Send AlterPartition and pass the response to [`Replica::isr_answered`](crate::Replica::isr_answered).
     ProposeIsr(IsrProposal),
     /// Forget a proposal that has not been sent yet.
     WithdrawIsr,
     /// Write `leader-epoch-checkpoint` (without the lock), then call
     /// [`Replica::epochs_written`](crate::Replica::epochs_written) with the leader epoch.
     WriteEpochs {
-        /// The leader epoch of the replica that asked.
+        /// The leader epoch in which the write was requested.
         leader_epoch: LeaderEpoch,
         /// What to write.
         checkpoint: EpochCheckpoint,
     },
-    /// Write `leader-epoch-checkpoint` when it suits: nobody waits for it.
+    /// Write `leader-epoch-checkpoint` in the background; nothing waits for it.
     SaveEpochs(EpochCheckpoint),
     /// Remove files that a truncation left behind.
     RemoveFiles(Removal),
-    /// A sync of the log is due: after a roll, or as `flush.messages` asks.
+    /// Sync the log, after a segment roll or because of `flush.messages`.
     SyncDue(SyncUpto),
-    /// What this follower wants to ask has changed, outside of an answer to it: take
-    /// [`Replica::ask`](crate::Replica::ask) into the fetcher's session, or leave the partition out if there is none.
+    /// The fetch state changed other than through a fetch response. Add [`Replica::ask`](crate::Replica::ask)
+    /// to the fetcher's session, or remove the partition if it returns `None`.
     AskChanged,
-    /// Keep and tell this event.
+    /// Record and log this event.
     Emit(ReplicaEvent),
-    /// A log operation failed. Depending on `reach` it can be retried, the replica needs repair, or every replica
-    /// in the directory must go offline.
+    /// A log operation failed. Depending on `reach` it can be retried, the replica needs repair, or every
+    /// replica in the directory must go offline.
     LogFailed {
-        /// What the storage said.
+        /// The storage error message.
         error: String,
-        /// Whom it hits.
+        /// The scope of the failure.
         reach: Reach,
     },
 }
 
-/// An ISR change for the controller (AlterPartition, Kafka semantics 2.5).
+/// An ISR change to send to the controller (AlterPartition).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The proposer's leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the change builds on (compare and set).
     pub partition_epoch: PartitionEpoch,
-    /// The ISR wanted, each member with the epoch of the process that was seen to be in sync; `None` skips the check.
+    /// The proposed ISR, with the broker epoch at which each member was in sync. `None` skips the check.
     pub isr: BTreeMap<BrokerId, Option<BrokerEpoch>>,
 }
 
@@ -83,39 +83,40 @@ impl IsrProposal {
     }
 }
 
-/// The controller's answer to a proposal.
+/// The controller's response to an ISR proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum IsrAnswer {
+pub enum IsrResponse {
     /// Accepted and committed (or nothing had to change).
     Accepted {
         /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// The leader epoch that goes with it.
+        /// The partition's leader epoch.
         leader_epoch: LeaderEpoch,
-        /// The partition epoch that goes with it.
+        /// The partition epoch of that ISR.
         partition_epoch: PartitionEpoch,
     },
-    /// INELIGIBLE_REPLICA or OPERATION_NOT_ATTEMPTED: proof that nothing was changed. Back to the committed ISR.
+    /// INELIGIBLE_REPLICA or OPERATION_NOT_ATTEMPTED: nothing changed, so revert to the committed ISR.
     NotApplied,
-    /// Only newer metadata can tell (UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION,
-    /// INVALID_REQUEST, NEW_LEADER_ELECTED): stay in the undecided state, send nothing.
+    /// The outcome is unknown until newer metadata arrives, so the change stays pending and is not resent
+    /// (UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION,
+    /// INVALID_REQUEST, NEW_LEADER_ELECTED).
     AwaitMetadata,
-    /// Anything else, a time-out or a lost connection included: the same change is sent again.
+    /// Any other error, including a timeout or a lost connection: retry the same change.
     TryAgain,
 }
 
-impl IsrAnswer {
-    /// What an error of the controller means for the proposal (Kafka semantics 2.7).
-    pub const fn of_code(code: ErrorCode) -> IsrAnswer {
+impl IsrResponse {
+    /// Classifies an AlterPartition error code.
+    pub const fn of_code(code: ErrorCode) -> IsrResponse {
         match code {
-            ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => IsrAnswer::NotApplied,
+            ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => IsrResponse::NotApplied,
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::InvalidUpdateVersion
             | ErrorCode::InvalidRequest
-            | ErrorCode::NewLeaderElected => IsrAnswer::AwaitMetadata,
-            _ => IsrAnswer::TryAgain,
+            | ErrorCode::NewLeaderElected => IsrResponse::AwaitMetadata,
+            _ => IsrResponse::TryAgain,
         }
     }
 }

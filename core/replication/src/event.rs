@@ -1,4 +1,4 @@
-//! Typed events of a replica. The shell adds topic and partition, keeps them in its ring and writes their sentence to its log.
+//! Replica events. The runtime adds the topic and partition, stores them in a ring buffer and logs them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,44 +8,44 @@ use serde::Serialize;
 
 use crate::{Behind, Isr, IsrState, Late, Reason, TooFewReplicas};
 
-/// A turn in the life of a replica, with its numbers.
+/// A state change or failure of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ReplicaEvent {
-    /// This replica leads from now on.
+    /// This replica became the leader.
     Election {
-        /// How.
+        /// The kind of election.
         reason: Reason,
         /// The leader epoch.
         leader_epoch: LeaderEpoch,
         /// The partition epoch.
         partition_epoch: PartitionEpoch,
-        /// The epoch starts here: the log end at that moment.
+        /// The first offset of the epoch: the log end offset at the election.
         epoch_start: Offset,
-        /// The high watermark it starts from; it may be behind what the previous leader showed.
+        /// The initial high watermark, which may be lower than the previous leader's.
         high_watermark: Offset,
         /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// Nobody knows that this replica had all that was committed. What was committed from `epoch_start` on is lost, and from
-        /// `high_watermark` on other records may stand here than those that were.
+        /// Whether the replica may lack committed records. Those from `epoch_start` are lost, and its records
+        /// from `high_watermark` may differ from the committed ones.
         unclean: bool,
     },
-    /// This replica follows from now on.
+    /// This replica became a follower.
     Following {
-        /// Whom; nobody while there is no leader.
+        /// The leader, if there is one.
         leader: Option<BrokerId>,
         /// The leader epoch.
         leader_epoch: LeaderEpoch,
         /// Its log end.
         log_end: Offset,
     },
-    /// The leader wants members out of the ISR.
+    /// The leader proposed to shrink the ISR.
     IsrShrink {
-        /// Why.
+        /// The reason code.
         reason: Reason,
         /// The committed ISR.
         from: BTreeSet<BrokerId>,
-        /// The ISR wanted.
+        /// The proposed ISR.
         to: BTreeSet<BrokerId>,
         /// The leader's log end.
         log_end: Offset,
@@ -54,55 +54,55 @@ pub enum ReplicaEvent {
         /// The members that leave.
         behind: Vec<Behind>,
     },
-    /// The leader wants a follower in the ISR.
+    /// The leader proposed to add a follower to the ISR.
     IsrExpand {
-        /// Why.
+        /// The reason code.
         reason: Reason,
         /// The committed ISR.
         from: BTreeSet<BrokerId>,
-        /// The ISR wanted.
+        /// The proposed ISR.
         to: BTreeSet<BrokerId>,
         /// The joining follower's log end.
         follower_log_end: Offset,
         /// The high watermark.
         high_watermark: Offset,
     },
-    /// The ISR is what the controller committed.
+    /// The controller committed a new ISR.
     IsrCommitted {
-        /// Whose wish it was.
+        /// The origin of the change.
         reason: IsrDecision,
         /// The members.
         isr: BTreeSet<BrokerId>,
         /// The partition epoch.
         partition_epoch: PartitionEpoch,
-        /// Whether the high watermark stands still because the ISR is smaller than the effective minimum.
+        /// Whether the ISR is below the effective minimum, which stops the high watermark.
         below_min_isr: bool,
     },
-    /// The controller did not take an ISR change.
+    /// The controller rejected an ISR change.
     IsrRefused {
-        /// What is done about it.
+        /// How the replica handles the error.
         reason: Reason,
-        /// The ISR wanted.
+        /// The proposed ISR.
         wanted: BTreeSet<BrokerId>,
         /// The partition epoch it was built on.
         partition_epoch: PartitionEpoch,
     },
     /// A request was refused because of its epoch.
     Fencing {
-        /// Which rule.
+        /// The check that failed.
         reason: Reason,
-        /// Who asked.
+        /// The broker that sent the request.
         broker: BrokerId,
         /// Its leader epoch.
         their_epoch: LeaderEpoch,
-        /// Ours.
+        /// This replica's leader epoch.
         our_epoch: LeaderEpoch,
         /// Its broker epoch.
         broker_epoch: BrokerEpoch,
     },
-    /// The log was cut.
+    /// The log was truncated.
     Truncation {
-        /// Why.
+        /// The reason code.
         reason: Reason,
         /// The log end before.
         from: Offset,
@@ -115,25 +115,25 @@ pub enum ReplicaEvent {
         /// The leader epoch followed.
         leader_epoch: LeaderEpoch,
     },
-    /// The follower gave up its log and starts anew at the leader's log start.
+    /// The follower discarded its log and restarted at the leader's log start offset.
     StartedAnew {
         /// The log end before.
         from: Offset,
         /// The leader's log start.
         at: Offset,
     },
-    /// The leader answered a fetch with an error.
+    /// The leader returned a fetch error.
     FetchError {
-        /// The code.
+        /// The error code.
         code: i16,
-        /// What is done about it.
+        /// How the replica handles the error.
         reason: Reason,
         /// The leader.
         leader: Option<BrokerId>,
-        /// The leader epoch asked with.
+        /// The leader epoch in the request.
         leader_epoch: LeaderEpoch,
     },
-    /// Bytes from the leader were not usable.
+    /// The leader sent an invalid batch.
     BadReplicaData {
         /// What was wrong.
         reason: String,
@@ -142,35 +142,35 @@ pub enum ReplicaEvent {
     },
     /// A write was refused because the ISR is too small.
     Refusal {
-        /// Why.
+        /// The reason code.
         reason: Reason,
-        /// The numbers.
+        /// The ISR and its required size.
         #[serde(flatten)]
         few: TooFewReplicas,
     },
-    /// A write waited for the ISR until its time was over.
+    /// A write timed out waiting for replication.
     Timeout(Late),
     /// The replica is offline.
     Offline {
-        /// What the storage said.
+        /// The storage error message.
         reason: String,
     },
 }
 
-/// How a committed ISR came about.
+/// The origin of a committed ISR change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IsrDecision {
-    /// This leader asked for a smaller one.
+    /// This leader proposed a shrink.
     ShrinkConfirmed,
-    /// This leader asked for a larger one.
+    /// This leader proposed an expansion.
     ExpandConfirmed,
-    /// The controller decided it by itself: a fenced or stopping member, an election, a reassignment.
+    /// The controller initiated it, because of fencing, a shutdown, an election or a reassignment.
     ByController,
 }
 
 impl IsrDecision {
-    /// `committed` is what the metadata says now.
+    /// Classifies a change. `committed` is the ISR in the latest metadata.
     pub(crate) fn of(isr: &Isr, committed: &BTreeSet<BrokerId>) -> IsrDecision {
         match isr.state() {
             IsrState::Growing { .. } if isr.proposed() == *committed => IsrDecision::ExpandConfirmed,
@@ -183,14 +183,14 @@ impl IsrDecision {
 
     const fn words(self) -> &'static str {
         match self {
-            IsrDecision::ShrinkConfirmed | IsrDecision::ExpandConfirmed => "as this leader asked",
-            IsrDecision::ByController => "by the controller's own decision",
+            IsrDecision::ShrinkConfirmed | IsrDecision::ExpandConfirmed => "as proposed by this leader",
+            IsrDecision::ByController => "initiated by the controller",
         }
     }
 }
 
 impl ReplicaEvent {
-    /// Whether it matters to it that the ISR can change.
+    /// Whether the event depends on the ability to change the ISR.
     pub const fn is_about_isr(&self) -> bool {
         matches!(
             self,
@@ -236,13 +236,15 @@ impl fmt::Display for ReplicaEvent {
             } => {
                 write!(
                     f,
-                    "Leader from leader epoch {leader_epoch} (partition epoch {partition_epoch}), which starts at offset {epoch_start}, with high watermark {high_watermark} and ISR {}",
+                    "Leader from leader epoch {leader_epoch} (partition epoch {partition_epoch}), which \
+                     starts at offset {epoch_start}, with high watermark {high_watermark} and ISR {}",
                     Members(isr)
                 )?;
                 if *unclean {
                     write!(
                         f,
-                        ". The election was UNCLEAN: what was committed from offset {epoch_start} on is lost, from offset {high_watermark} on it may be"
+                        ". The election was UNCLEAN: committed records from offset {epoch_start} are lost, \
+                         and those from offset {high_watermark} may be lost"
                     )?;
                 }
                 Ok(())
@@ -262,7 +264,8 @@ impl fmt::Display for ReplicaEvent {
             ReplicaEvent::IsrShrink { reason, from, to, log_end, high_watermark, behind } => {
                 write!(
                     f,
-                    "Shrinking ISR from {} to {} ({reason}). Leader: (highWatermark: {high_watermark}, endOffset: {log_end}). Out of sync replicas:",
+                    "Shrinking ISR from {} to {} ({reason}). Leader: (highWatermark: {high_watermark}, \
+                     endOffset: {log_end}). Out of sync replicas:",
                     Members(from),
                     Members(to)
                 )?;
@@ -275,7 +278,8 @@ impl fmt::Display for ReplicaEvent {
             }
             ReplicaEvent::IsrExpand { from, to, follower_log_end, high_watermark, .. } => write!(
                 f,
-                "Expanding ISR from {} to {} (follower's log end offset {follower_log_end}, high watermark {high_watermark})",
+                "Expanding ISR from {} to {} (follower's log end offset {follower_log_end}, high watermark \
+                 {high_watermark})",
                 Members(from),
                 Members(to)
             ),
@@ -285,19 +289,20 @@ impl fmt::Display for ReplicaEvent {
                 Members(isr),
                 reason.words(),
                 if *below_min_isr {
-                    "; it is below the minimum, so the high watermark stands still"
+                    "; the ISR is below min.insync.replicas, so the high watermark cannot advance"
                 } else {
                     ""
                 }
             ),
             ReplicaEvent::IsrRefused { reason, wanted, partition_epoch } => write!(
                 f,
-                "The controller did not take the ISR {} built on partition epoch {partition_epoch}: {reason}",
+                "The controller rejected the ISR {} based on partition epoch {partition_epoch}: {reason}",
                 Members(wanted)
             ),
             ReplicaEvent::Fencing { reason, broker, their_epoch, our_epoch, broker_epoch } => write!(
                 f,
-                "Refused a fetch of broker {broker} (broker epoch {broker_epoch}) with leader epoch {their_epoch}; ours is {our_epoch}: {reason}"
+                "Rejected a fetch from broker {broker} (broker epoch {broker_epoch}) with leader epoch \
+                 {their_epoch}; the current leader epoch is {our_epoch}: {reason}"
             ),
             ReplicaEvent::Truncation {
                 reason,
@@ -318,7 +323,7 @@ impl fmt::Display for ReplicaEvent {
             ReplicaEvent::StartedAnew { from, at } => {
                 write!(
                     f,
-                    "Truncated fully from {from}: the log starts anew at the leader's log start offset {at}"
+                    "Truncated fully from {from}: the log restarts at the leader's log start offset {at}"
                 )
             }
             ReplicaEvent::FetchError { code, reason, leader, leader_epoch } => {
@@ -326,16 +331,17 @@ impl fmt::Display for ReplicaEvent {
                 match leader {
                     Some(leader) => write!(
                         f,
-                        "Broker {leader} answered a fetch with {name} ({code}) in leader epoch {leader_epoch}: {reason}"
+                        "Broker {leader} rejected a fetch with {name} ({code}) in leader epoch \
+                         {leader_epoch}: {reason}"
                     ),
                     None => write!(
                         f,
-                        "A fetch ended with {name} ({code}) in leader epoch {leader_epoch}: {reason}"
+                        "A fetch failed with {name} ({code}) in leader epoch {leader_epoch}: {reason}"
                     ),
                 }
             }
             ReplicaEvent::BadReplicaData { reason, at } => {
-                write!(f, "Did not append what the leader sent for offset {at}: {reason}")
+                write!(f, "Rejected a batch from the leader at offset {at}: {reason}")
             }
             ReplicaEvent::Refusal { few, .. } => {
                 write!(f, "Refused a write with NOT_ENOUGH_REPLICAS: {few}")

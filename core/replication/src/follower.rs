@@ -1,4 +1,4 @@
-//! The following side of a replica (Kafka semantics 4.5, 4.6, 5.5): what it asks, what it does with the answer.
+//! The follower role: builds fetch requests and applies the leader's responses.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,50 +10,52 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset};
 use minikafka_storage::{LogError, Reach};
 
 use crate::replica::{Online, Role};
-use crate::{Divergence, Effect, PartitionFacts, Reason, ReplicaEvent, SeededBug};
+use crate::{Divergence, Effect, PartitionMetadata, Reason, ReplicaEvent, SeededBug};
 
-/// Before a leader that has yet to hear of its office is asked again, at first: doubles up to `replica.fetch.backoff.ms`.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// Initial backoff when the leader has not applied its election yet. Doubles up to
+/// `replica.fetch.backoff.ms`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 
-/// What a follower asks its leader.
+/// The state from which a follower fetches one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ask {
-    /// Whom.
+pub struct FetchState {
+    /// The leader to send the request to.
     pub leader: BrokerId,
     /// The leader epoch it follows.
     pub leader_epoch: LeaderEpoch,
-    /// Its log end: where to read from, and what it has.
+    /// The fetch offset, which is the follower's log end offset.
     pub position: Offset,
     /// The epoch of its last batch.
     pub last_epoch: Option<LeaderEpoch>,
     /// Its log start.
     pub log_start: Offset,
-    /// Answers of another generation are not applied. Raised by every truncation, error, epoch change and reconnect.
+    /// Responses from another generation are ignored. Every truncation, error, epoch change and reconnect
+    /// increments it.
     pub generation: u64,
 }
 
-/// An answer to a follower's ask.
+/// A fetch response, tagged with the generation of its request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
-    /// The generation of the ask.
+    /// The generation of the request.
     pub generation: u64,
-    /// The answer.
-    pub answer: FetchedAnswer,
+    /// The leader's response.
+    pub answer: FetchResponse,
 }
 
-/// What the leader said.
+/// The leader's fetch response for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FetchedAnswer {
-    /// Whole batches in their order (perhaps none), and the leader's marks.
+pub enum FetchResponse {
+    /// Zero or more complete batches in offset order, and the leader's offsets.
     Data {
-        /// The batches, in pieces of one or more.
+        /// Buffers of one or more batches each.
         records: Vec<Bytes>,
         /// The leader's high watermark.
         high_watermark: Offset,
         /// The leader's log start.
         log_start: Offset,
     },
-    /// The logs part.
+    /// The logs diverge.
     Diverging(Divergence),
     /// An error.
     Error(ErrorCode),
@@ -71,52 +73,53 @@ pub struct LeaderBounds {
 /// What a fetcher does with a partition next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// Ask this.
-    Ask(Ask),
-    /// Ask this, but not before the moment.
-    AskAt(Ask, Mono),
-    /// Nothing until [`Replica::epochs_written`](crate::Replica::epochs_written) says more.
+    /// Fetch immediately.
+    Ask(FetchState),
+    /// Fetch no earlier than the given time.
+    AskAt(FetchState, Mono),
+    /// Pause until [`Replica::epochs_written`](crate::Replica::epochs_written) returns the next step.
     Held,
-    /// Ask the leader for its bounds (ListOffsets) and bring them to [`Replica::leader_bounds`](crate::Replica::leader_bounds).
+    /// Request the leader's log bounds (ListOffsets) and pass them to
+    /// [`Replica::leader_bounds`](crate::Replica::leader_bounds).
     AskBounds {
-        /// Whom.
+        /// The leader to send the request to.
         leader: BrokerId,
         /// The leader epoch.
         leader_epoch: LeaderEpoch,
-        /// Goes back with the answer.
+        /// The generation to pass back with the response.
         generation: u64,
     },
-    /// Leave the partition alone until [`Effect::AskChanged`].
+    /// Stop fetching until [`Effect::AskChanged`].
     Stop,
-    /// The answer was late or belongs to somebody else: nothing changes.
+    /// The response was stale or meant for another replica; nothing changes.
     Ignore,
 }
 
-/// The following side of a replica, for one leader epoch.
+/// Follower state for one leader epoch.
 #[derive(Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) state: Fetching,
-    /// The leader's high watermark by its last word in this epoch.
-    pub(crate) leaders_mark: Option<Offset>,
-    /// Times that the leader had not heard of its epoch yet.
+    /// The last high watermark that the leader reported in this epoch.
+    pub(crate) leader_high_watermark: Option<Offset>,
+    /// The number of fetches rejected because the leader had not applied its epoch yet.
     too_early: u32,
 }
 
 #[derive(Debug)]
 pub(crate) enum Fetching {
-    /// There is an ask to be answered.
+    /// Waiting for a fetch response.
     Asking,
     /// Batches of a new epoch wait until the epoch's start is on disk.
     Held(Received),
-    /// Out of range: the leader's bounds are wanted.
+    /// Waiting for the leader's log bounds after OFFSET_OUT_OF_RANGE.
     AskingBounds,
     /// Waits for newer metadata.
     Failed { reason: Reason },
 }
 
-/// What is left to append of an answer, and the leader's marks.
+/// The batches of a response that are not appended yet, and the leader's offsets.
 #[derive(Debug)]
 pub(crate) struct Received {
     batches: VecDeque<Batch<Replicated>>,
@@ -131,12 +134,12 @@ impl Follower {
             leader: None,
             epoch: LeaderEpoch::ZERO,
             state: Fetching::Asking,
-            leaders_mark: None,
+            leader_high_watermark: None,
             too_early: 0,
         }
     }
 
-    /// Why it does not fetch, if it does not.
+    /// The reason why fetching is stopped, if it is.
     pub(crate) fn not_fetching(&self) -> Option<String> {
         match (&self.state, self.leader) {
             (_, None) => Some("there is no leader".to_owned()),
@@ -147,12 +150,12 @@ impl Follower {
 }
 
 impl Online {
-    /// Follows in a new leader epoch, from the own log end. The log is cut only where the leader shows that it parts
-    /// (KIP-101), never at the own high watermark.
+    /// Starts following from the local log end in a new leader epoch. The log is truncated only where the
+    /// leader reports divergence, never to the local high watermark (KIP-101).
     pub(crate) fn become_follower(
         &mut self,
         now: Now,
-        facts: &PartitionFacts,
+        facts: &PartitionMetadata,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
         self.drop_held();
@@ -167,7 +170,7 @@ impl Online {
             leader,
             epoch: leader_epoch,
             state: Fetching::Asking,
-            leaders_mark: None,
+            leader_high_watermark: None,
             too_early: 0,
         }));
         out.push(Effect::Emit(ReplicaEvent::Following {
@@ -178,8 +181,8 @@ impl Online {
         Ok(())
     }
 
-    /// A new ask in a new generation: whatever was under way is forgotten. None while there is nobody to ask.
-    pub(crate) fn ask_anew(&mut self) -> Option<Ask> {
+    /// Starts a new generation, which invalidates in-flight fetches. `None` if the replica cannot fetch.
+    pub(crate) fn restart_fetch(&mut self) -> Option<FetchState> {
         let Role::Follower(follower) = &self.role else { return None };
         let leader = follower.leader?;
         if matches!(follower.state, Fetching::Failed { .. }) || !self.may_fetch() {
@@ -189,12 +192,12 @@ impl Online {
         let Role::Follower(follower) = &mut self.role else { return None };
         follower.state = Fetching::Asking;
         self.generation += 1;
-        Some(self.ask_of(leader))
+        Some(self.fetch_state(leader))
     }
 
-    /// The ask as things stand, in the same generation.
-    fn ask_of(&self, leader: BrokerId) -> Ask {
-        Ask {
+    /// The fetch state in the current generation.
+    fn fetch_state(&self, leader: BrokerId) -> FetchState {
+        FetchState {
             leader,
             leader_epoch: self.leader_epoch(),
             position: self.log.end_offset(),
@@ -207,26 +210,26 @@ impl Online {
     fn next_ask(&self) -> Next {
         match &self.role {
             Role::Follower(follower) => {
-                follower.leader.map_or(Next::Stop, |leader| Next::Ask(self.ask_of(leader)))
+                follower.leader.map_or(Next::Stop, |leader| Next::Ask(self.fetch_state(leader)))
             }
             Role::Leader(_) => Next::Stop,
         }
     }
 
-    /// Leaves the partition alone for `replica.fetch.backoff.ms`.
+    /// Delays the next fetch by `replica.fetch.backoff.ms`.
     pub(crate) fn back_off(&mut self, now: Mono) -> Next {
         self.ask_after(now, self.context.config.fetch_backoff)
     }
 
     fn ask_after(&mut self, now: Mono, pause: Duration) -> Next {
-        match self.ask_anew() {
+        match self.restart_fetch() {
             Some(ask) => Next::AskAt(ask, now.after(pause)),
             None => Next::Stop,
         }
     }
 
-    /// The leader's answer. It is applied only if it answers the present ask: the generation stands for offset and epoch,
-    /// and it is compared under the same lock as whatever follows (KAFKA-13207, KAFKA-18991).
+    /// Applies a fetch response if its generation is current. The generation covers offset and epoch, and is
+    /// checked under the same lock as the resulting change (KAFKA-13207, KAFKA-18991).
     pub(crate) fn fetched(
         &mut self,
         now: Now,
@@ -240,19 +243,19 @@ impl Online {
             return Ok(Next::Ignore);
         }
         match fetched.answer {
-            FetchedAnswer::Data { records, high_watermark, log_start } => {
+            FetchResponse::Data { records, high_watermark, log_start } => {
                 self.drop_unverifiable(log_start, now.wall, out)?;
                 let (batches, bad) = self.usable(records, out);
                 let next = self.append(now, Received { batches, high_watermark, log_start }, out)?;
                 Ok(if bad { self.back_off(now.mono) } else { next })
             }
-            FetchedAnswer::Diverging(divergence) => self.truncate_to_common(now, divergence, out),
-            FetchedAnswer::Error(code) => Ok(self.fetch_error(now.mono, code, out)),
+            FetchResponse::Diverging(divergence) => self.truncate_to_common(now, divergence, out),
+            FetchResponse::Error(code) => Ok(self.fetch_error(now.mono, code, out)),
         }
     }
 
-    /// Checks what came: whole batches with a right CRC, dense, with epochs that rise and do not exceed the leader's
-    /// (KAFKA-18723). What follows the first bad one is dropped.
+    /// Returns the valid prefix of a response: complete, contiguous batches with correct CRCs, whose epochs
+    /// neither decrease nor exceed the leader's (KAFKA-18723).
     fn usable(&self, records: Vec<Bytes>, out: &mut Vec<Effect>) -> (VecDeque<Batch<Replicated>>, bool) {
         let mut usable = VecDeque::new();
         let mut expected = self.log.end_offset();
@@ -268,7 +271,7 @@ impl Online {
                     return (usable, true);
                 }
             };
-            // A log that starts anew may start within a batch; that one is taken whole.
+            // After a full truncation the log may start inside a batch. Accept that entire batch.
             let may_overlap = usable.is_empty() && self.log.is_empty();
             if let Some(reason) = self.unfit(batch.header(), expected, epoch, may_overlap) {
                 out.push(Effect::Emit(ReplicaEvent::BadReplicaData { reason, at: expected }));
@@ -281,7 +284,7 @@ impl Online {
         (usable, false)
     }
 
-    /// Why a batch does not fit behind what is there, if it does not.
+    /// Returns the reason why a batch cannot be appended next, if any.
     fn unfit(
         &self,
         header: &BatchHeader,
@@ -295,15 +298,16 @@ impl Online {
             return Some(format!("the batch starts at {base}, not at the log end"));
         }
         match header.leader_epoch {
-            None => Some("it has no leader epoch".to_owned()),
+            None => Some("the batch has no leader epoch".to_owned()),
             Some(epoch) if Some(epoch) < newest || epoch > self.leader_epoch() => {
-                Some(format!("its leader epoch is {epoch}"))
+                Some(format!("the batch has the unexpected leader epoch {epoch}"))
             }
             Some(_) => None,
         }
     }
 
-    /// Appends up to the first batch of an epoch that is not in the history, and holds the rest until that is on disk.
+    /// Appends up to the first batch of an epoch that is not in the history, and holds the rest until that is
+    /// on disk.
     fn append(&mut self, now: Now, mut received: Received, out: &mut Vec<Effect>) -> Result<Next, LogError> {
         let known = self.log.last_epoch();
         let ready = received.batches.iter().take_while(|batch| batch.header().leader_epoch <= known).count();
@@ -321,7 +325,7 @@ impl Online {
         let Some(epoch) = received.batches.front().and_then(|batch| batch.header().leader_epoch) else {
             return Ok(self.next_ask());
         };
-        // Whatever changed is in the checkpoint of this effect.
+        // This effect's checkpoint includes the change.
         let _ = self.log.assign_epoch(epoch, self.log.end_offset());
         out.push(self.write_epochs());
         if let Role::Follower(follower) = &mut self.role {
@@ -330,7 +334,7 @@ impl Online {
         Ok(Next::Held)
     }
 
-    /// What was held is forgotten, and the start of its epoch with it.
+    /// Discards the held batches and their epoch history entry.
     fn drop_held(&mut self) {
         if let Role::Follower(follower) = &mut self.role
             && matches!(follower.state, Fetching::Held(_))
@@ -340,7 +344,7 @@ impl Online {
         }
     }
 
-    /// The high watermark rises to the leader's, as far as the own log goes; the log start follows the leader's (3.3, 5.5).
+    /// Adopts the leader's high watermark, capped at the local log end, and its log start offset.
     fn adopt_marks(
         &mut self,
         high_watermark: Offset,
@@ -348,19 +352,19 @@ impl Online {
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
         if let Role::Follower(follower) = &mut self.role {
-            follower.leaders_mark = Some(high_watermark);
+            follower.leader_high_watermark = Some(high_watermark);
         }
         self.high_watermark = self.high_watermark.max(high_watermark.min(self.log.end_offset()));
         let log_start = log_start.min(self.high_watermark);
         if log_start > self.log.start_offset() {
             out.extend(self.log.advance_start(log_start)?.map(Effect::SaveEpochs));
         }
-        self.check_order_of_marks();
+        self.check_offset_order();
         self.wake_consumers_below_high_watermark(out);
         Ok(())
     }
 
-    /// The epoch's start is on disk: what was held is appended, if nothing has changed meanwhile.
+    /// Appends the held batches once their epoch is checkpointed, unless the state has changed since.
     pub(crate) fn append_held(
         &mut self,
         now: Now,
@@ -375,11 +379,15 @@ impl Online {
             return Ok(Next::Ignore);
         };
         let next = self.append(now, received, out)?;
-        // A leader that runs ahead may have sent more meanwhile, which was not taken: asked for anew.
-        Ok(if matches!(next, Next::Ask(_)) { self.ask_anew().map_or(Next::Stop, Next::Ask) } else { next })
+        // Pipelined responses that arrived in the meantime were dropped, so fetch them again.
+        Ok(if matches!(next, Next::Ask(_)) {
+            self.restart_fetch().map_or(Next::Stop, Next::Ask)
+        } else {
+            next
+        })
     }
 
-    /// The reaction table of Kafka semantics 4.6.
+    /// Chooses the next step after a fetch error.
     fn fetch_error(&mut self, now: Mono, code: ErrorCode, out: &mut Vec<Effect>) -> Next {
         let Role::Follower(follower) = &mut self.role else { return Next::Ignore };
         let (Some(leader), leader_epoch) = (follower.leader, follower.epoch) else { return Next::Stop };
@@ -396,10 +404,10 @@ impl Online {
                 out.push(Effect::Emit(ReplicaEvent::fetch_error(code, reason, Some(leader), leader_epoch)));
                 Next::Stop
             }
-            // The same metadata reaches one broker some milliseconds before the other. A second's rest, as Kafka takes it, would hold up
-            // every write with acks=all after an election.
+            // Brokers apply the same metadata a few milliseconds apart. Kafka's one-second backoff would
+            // delay every acks=all write after an election.
             ErrorCode::UnknownLeaderEpoch | ErrorCode::NotLeaderOrFollower => {
-                let pause = FIRST_PAUSE * 2_u32.saturating_pow(follower.too_early);
+                let pause = INITIAL_BACKOFF * 2_u32.saturating_pow(follower.too_early);
                 follower.too_early = follower.too_early.saturating_add(1);
                 let reason = Reason::TooEarly;
                 out.push(Effect::Emit(ReplicaEvent::fetch_error(code, reason, Some(leader), leader_epoch)));

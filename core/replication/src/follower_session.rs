@@ -1,11 +1,12 @@
-//! The fetcher's end of its stream to one leader: which partitions it wants, and what has changed since the last request.
+//! The follower side of a fetch session: tracks the partitions fetched from one leader and builds incremental
+//! requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::{Mono, TopicPartition};
 
-use crate::{Ask, Next, SessionRequest};
+use crate::{FetchState, Next, SessionRequest};
 
 /// Limits of one fetcher's requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +17,7 @@ pub struct FetchLimits {
     pub max_bytes: usize,
     /// `replica.fetch.max.bytes`.
     pub max_partition_bytes: usize,
-    /// `minikafka.replica.fetch.max.outstanding`: requests under way at once.
+    /// `minikafka.replica.fetch.max.outstanding`: the maximum number of in-flight requests.
     pub max_outstanding: usize,
 }
 
@@ -35,23 +36,23 @@ impl Default for FetchLimits {
 #[derive(Debug)]
 enum Wanted {
     /// To be listed in the next request.
-    New(Ask),
-    /// To be listed in the first request after the moment.
-    NotBefore(Ask, Mono),
-    /// The leader knows what is wanted.
+    New(FetchState),
+    /// To be listed in the first request after the given time.
+    NotBefore(FetchState, Mono),
+    /// The leader has the current fetch state.
     Asked { generation: u64 },
     /// Waits for something else: an epoch checkpoint, the leader's bounds, newer metadata.
     Idle,
 }
 
-/// The fetcher's end of its stream to one leader. A new stream needs a new session: every partition is asked for anew with
-/// [`Replica::ask`](crate::Replica::ask).
+/// The follower side of a fetch session. Each new stream needs a new session, to which every partition is
+/// added again with [`Replica::ask`](crate::Replica::ask).
 #[derive(Debug)]
 pub struct FollowerSession {
     limits: FetchLimits,
     wanted: BTreeMap<TopicPartition, Wanted>,
     forgotten: BTreeSet<TopicPartition>,
-    /// Partitions that the leader was told of.
+    /// Partitions already sent to the leader.
     known: BTreeSet<TopicPartition>,
     next_sequence: u64,
     outstanding: usize,
@@ -70,13 +71,13 @@ impl FollowerSession {
         }
     }
 
-    /// Fetches this partition from now on, or asks for something else.
-    pub fn add(&mut self, partition: TopicPartition, ask: Ask) {
+    /// Adds a partition or replaces its fetch state.
+    pub fn add(&mut self, partition: TopicPartition, ask: FetchState) {
         self.forgotten.remove(&partition);
         self.wanted.insert(partition, Wanted::New(ask));
     }
 
-    /// Fetches this partition no longer.
+    /// Stops fetching a partition.
     pub fn remove(&mut self, partition: TopicPartition) {
         if self.wanted.remove(&partition).is_some() && self.known.remove(&partition) {
             self.forgotten.insert(partition);
@@ -93,8 +94,9 @@ impl FollowerSession {
         self.wanted.keys().copied()
     }
 
-    /// The next request, if one may be sent now. One is under way all the time while there are partitions, so that the leader
-    /// can answer as soon as it has news; one more may go if it amends what is asked, and the leader then answers the first.
+    /// Returns the next request, if one may be sent. While there are partitions a request is always in
+    /// flight, so that the leader can send new data immediately. One extra request may update the fetch
+    /// state; the leader then completes the oldest.
     pub fn next_request(&mut self, now: Mono) -> Option<SessionRequest> {
         let most = self.limits.max_outstanding.max(1);
         if self.outstanding > most || (self.outstanding == most && !self.amends(now)) {
@@ -130,16 +132,17 @@ impl FollowerSession {
         })
     }
 
-    /// A request was answered in full.
+    /// Records that a response is complete.
     pub fn answered(&mut self) {
         self.outstanding = self.outstanding.saturating_sub(1);
     }
 
-    /// Whether an answer for this partition belongs to what is asked: a first look, without the replica's lock.
+    /// Whether a response matches the partition's fetch state. A preliminary check that needs no replica
+    /// lock.
     pub fn expects(&self, partition: TopicPartition, generation: u64) -> bool {
         match self.wanted.get(&partition) {
             Some(Wanted::Asked { generation: asked }) => *asked == generation,
-            // The leader may run ahead of what it was told last.
+            // The leader may pipeline responses beyond the last requested offset.
             Some(Wanted::New(ask)) => ask.generation == generation && self.known.contains(&partition),
             Some(Wanted::NotBefore(..) | Wanted::Idle) | None => false,
         }
@@ -154,7 +157,7 @@ impl FollowerSession {
         !self.forgotten.is_empty() || self.wanted.values().any(due)
     }
 
-    /// What the replica said to an answer. [`Next::AskBounds`] is the shell's to carry out.
+    /// Applies the step that the replica returned. The runtime must perform [`Next::AskBounds`] itself.
     pub fn next(&mut self, partition: TopicPartition, next: Next) {
         let Some(wanted) = self.wanted.get_mut(&partition) else { return };
         match next {
@@ -165,7 +168,7 @@ impl FollowerSession {
         }
     }
 
-    /// The next moment at which a partition that is left alone is to be asked for again.
+    /// The earliest time at which a partition's backoff ends.
     pub fn next_wake(&self, now: Mono) -> Option<Mono> {
         self.wanted
             .values()

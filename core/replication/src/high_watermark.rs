@@ -1,4 +1,4 @@
-//! The high watermark of a leader (Kafka semantics 3.1) and whom its rise wakes.
+//! Advances a leader's high watermark and wakes the requests that wait for it.
 
 use minikafka_model::{Mono, Offset};
 
@@ -7,15 +7,16 @@ use crate::replica::{Online, Role, eligible};
 use crate::{Effect, ProduceDone, SeededBug};
 
 impl Online {
-    /// Raises the high watermark to the smallest log end over the maximal ISR and over the caught-up replicas that could join
-    /// it. It stands still while the committed ISR is below the effective minimum, and a leader never lowers it.
+    /// Advances the high watermark to the smallest log end offset among the maximal ISR and the caught-up
+    /// replicas that could join it. It never decreases on a leader, and does not advance while the committed
+    /// ISR is below the effective minimum.
     pub(crate) fn raise_high_watermark(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let Some(candidate) = self.high_watermark_candidate(now) else { return };
         if candidate <= self.high_watermark {
             return;
         }
         self.high_watermark = candidate;
-        self.check_order_of_marks();
+        self.check_offset_order();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.recent.drop_below(self.high_watermark);
         let enough = leader.needed(&self.context) <= leader.isr.maximal_len();
@@ -49,8 +50,8 @@ impl Online {
             } else {
                 leader.isr.may_contain(broker)
             };
-            // A replica that could join any moment holds it back too, or a busy leader alone in its ISR would run away from
-            // every follower. One that is not eligible does not (KAFKA-15021).
+            // Also wait for replicas that are about to join. Otherwise no follower could catch up with a busy
+            // leader that is alone in its ISR. Ineligible replicas do not count (KAFKA-15021).
             let could_join = progress.caught_up_within(now, context.config.lag_time_max)
                 && eligible(&context.brokers, broker)
                 && !context.config.has(SeededBug::HighWatermarkOverCommittedIsr);
@@ -61,8 +62,8 @@ impl Online {
         Some(candidate)
     }
 
-    /// Invariants I1 and I2, after every step that moves a mark.
-    pub(crate) fn check_order_of_marks(&self) {
+    /// Asserts log start <= high watermark <= log end (invariants I1 and I2) after any of them changes.
+    pub(crate) fn check_offset_order(&self) {
         let (start, high_watermark, end) =
             (self.log.start_offset(), self.high_watermark, self.log.end_offset());
         invariant!(

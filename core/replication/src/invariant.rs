@@ -1,7 +1,7 @@
-//! Invariants that must hold whatever comes in from outside. A broken one is a fault of ours: it panics with its number, and a
-//! process runs with a panic hook that aborts. The list is docs/invariants.md.
+//! Assertions that must hold for any input; see docs/invariants.md. A violation is a bug: it panics with the
+//! invariant's id, and the panic hook aborts the process.
 
-/// Ends in a panic that names the invariant unless the condition holds.
+/// Panics with the invariant's id unless the condition holds.
 macro_rules! invariant {
     ($id:literal, $condition:expr, $($why:tt)+) => {
         if !$condition {

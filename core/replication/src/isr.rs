@@ -1,4 +1,4 @@
-//! The two ISRs of a leader (Kafka semantics 2.4): the committed one, and the maximal one while a change is undecided.
+//! A leader's committed ISR, and the maximal ISR that applies while a change is pending (KIP-497).
 
 use std::collections::BTreeSet;
 
@@ -12,21 +12,21 @@ pub struct Isr {
     state: IsrState,
 }
 
-/// Whether a change of the ISR is on its way to the controller.
+/// The pending ISR change, if any.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IsrState {
-    /// Nothing is on its way.
+    /// No change is pending.
     Committed,
-    /// A replica is to join. Until that is decided it counts for the high watermark, and not for the minimum.
+    /// An expansion is pending. The new replica counts for the high watermark but not for the minimum ISR.
     Growing {
-        /// Who joins.
+        /// The replica being added.
         joining: BrokerId,
-        /// The proposal may be sent again; false after an answer that only newer metadata can resolve.
+        /// Whether the proposal may be resent. False after a response that only newer metadata can resolve.
         sendable: bool,
     },
-    /// Replicas are to leave. Until that is decided they count for everything.
+    /// A shrink is pending. The replicas remain full members until it is committed.
     Shrinking {
-        /// Who leaves.
+        /// The replicas being removed.
         leaving: BTreeSet<BrokerId>,
         /// As in `Growing`.
         sendable: bool,
@@ -34,32 +34,32 @@ pub enum IsrState {
 }
 
 impl Isr {
-    /// The ISR that the metadata gives.
+    /// Creates the ISR from committed metadata.
     pub fn committed_at(members: BTreeSet<BrokerId>, partition_epoch: PartitionEpoch) -> Isr {
         Isr { committed: members, partition_epoch, state: IsrState::Committed }
     }
 
-    /// The committed members: for the minimum (error 19) and for shrinking.
+    /// The committed members, used for the minimum ISR check and for shrinking.
     pub fn committed(&self) -> &BTreeSet<BrokerId> {
         &self.committed
     }
 
-    /// The partition epoch that goes with the committed members.
+    /// The partition epoch of the committed ISR.
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
-    /// Whether a change is on its way.
+    /// The state of the pending change.
     pub fn state(&self) -> &IsrState {
         &self.state
     }
 
-    /// Whether a change is undecided.
+    /// Whether a change is pending.
     pub fn in_flight(&self) -> bool {
         self.state != IsrState::Committed
     }
 
-    /// The committed members and whoever may have been added since: for the high watermark.
+    /// The committed members plus any pending addition, used for the high watermark.
     pub fn maximal(&self) -> BTreeSet<BrokerId> {
         let mut members = self.committed.clone();
         if let IsrState::Growing { joining, .. } = self.state {
@@ -79,7 +79,7 @@ impl Isr {
         self.committed.len() + usize::from(matches!(self.state, IsrState::Growing { .. }))
     }
 
-    /// The members that the change on its way asks for.
+    /// The ISR that the pending change proposes.
     pub fn proposed(&self) -> BTreeSet<BrokerId> {
         match &self.state {
             IsrState::Committed => self.committed.clone(),
@@ -88,24 +88,24 @@ impl Isr {
         }
     }
 
-    /// Sets off the joining of a replica. Only from `Committed`, and only who is not a member.
+    /// Starts adding a non-member. The state must be `Committed`.
     pub(crate) fn grow(&mut self, joining: BrokerId) {
         assert!(!self.in_flight() && !self.committed.contains(&joining), "an ISR change on top of another");
         self.state = IsrState::Growing { joining, sendable: true };
     }
 
-    /// Sets off the leaving of members. Only from `Committed`.
+    /// Starts removing members. The state must be `Committed`.
     pub(crate) fn shrink(&mut self, leaving: BTreeSet<BrokerId>) {
         assert!(!self.in_flight() && leaving.is_subset(&self.committed), "an ISR change on top of another");
         self.state = IsrState::Shrinking { leaving, sendable: true };
     }
 
-    /// Back to the last committed state: only after an answer that proves nobody applied the change.
+    /// Reverts to the committed ISR. Safe only if the response proves that the change was not applied.
     pub(crate) fn revert(&mut self) {
         self.state = IsrState::Committed;
     }
 
-    /// The answer was one that only newer metadata resolves: the change stays undecided and is not sent again.
+    /// Keeps the change pending, without retries, until newer metadata resolves it.
     pub(crate) fn leave_to_metadata(&mut self) {
         match &mut self.state {
             IsrState::Committed => {}
@@ -113,7 +113,7 @@ impl Isr {
         }
     }
 
-    /// Whether the change on its way may be sent again.
+    /// Whether the pending change may be resent.
     pub fn sendable(&self) -> bool {
         match self.state {
             IsrState::Committed => false,

@@ -1,4 +1,4 @@
-//! How a leader changes its ISR: shrink (Kafka semantics 2.2), expand (2.3) and the controller's answer (2.7).
+//! Shrinks and expands a leader's ISR, and handles the controller's AlterPartition response.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,10 @@ use minikafka_model::{BrokerId, Mono, Offset};
 
 use crate::leader::Leader;
 use crate::replica::{Context, Online, Role, eligible};
-use crate::{Behind, Effect, Isr, IsrAnswer, IsrDecision, IsrProposal, Reason, ReplicaEvent, SeededBug};
+use crate::{Behind, Effect, Isr, IsrDecision, IsrProposal, IsrResponse, Reason, ReplicaEvent, SeededBug};
 
 impl Leader {
-    /// The proposal for the change on its way. Each member goes with the epoch of the process that was seen in sync.
+    /// Builds the pending proposal, with the broker epoch at which each member was in sync.
     fn proposal(&self, context: &Context) -> IsrProposal {
         let epoch_of = |broker: BrokerId| {
             if broker == context.me {
@@ -27,8 +27,8 @@ impl Leader {
 }
 
 impl Online {
-    /// Every half lag time: members that fell behind are to leave. A member whose log end equals the leader's never leaves, and
-    /// nothing is judged while a change is on its way.
+    /// Proposes to remove lagging members; runs twice per `replica.lag.time.max.ms`. Keeps any member whose
+    /// log end equals the leader's, and does nothing while a change is pending.
     pub(crate) fn check_isr(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let log_end = self.log.end_offset();
         let Role::Leader(leader) = &mut self.role else { return };
@@ -54,7 +54,7 @@ impl Online {
         }
         let from = leader.isr.committed().clone();
         leader.isr.shrink(leaving.clone());
-        leader.isr_asked = now;
+        leader.isr_proposed_at = now;
         out.push(Effect::Emit(ReplicaEvent::IsrShrink {
             reason: Reason::LagTime,
             from,
@@ -69,7 +69,8 @@ impl Online {
         out.push(Effect::ProposeIsr(leader.proposal(&self.context)));
     }
 
-    /// After a follower's word on its log end: all five conditions of Kafka semantics 2.3.
+    /// Proposes to add a follower that has reached both the high watermark and the start of the leader epoch.
+    /// It must be eligible (KIP-841) with a current broker epoch (KIP-903), and no change may be pending.
     pub(crate) fn maybe_expand(&mut self, now: Mono, broker: BrokerId, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let context = &self.context;
@@ -103,7 +104,7 @@ impl Online {
         let (Role::Leader(leader), context) = (&mut self.role, &self.context) else { return };
         let from = leader.isr.committed().clone();
         leader.isr.grow(broker);
-        leader.isr_asked = now;
+        leader.isr_proposed_at = now;
         out.push(Effect::Emit(ReplicaEvent::IsrExpand {
             reason: Reason::CaughtUp,
             from,
@@ -114,20 +115,20 @@ impl Online {
         out.push(Effect::ProposeIsr(leader.proposal(context)));
     }
 
-    /// A follower whose stream waits has everything, and says so only once: the conditions that were missing then are looked at again
-    /// when they may have changed. One is proposed at a time.
+    /// Rechecks parked followers for expansion, one proposal at a time. They are caught up and will not
+    /// report their offset again, so this runs whenever another condition for joining may have changed.
     pub(crate) fn expand_by_waiting(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else { return };
         let waiting: Vec<BrokerId> = leader.parked_streams.keys().copied().collect();
         waiting.into_iter().for_each(|broker| self.maybe_expand(now, broker, out));
     }
 
-    /// The controller's answer. One that belongs to a state already replaced is ignored.
+    /// Handles the AlterPartition response, unless the state it refers to has been replaced.
     pub(crate) fn isr_answered(
         &mut self,
         now: Mono,
         asked: &IsrProposal,
-        answer: IsrAnswer,
+        answer: IsrResponse,
         out: &mut Vec<Effect>,
     ) {
         let Role::Leader(leader) = &mut self.role else { return };
@@ -147,8 +148,8 @@ impl Online {
             })
         };
         match answer {
-            IsrAnswer::Accepted { isr, leader_epoch, partition_epoch } => {
-                // An equal partition epoch means that the ISR was already so (KAFKA-12751).
+            IsrResponse::Accepted { isr, leader_epoch, partition_epoch } => {
+                // An equal partition epoch means that the ISR already matched the proposal (KAFKA-12751).
                 let decided = leader_epoch == leader.epoch
                     && (partition_epoch > asked.partition_epoch
                         || (partition_epoch == asked.partition_epoch && isr == wanted));
@@ -169,16 +170,16 @@ impl Online {
                 self.raise_high_watermark(now, out);
                 self.expand_by_waiting(now, out);
             }
-            IsrAnswer::NotApplied => {
+            IsrResponse::NotApplied => {
                 leader.isr.revert();
                 out.push(refused(Reason::NotApplied));
                 self.raise_high_watermark(now, out);
             }
-            IsrAnswer::AwaitMetadata => {
+            IsrResponse::AwaitMetadata => {
                 leader.isr.leave_to_metadata();
                 out.push(refused(Reason::AwaitsMetadata));
             }
-            IsrAnswer::TryAgain => {
+            IsrResponse::TryAgain => {
                 if leader.isr.sendable() {
                     out.push(Effect::ProposeIsr(leader.proposal(&self.context)));
                 }

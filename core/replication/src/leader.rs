@@ -1,50 +1,50 @@
-//! What only a leader has: its ISR, its followers' progress, its waiting writes.
+//! The leader role: the ISR, follower progress and pending writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, PartitionEpoch};
 
 use crate::acks::Waiters;
+use crate::batch_cache::BatchCache;
 use crate::progress::{CaughtUpSamples, Progress};
-use crate::recent::Recent;
 use crate::replica::{Context, Online, Role};
 use crate::{
-    Effect, Isr, IsrDecision, PartitionFacts, ProduceDone, Reason, Recovery, ReplicaEvent, SeededBug,
+    Effect, Isr, IsrDecision, PartitionMetadata, ProduceDone, Reason, Recovery, ReplicaEvent, SeededBug,
     StreamId,
 };
 
-/// Streams of one follower that are remembered as waiting.
-const MOST_PARKED: usize = 8;
+/// The maximum number of parked streams per follower.
+const MAX_PARKED_STREAMS: usize = 8;
 
-/// The leading side of a replica, for one leader epoch.
+/// Leader state for one leader epoch.
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) epoch: LeaderEpoch,
-    /// The log end when the epoch began: nothing below it is this leader's own.
+    /// The log end offset when this epoch began.
     pub(crate) epoch_start: Offset,
-    /// Writes are taken once the start of the epoch is on disk.
+    /// Whether writes are accepted, which requires the epoch's start offset to be on disk.
     pub(crate) admitted: bool,
     pub(crate) isr: Isr,
     pub(crate) progress: BTreeMap<BrokerId, Progress>,
     pub(crate) samples: CaughtUpSamples,
     pub(crate) waiters: Waiters,
-    /// What was written in this epoch and is not on every in-sync replica yet.
-    pub(crate) recent: Recent,
-    /// Followers whose streams wait for news of this partition.
+    /// Batches of this epoch that some in-sync replica still lacks.
+    pub(crate) recent: BatchCache,
+    /// Follower streams that wait for this partition to change.
     pub(crate) parked_streams: BTreeMap<BrokerId, BTreeSet<StreamId>>,
     pub(crate) next_isr_check: Mono,
-    /// The ISR about which a refusal (error 19) was last told, so that a retrying producer does not flood the events.
-    pub(crate) refusal_told: Option<PartitionEpoch>,
-    /// When the ISR change on its way was asked for.
-    pub(crate) isr_asked: Mono,
-    /// Why the last write found no room on the disk; none: it did.
+    /// The partition epoch of the last NOT_ENOUGH_REPLICAS event, so that retries do not flood the event log.
+    pub(crate) refusal_reported: Option<PartitionEpoch>,
+    /// When the pending ISR change was proposed.
+    pub(crate) isr_proposed_at: Mono,
+    /// The storage error, if the last write failed for lack of space.
     pub(crate) no_room: Option<String>,
     /// On a read-only leader: the last epoch and log end of each follower.
     pub(crate) reported_ends: BTreeMap<BrokerId, (Option<LeaderEpoch>, Offset)>,
 }
 
 impl Leader {
-    fn new(now: Mono, context: &Context, facts: &PartitionFacts, epoch_start: Offset) -> Leader {
+    fn new(now: Mono, context: &Context, facts: &PartitionMetadata, epoch_start: Offset) -> Leader {
         let followers = facts.replicas.iter().filter(|broker| **broker != context.me);
         Leader {
             epoch: facts.leader_epoch,
@@ -56,17 +56,17 @@ impl Leader {
                 .collect(),
             samples: CaughtUpSamples::default(),
             waiters: Waiters::default(),
-            recent: Recent::new(facts.leader_epoch, &context.config.recent),
+            recent: BatchCache::new(facts.leader_epoch, &context.config.recent),
             parked_streams: BTreeMap::new(),
             next_isr_check: now.after(context.config.isr_check_interval()),
-            refusal_told: None,
-            isr_asked: now,
+            refusal_reported: None,
+            isr_proposed_at: now,
             no_room: None,
             reported_ends: BTreeMap::new(),
         }
     }
 
-    /// The effective minimum (Kafka semantics 1.3).
+    /// The effective minimum ISR: `min.insync.replicas`, capped at the number of replicas.
     pub(crate) fn needed(&self, context: &Context) -> usize {
         context.config.min_insync_replicas.min(context.replicas.len())
     }
@@ -76,7 +76,7 @@ impl Leader {
         self.isr.committed().len() < self.needed(context)
     }
 
-    /// Brings up to date when the follower last had everything, from its acknowledged log end and the samples.
+    /// Updates a follower's last caught-up time from its acknowledged offset and the log end samples.
     pub(crate) fn refresh_caught_up(&mut self, broker: BrokerId) {
         let Some(progress) = self.progress.get_mut(&broker) else { return };
         if let Some(acknowledged) = progress.acknowledged {
@@ -84,7 +84,7 @@ impl Leader {
         }
     }
 
-    /// Follows the assignment: progress of replicas that went is dropped, new ones start unknown.
+    /// Applies an assignment: drops the progress of removed replicas and starts new ones as unknown.
     fn set_replicas(&mut self, me: BrokerId, replicas: &[BrokerId]) {
         let wanted: BTreeSet<BrokerId> = replicas.iter().copied().filter(|broker| *broker != me).collect();
         self.progress.retain(|broker, _| wanted.contains(broker));
@@ -93,21 +93,22 @@ impl Leader {
         }
     }
 
-    /// Leaves a follower's stream to be woken by news. It may have more than one for a while: an ask of the stream from which the partition
-    /// was moved may be served last, and the one that has it now is to be woken all the same.
+    /// Parks a follower's stream until the partition changes. A follower can briefly have several: after a
+    /// partition moves between streams, the old stream's request may be served last, and the new stream must
+    /// still be woken.
     pub(crate) fn park_stream(&mut self, broker: BrokerId, stream: StreamId, out: &mut Vec<Effect>) {
         let parked = self.parked_streams.entry(broker).or_default();
         parked.insert(stream);
-        if parked.len() > MOST_PARKED
+        if parked.len() > MAX_PARKED_STREAMS
             && let Some(oldest) = parked.iter().copied().find(|it| *it != stream)
         {
-            // Most likely long closed. One that is not looks again, and comes back.
+            // The oldest stream is probably closed. If not, it fetches and parks again.
             parked.remove(&oldest);
             out.push(Effect::WakeStream { stream: oldest });
         }
     }
 
-    /// Wakes every follower's stream that waits for news.
+    /// Wakes all parked follower streams.
     pub(crate) fn wake_streams(&mut self, out: &mut Vec<Effect>) {
         let parked = std::mem::take(&mut self.parked_streams);
         out.extend(parked.into_values().flatten().map(|stream| Effect::WakeStream { stream }));
@@ -115,11 +116,11 @@ impl Leader {
 }
 
 impl Online {
-    /// Takes the lead in a new leader epoch. The epoch starts at the log end, before any record exists (KAFKA-7415).
-    pub(crate) fn become_leader(&mut self, now: Mono, facts: &PartitionFacts, out: &mut Vec<Effect>) {
+    /// Becomes the leader. The new epoch is recorded at the log end before it has any records (KAFKA-7415).
+    pub(crate) fn become_leader(&mut self, now: Mono, facts: &PartitionMetadata, out: &mut Vec<Effect>) {
         let epoch_start = self.log.end_offset();
         if !self.is_read_only() && !self.context.config.has(SeededBug::EpochNotAssigned) {
-            // Whatever changed is in the checkpoint that is written below.
+            // The checkpoint written below includes the change.
             let _ = self.log.assign_epoch(facts.leader_epoch, epoch_start);
         }
         let leader = Leader::new(now, &self.context, facts, epoch_start);
@@ -145,8 +146,13 @@ impl Online {
         self.raise_high_watermark(now, out);
     }
 
-    /// Newer metadata in the same leader epoch: whatever change was on its way is decided by it.
-    pub(crate) fn leader_facts(&mut self, now: Mono, facts: &PartitionFacts, out: &mut Vec<Effect>) {
+    /// Applies newer metadata within the same leader epoch, which resolves any pending ISR change.
+    pub(crate) fn update_leader_metadata(
+        &mut self,
+        now: Mono,
+        facts: &PartitionMetadata,
+        out: &mut Vec<Effect>,
+    ) {
         let Role::Leader(leader) = &mut self.role else { return };
         leader.set_replicas(self.context.me, &facts.replicas);
         if facts.partition_epoch > leader.isr.partition_epoch() {
@@ -171,8 +177,8 @@ impl Online {
         self.expand_by_waiting(now, out);
     }
 
-    /// Ends whatever waits on a leader: writes hear `done`, streams and consumers look again.
-    pub(crate) fn leave_lead(&mut self, out: &mut Vec<Effect>, done: fn(crate::Written) -> ProduceDone) {
+    /// Steps down: completes pending writes with `done` and wakes parked streams and consumers.
+    pub(crate) fn step_down(&mut self, out: &mut Vec<Effect>, done: fn(crate::Written) -> ProduceDone) {
         if let Role::Leader(leader) = &mut self.role {
             let ack = self.context.config.has(SeededBug::AckOnLeadershipLoss);
             for (ticket, waiter) in leader.waiters.drain() {

@@ -1,25 +1,25 @@
-//! The leader's end of one follower's stream: the fetch session. It remembers what the follower asked of each partition and
-//! keeps a ready list, so that a round costs what the partitions with news cost, not what all partitions cost.
+//! The leader side of a fetch session. It keeps each partition's fetch state and a ready list, so the cost of
+//! a response depends only on the partitions that changed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset, TopicPartition};
 
-use crate::{Ask, Bounds, FollowerAnswer, FollowerAsk, ReadBatches, ReadLimit, StreamId};
+use crate::{Bounds, FetchState, FollowerFetch, FollowerFetchResult, ReadBatches, ReadLimit, StreamId};
 
-/// How long a moved high watermark waits for records to go with. While records flow it costs no answer of its own; a follower of an idle
-/// partition hears of it after this time (with Kafka, of the last one after `replica.fetch.wait.max.ms`).
-const MARKS_WAIT: Duration = Duration::from_millis(10);
+/// How long a high watermark update waits to be sent along with records. Under load it needs no response of
+/// its own. On an idle partition it is sent after this delay (Kafka takes `replica.fetch.wait.max.ms`).
+const OFFSET_UPDATE_DELAY: Duration = Duration::from_millis(10);
 
 /// One request of a follower's stream. It lists only what has changed since the request before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionRequest {
-    /// Rises by one with each request.
+    /// Increments with each request.
     pub sequence: u64,
-    /// Partitions whose ask is new, or whose records were written.
-    pub partitions: Vec<(TopicPartition, Ask)>,
-    /// Partitions that are no longer wanted.
+    /// Partitions with a new fetch state or newly appended records.
+    pub partitions: Vec<(TopicPartition, FetchState)>,
+    /// Partitions to remove from the session.
     pub forgotten: Vec<TopicPartition>,
     /// `replica.fetch.wait.max.ms`.
     pub max_wait: Duration,
@@ -27,23 +27,23 @@ pub struct SessionRequest {
     pub max_bytes: usize,
     /// `replica.fetch.max.bytes`.
     pub max_partition_bytes: usize,
-    /// How many requests the follower keeps under way. One beyond that only amends what is asked, and the leader answers the
-    /// oldest one at once.
+    /// The follower's limit on in-flight requests. An extra request only updates the fetch state, and makes
+    /// the leader complete the oldest one immediately.
     pub max_outstanding: usize,
 }
 
 /// A request that breaks the rules of the session; the stream is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// Requests come in order, without gaps.
-    #[error("request {got} came where request {wanted} was due")]
+    /// A sequence number was skipped or repeated.
+    #[error("received fetch session request {got}, expected {wanted}")]
     OutOfOrder {
-        /// The number that came.
+        /// The received sequence number.
         got: u64,
-        /// The number that was due.
+        /// The expected sequence number.
         wanted: u64,
     },
-    /// More requests than may wait.
+    /// Too many requests are outstanding.
     #[error("more than {0} requests are outstanding")]
     TooMany(usize),
     /// More partitions than a session may hold.
@@ -51,34 +51,34 @@ pub enum SessionError {
     TooManyPartitions(usize),
 }
 
-/// Where a partition stands in its session.
+/// The state of a partition in its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// In the ready list.
     Ready,
-    /// Being looked at; `woken` if a wake-up came meanwhile.
+    /// Being served. `woken` records a wake-up that arrived meanwhile.
     Serving { woken: bool },
     /// Parked in the replica, which wakes it.
     Parked,
-    /// As much is under way as the credit allows.
+    /// The limit on in-flight reads is reached.
     Sent,
-    /// Got an answer after which the follower has to ask anew.
+    /// Waiting for the follower to send a new fetch state.
     Answered,
 }
 
 #[derive(Debug)]
 struct Entry {
-    ask: Ask,
-    /// Where the next read starts: ahead of the ask by what is under way.
+    ask: FetchState,
+    /// The offset of the next read: the requested offset plus the records in flight.
     position: Offset,
     last_epoch: Option<LeaderEpoch>,
-    /// Ends of what is under way and not acknowledged, oldest first; at most the credit.
-    under_way: VecDeque<Offset>,
-    /// A read at the present generation was answered with records: the leader may run ahead by credit.
+    /// End offsets of unacknowledged reads, oldest first. Bounded by the credit.
+    in_flight: VecDeque<Offset>,
+    /// Whether a read in this generation returned records, which allows pipelining up to the credit.
     verified: bool,
     told: Option<(Offset, Offset)>,
     marks: Marks,
-    /// The ask came with a request and was not shown to the replica yet.
+    /// Whether the replica has yet to see the latest fetch state.
     fresh: bool,
     standing: Standing,
 }
@@ -87,54 +87,53 @@ struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Marks {
     Told,
-    /// They have moved, and wait for records to go with.
+    /// They changed, and will be sent with the next records.
     Untold,
-    /// They have waited long enough.
+    /// They must be sent now.
     Due,
 }
 
 impl Entry {
-    /// Whether as much is under way as is allowed: one read until the follower has written what the first one gave, then the
-    /// credit.
+    /// Whether the in-flight limit is reached: one read until the follower has appended it, then `credit`.
     fn full(&self, credit: usize) -> bool {
-        self.under_way.len() >= if self.verified { credit } else { 1 }
+        self.in_flight.len() >= if self.verified { credit } else { 1 }
     }
 }
 
-/// What came of one partition's turn.
+/// The outcome of serving one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Served {
     /// Records were read.
     Records {
-        /// Their bytes.
+        /// Their size in bytes.
         bytes: usize,
         /// Where they end, exclusive.
         end: Offset,
         /// Epoch of the last batch.
         last_epoch: LeaderEpoch,
-        /// The marks that go with them.
+        /// The log bounds to send.
         bounds: Bounds,
     },
-    /// The read gave nothing: the next batch does not fit into what is left of the answer, or the log changed under the read.
+    /// Nothing was read: the next batch does not fit in the response, or the log changed during the read.
     Nothing,
-    /// As [`FollowerAnswer::Later`].
+    /// As [`FollowerFetchResult::Later`].
     Later,
-    /// As [`FollowerAnswer::News`].
+    /// As [`FollowerFetchResult::News`].
     News {
-        /// The marks.
+        /// The log bounds to send.
         bounds: Bounds,
     },
-    /// As [`FollowerAnswer::Parked`].
+    /// As [`FollowerFetchResult::Parked`].
     Parked {
-        /// The marks have moved since they were told.
+        /// Whether the high watermark or log start offset changed since it was last sent.
         untold: bool,
     },
-    /// Diverging, out of range, or refused: the follower has to ask anew.
+    /// Diverging, out of range or rejected: the follower must send a new fetch state.
     Ended,
 }
 
 impl Served {
-    /// What a read gave.
+    /// Converts the result of a read.
     pub fn read(read: &ReadBatches, bounds: Bounds) -> Served {
         match read.end.zip(read.last_epoch) {
             Some((end, last_epoch)) => Served::Records { bytes: read.size(), end, last_epoch, bounds },
@@ -142,21 +141,22 @@ impl Served {
         }
     }
 
-    /// What an answer without records comes to; for [`FollowerAnswer::Read`] run the plan and use [`Served::read`].
-    pub fn other(answer: &FollowerAnswer) -> Served {
+    /// Converts a result without records. For [`FollowerFetchResult::Read`], run the plan and use
+    /// [`Served::read`].
+    pub fn other(answer: &FollowerFetchResult) -> Served {
         match answer {
-            FollowerAnswer::Read { .. } => Served::Nothing,
-            FollowerAnswer::Later => Served::Later,
-            FollowerAnswer::News { bounds } => Served::News { bounds: *bounds },
-            FollowerAnswer::Parked { untold } => Served::Parked { untold: *untold },
-            FollowerAnswer::Diverging(_) | FollowerAnswer::OutOfRange | FollowerAnswer::Refused(_) => {
-                Served::Ended
-            }
+            FollowerFetchResult::Read { .. } => Served::Nothing,
+            FollowerFetchResult::Later => Served::Later,
+            FollowerFetchResult::News { bounds } => Served::News { bounds: *bounds },
+            FollowerFetchResult::Parked { untold } => Served::Parked { untold: *untold },
+            FollowerFetchResult::Diverging(_)
+            | FollowerFetchResult::OutOfRange
+            | FollowerFetchResult::Refused(_) => Served::Ended,
         }
     }
 }
 
-/// The leader's end of one follower's stream.
+/// The leader side of one follower's fetch session.
 #[derive(Debug)]
 pub struct LeaderSession {
     stream: StreamId,
@@ -165,9 +165,9 @@ pub struct LeaderSession {
     credit: usize,
     entries: BTreeMap<TopicPartition, Entry>,
     ready: VecDeque<TopicPartition>,
-    /// Partitions with a fresh ask, to be looked at even when no bytes are left.
+    /// Partitions with a new fetch state. They are served even if the response is full.
     fresh: VecDeque<TopicPartition>,
-    /// Partitions whose marks wait, and when they are told at the latest.
+    /// Partitions with a delayed offset update, and the deadline for sending it.
     untold: Vec<TopicPartition>,
     tell_marks_at: Option<Mono>,
     requests: VecDeque<Waiting>,
@@ -233,7 +233,8 @@ impl LeaderSession {
         self.follower
     }
 
-    /// Takes a request in. Then: [`LeaderSession::next_turn`] until it has none, and [`LeaderSession::finish`].
+    /// Accepts a request. Then call [`LeaderSession::next_turn`] until it returns `None`, followed by
+    /// [`LeaderSession::finish`].
     pub fn request(&mut self, now: Mono, request: SessionRequest) -> Result<(), SessionError> {
         if request.sequence != self.next_sequence {
             return Err(SessionError::OutOfOrder { got: request.sequence, wanted: self.next_sequence });
@@ -261,15 +262,15 @@ impl LeaderSession {
         Ok(())
     }
 
-    fn take_ask(&mut self, partition: TopicPartition, ask: Ask) {
+    fn take_ask(&mut self, partition: TopicPartition, ask: FetchState) {
         let continues =
             |entry: &Entry| entry.ask.generation == ask.generation && ask.position <= entry.position;
         match self.entries.get_mut(&partition) {
             Some(entry) if continues(entry) => {
-                // The same generation: news of what was written. The read position stays where it is.
+                // The same generation only acknowledges appended records, so keep the read position.
                 entry.ask = ask;
-                while entry.under_way.front().is_some_and(|end| *end <= ask.position) {
-                    entry.under_way.pop_front();
+                while entry.in_flight.front().is_some_and(|end| *end <= ask.position) {
+                    entry.in_flight.pop_front();
                 }
                 entry.fresh = true;
                 if matches!(entry.standing, Standing::Sent | Standing::Answered) {
@@ -281,21 +282,21 @@ impl LeaderSession {
                     ask,
                     position: ask.position,
                     last_epoch: ask.last_epoch,
-                    under_way: VecDeque::new(),
+                    in_flight: VecDeque::new(),
                     verified: false,
                     told: None,
                     marks: Marks::Due,
                     fresh: true,
                     standing: Standing::Parked,
                 };
-                // A copy in the ready list from before is skipped when its turn comes.
+                // An older entry in the ready list is skipped when it is reached.
                 self.entries.insert(partition, entry);
             }
         }
         self.fresh.push_back(partition);
     }
 
-    /// The replica has news of this partition ([`Effect::WakeStream`](crate::Effect::WakeStream)).
+    /// Marks a partition ready ([`Effect::WakeStream`](crate::Effect::WakeStream)).
     pub fn wake(&mut self, partition: TopicPartition) {
         let Some(entry) = self.entries.get_mut(&partition) else { return };
         match &mut entry.standing {
@@ -308,15 +309,15 @@ impl LeaderSession {
         }
     }
 
-    /// The next partition to look at for the request that is due, and what to show its replica. After it comes
-    /// [`LeaderSession::answered`]. None: nothing more to look at now.
-    pub fn next_turn(&mut self, now: Mono) -> Option<(TopicPartition, FollowerAsk)> {
+    /// Returns the next partition to serve, if any, and the fetch for its replica. Report the outcome with
+    /// [`LeaderSession::answered`].
+    pub fn next_turn(&mut self, now: Mono) -> Option<(TopicPartition, FollowerFetch)> {
         let request = *self.requests.front()?;
         if self.tell_marks_at.is_some_and(|at| at <= now) {
             self.marks_are_due();
         }
         let left = if self.round.full { 0 } else { request.max_bytes.saturating_sub(self.round.bytes) };
-        // The first records of an answer may exceed both limits (KIP-74).
+        // The first batch of a response may exceed both limits (KIP-74).
         let at_least_one = self.round.bytes == 0;
         let max_bytes = if left == 0 { 0 } else { left.min(request.max_partition_bytes) };
         let limit = ReadLimit { max_bytes, at_least_one: at_least_one && max_bytes > 0 };
@@ -327,7 +328,7 @@ impl LeaderSession {
         entry.fresh = false;
         let full = entry.full(self.credit);
         entry.standing = Standing::Serving { woken: false };
-        let ask = FollowerAsk {
+        let ask = FollowerFetch {
             broker,
             broker_epoch,
             stream,
@@ -364,7 +365,7 @@ impl LeaderSession {
                 && entry.fresh
             {
                 if entry.standing == Standing::Ready {
-                    // Its place in the ready list is given up; it is looked at now.
+                    // It is served now, so remove it from the ready list.
                     self.ready.retain(|ready| *ready != partition);
                 }
                 return Some(partition);
@@ -378,8 +379,8 @@ impl LeaderSession {
         None
     }
 
-    /// What came of the last turn of this partition. True: it is something to put into the answer, under the generation given
-    /// by [`LeaderSession::generation`].
+    /// Records the outcome of serving a partition. Returns whether it belongs in the response, tagged with
+    /// [`LeaderSession::generation`].
     pub fn answered(&mut self, partition: TopicPartition, served: Served) -> bool {
         let credit = self.credit;
         let Some(entry) = self.entries.get_mut(&partition) else { return false };
@@ -390,7 +391,7 @@ impl LeaderSession {
                 self.round.bytes += bytes;
                 entry.position = end;
                 entry.last_epoch = Some(last_epoch);
-                entry.under_way.push_back(end);
+                entry.in_flight.push_back(end);
                 (entry.told, entry.marks) = (Some((bounds.high_watermark, bounds.log_start)), Marks::Told);
                 let full = entry.full(credit);
                 entry.verified = true;
@@ -402,7 +403,7 @@ impl LeaderSession {
             }
             Served::Nothing => {
                 tells = false;
-                // While nothing was read the limits do not hold, so it was the log that changed: look again.
+                // Limits do not apply to an empty response, so in that case the log changed. Retry.
                 self.round.full = self.round.bytes > 0;
                 entry.standing = Standing::Ready;
             }
@@ -429,17 +430,17 @@ impl LeaderSession {
         tells
     }
 
-    /// The generation of the ask that the last turn of this partition served.
+    /// The generation in which this partition was last served.
     pub fn generation(&self, partition: TopicPartition) -> Option<u64> {
         self.entries.get(&partition).map(|entry| entry.ask.generation)
     }
 
-    /// After the turns: whether the request that is due is to be answered now, with its number: if a partition has something
-    /// to tell, if its time is over, or if a request that only amends has come in.
+    /// Returns the sequence number of the oldest request if it should complete now: there is something to
+    /// send, its wait has expired, or an extra request has arrived.
     pub fn finish(&mut self, now: Mono) -> Option<u64> {
         let request = self.requests.front()?;
         if !self.untold.is_empty() {
-            self.tell_marks_at.get_or_insert(now.after(MARKS_WAIT));
+            self.tell_marks_at.get_or_insert(now.after(OFFSET_UPDATE_DELAY));
         }
         if self.round.answers == 0 && now < request.deadline && self.requests.len() <= self.max_outstanding {
             return None;
@@ -450,13 +451,13 @@ impl LeaderSession {
         Some(sequence)
     }
 
-    /// Whether [`LeaderSession::next_turn`] has something to look at.
+    /// Whether [`LeaderSession::next_turn`] has a partition to serve.
     pub fn has_turns(&self) -> bool {
         let nothing = self.fresh.is_empty() && self.ready.is_empty();
         !(self.requests.is_empty() || nothing)
     }
 
-    /// When to look again at the latest, while a request waits: its time is over, or high watermarks have waited long enough for records.
+    /// When the waiting request expires or a delayed high watermark is due, whichever is first.
     pub fn deadline(&self) -> Option<Mono> {
         let request = self.requests.front()?;
         Some(self.tell_marks_at.map_or(request.deadline, |at| at.min(request.deadline)))
@@ -475,7 +476,7 @@ mod tests {
         Bounds { high_watermark: Offset(high_watermark), log_start: Offset(0), log_end: Offset(log_end) }
     }
 
-    fn request(sequence: u64, partitions: Vec<(TopicPartition, Ask)>) -> SessionRequest {
+    fn request(sequence: u64, partitions: Vec<(TopicPartition, FetchState)>) -> SessionRequest {
         SessionRequest {
             sequence,
             partitions,
@@ -487,8 +488,8 @@ mod tests {
         }
     }
 
-    fn ask(position: i64) -> Ask {
-        Ask {
+    fn ask(position: i64) -> FetchState {
+        FetchState {
             leader: BrokerId(1),
             leader_epoch: LeaderEpoch(0),
             position: Offset(position),
@@ -498,8 +499,8 @@ mod tests {
         }
     }
 
-    /// One look at the partition, which gives this.
-    fn turn(session: &mut LeaderSession, now: Mono, served: Served) -> FollowerAsk {
+    /// Serves the partition once with the given outcome.
+    fn turn(session: &mut LeaderSession, now: Mono, served: Served) -> FollowerFetch {
         let (at, ask) = session.next_turn(now).expect("a turn");
         session.answered(at, served);
         ask
@@ -512,13 +513,16 @@ mod tests {
         session.request(start, request(0, vec![(AT, ask(0))])).expect("in order");
         let records =
             Served::Records { bytes: 9, end: Offset(5), last_epoch: LeaderEpoch(0), bounds: bounds(0, 5) };
-        assert!(!turn(&mut session, start, records).marks_may_wait, "a new ask hears the marks at once");
+        assert!(
+            !turn(&mut session, start, records).marks_may_wait,
+            "a new fetch gets the offsets immediately"
+        );
         assert_eq!(session.finish(start), Some(0));
         // The follower has written them; the high watermark moves, and there is nothing to read.
         session.request(start, request(1, vec![(AT, ask(5))])).expect("in order");
         assert!(turn(&mut session, start, Served::Parked { untold: true }).marks_may_wait);
         assert_eq!(session.finish(start), None);
-        let due = start.after(MARKS_WAIT);
+        let due = start.after(OFFSET_UPDATE_DELAY);
         assert_eq!(session.deadline(), Some(due));
         assert!(session.next_turn(start).is_none());
         let asked = turn(&mut session, due, Served::News { bounds: bounds(5, 5) });
@@ -532,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_that_went_with_records_are_not_told_again() {
+    fn offsets_sent_with_records_are_not_repeated() {
         let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
         let start = Mono(0);
         session.request(start, request(0, vec![(AT, ask(5))])).expect("in order");
@@ -547,6 +551,6 @@ mod tests {
         assert_eq!(session.finish(start), Some(1));
         session.request(start, request(2, vec![(AT, ask(6))])).expect("in order");
         turn(&mut session, start, Served::Parked { untold: false });
-        assert!(session.next_turn(start.after(MARKS_WAIT)).is_none());
+        assert!(session.next_turn(start.after(OFFSET_UPDATE_DELAY)).is_none());
     }
 }

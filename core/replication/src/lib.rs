@@ -1,25 +1,27 @@
-//! One replica of one partition, and the sessions between replicas: who leads, who is in sync, what is committed.
+//! Partition replication: leader and follower roles, the ISR, the high watermark and fetch sessions.
 //!
-//! Everything here is synchronous and deterministic. An input is a method call with the time; what has to be done outside comes
-//! back as [`Effect`]s, to be performed in their order once the replica's lock is released. Callers that wait are named by a
-//! [`Ticket`](minikafka_model::Ticket), followers' streams by a [`StreamId`].
+//! The crate is synchronous and deterministic. Each input is a method call that takes the current time and
+//! produces [`Effect`]s, which the runtime performs in order after releasing the replica's lock. A
+//! [`Ticket`](minikafka_model::Ticket) identifies a waiting request and a [`StreamId`] a follower's stream.
 //!
-//! - [`Replica`]: leader, follower or offline, over its own log.
-//! - [`LeaderSession`]: what one follower's stream asks of this broker, with its ready list.
-//! - [`FollowerSession`]: what one fetcher asks of one leader.
-//! - [`BrokerLifecycle`]: registration, heartbeats, controlled shutdown.
+//! - [`Replica`]: one replica and its log, as leader, follower or offline.
+//! - [`LeaderSession`]: the leader side of a fetch session.
+//! - [`FollowerSession`]: the follower side of a fetch session.
+//! - [`BrokerLifecycle`]: registration, heartbeats and controlled shutdown.
 //!
-//! The rules are those of Kafka semantics 1 to 5, 7, 9 and 6.3; docs/invariants.md lists what must always hold.
+//! The rules are Kafka's (KIP-101, KIP-279, KIP-320, KIP-497, KIP-841, KIP-903, KIP-966). The invariants are
+//! listed in docs/invariants.md.
 
 mod acks;
+mod batch_cache;
 mod config;
 mod consumer;
 mod damage;
 mod deletion;
 mod effect;
 mod event;
-mod facts;
 mod follower;
+mod follower_fetch;
 mod follower_session;
 mod high_watermark;
 mod invariant;
@@ -28,31 +30,33 @@ mod isr_change;
 mod leader;
 mod leader_session;
 mod lifecycle;
+mod metadata;
 mod outcome;
 mod produce;
 mod progress;
 mod read;
 mod reason;
-mod recent;
 mod replica;
 mod seeded;
-mod serve;
 mod truncation;
 
+pub use batch_cache::BatchCacheBudget;
 pub use config::ReplicaConfig;
-pub use consumer::{ConsumerAnswer, ConsumerAsk, EpochEndAnswer, OffsetAnswer, OffsetSpec};
+pub use consumer::{ConsumerFetch, ConsumerFetchResult, EpochEndResult, ListOffsetsResult, OffsetSpec};
 pub use damage::{ReplicaDamage, Severity};
 pub use deletion::Deletion;
-pub use effect::{Effect, IsrAnswer, IsrProposal, StreamId};
+pub use effect::{Effect, IsrProposal, IsrResponse, StreamId};
 pub use event::{IsrDecision, ReplicaEvent};
-pub use facts::{BrokerFacts, Brokers, PartitionFacts, Recovery, brokers_of};
-pub use follower::{Ask, Fetched, FetchedAnswer, LeaderBounds, Next};
+pub use follower::{FetchResponse, FetchState, Fetched, LeaderBounds, Next};
+pub use follower_fetch::{FollowerFetch, FollowerFetchResult};
 pub use follower_session::{FetchLimits, FollowerSession};
 pub use isr::{Isr, IsrState};
 pub use leader_session::{LeaderSession, Served, SessionError, SessionRequest};
 pub use lifecycle::{
-    BrokerLifecycle, Heartbeat, HeartbeatAnswer, LifecycleConfig, LifecycleEffect, OwnRegistration, ShutDown,
+    BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
+    ShutDown,
 };
+pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, brokers_of};
 pub use outcome::{
     Acks, Bounds, Divergence, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas, Written,
 };
@@ -60,7 +64,15 @@ pub use produce::Produce;
 pub use progress::Progress;
 pub use read::{OffsetLookup, ReadBatches, ReadLimit, ReadPlan};
 pub use reason::{Behind, Late, Reason};
-pub use recent::RecentBudget;
 pub use replica::{Replica, ReplicaStatus, RoleName};
 pub use seeded::SeededBug;
-pub use serve::{FollowerAnswer, FollowerAsk};
+
+// Previously released names.
+#[doc(hidden)]
+pub use self::{
+    BatchCacheBudget as RecentBudget, BrokerMetadata as BrokerFacts, ConsumerFetch as ConsumerAsk,
+    ConsumerFetchResult as ConsumerAnswer, EpochEndResult as EpochEndAnswer, FetchResponse as FetchedAnswer,
+    FetchState as Ask, FollowerFetch as FollowerAsk, FollowerFetchResult as FollowerAnswer,
+    HeartbeatResponse as HeartbeatAnswer, IsrResponse as IsrAnswer, ListOffsetsResult as OffsetAnswer,
+    PartitionMetadata as PartitionFacts,
+};

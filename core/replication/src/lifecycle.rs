@@ -1,15 +1,15 @@
-//! A broker's life with the controllers (Kafka semantics 6.2, 6.3): registration, heartbeats, unfencing, controlled shutdown.
+//! The broker lifecycle: registration, heartbeats, unfencing and controlled shutdown (KIP-631).
 
 use std::time::Duration;
 
 use minikafka_model::{BrokerEpoch, ErrorCode, MetadataOffset, Mono};
 
-/// The settings of a broker's life.
+/// Timers of the broker lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LifecycleConfig {
     /// `broker.heartbeat.interval.ms`, also the time between registration attempts.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`: a shutdown that hears from no controller for so long goes on without.
+    /// `broker.session.timeout.ms`. A shutdown proceeds if no controller responds for this long.
     pub session_timeout: Duration,
     /// `initial.broker.registration.timeout.ms`.
     pub registration_timeout: Duration,
@@ -29,36 +29,36 @@ impl Default for LifecycleConfig {
     }
 }
 
-/// Between heartbeats while a controlled shutdown is under way.
+/// The heartbeat interval during controlled shutdown.
 const SHUTDOWN_HEARTBEAT: Duration = Duration::from_millis(50);
-/// After a heartbeat that no active controller answered.
+/// The backoff after a heartbeat that reached no active controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What a broker's heartbeat says.
+/// A broker heartbeat request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Its epoch.
+    /// The broker epoch.
     pub broker_epoch: BrokerEpoch,
     /// How far it has applied the metadata.
     pub metadata_offset: Option<MetadataOffset>,
     /// It is not ready to serve yet.
     pub want_fence: bool,
-    /// It wants to end.
+    /// The broker requests a controlled shutdown.
     pub want_shut_down: bool,
 }
 
-/// What the active controller answered to a heartbeat.
+/// The active controller's heartbeat response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatResponse {
     /// The broker has applied its own registration.
     pub caught_up: bool,
     /// The broker is fenced.
     pub fenced: bool,
-    /// The broker may end.
+    /// The broker may shut down.
     pub should_shut_down: bool,
 }
 
-/// What the metadata says of this broker.
+/// This broker's registration in the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnRegistration {
     /// The epoch of the registration.
@@ -67,31 +67,32 @@ pub struct OwnRegistration {
     pub fenced: bool,
 }
 
-/// Why a broker may end.
+/// The reason why a shutdown can proceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutDown {
-    /// The controller moved everything away and agreed.
+    /// The controller moved all leaderships and approved the shutdown.
     Granted,
     /// It was never registered.
     NotRegistered,
-    /// No controller has answered for a session timeout: it ends without having handed over.
+    /// No controller responded within a session timeout, so leadership was not transferred.
     NoController,
-    /// It took longer than allowed.
+    /// The shutdown timeout expired.
     TimedOut,
 }
 
-/// What the shell has to do, or should know.
+/// An action or notification for the runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LifecycleEffect {
-    /// Send a registration and bring the answer to [`BrokerLifecycle::registered`] with the attempt's number.
+    /// Send a registration and pass the response and attempt number to [`BrokerLifecycle::registered`].
     Register {
         /// The attempt.
         attempt: u64,
     },
-    /// Send a heartbeat and bring the answer to [`BrokerLifecycle::heartbeat_answered`]. There is one at a time.
+    /// Send a heartbeat and pass the response to [`BrokerLifecycle::heartbeat_answered`]. At most one is in
+    /// flight.
     SendHeartbeat(Heartbeat),
-    /// The applied metadata holds this life's registration: replicas take their roles from the image from now on, not before
-    /// (see [`BrokerLifecycle::sees_itself`]). Comes once.
+    /// The applied metadata contains this incarnation's registration, so replicas may now take their roles
+    /// (see [`BrokerLifecycle::sees_itself`]). Emitted once.
     SeesItself,
     /// The registration was accepted.
     Registered {
@@ -102,28 +103,28 @@ pub enum LifecycleEffect {
     RegistrationFailed {
         /// The attempt.
         attempt: u64,
-        /// Why; none when no controller answered.
+        /// The error code, or `None` if no controller responded.
         code: Option<ErrorCode>,
     },
-    /// Not registered within the time allowed: the process ends.
+    /// Registration timed out and the process must exit.
     GiveUp {
-        /// The code of the last answer.
+        /// The error code of the last response.
         last: Option<ErrorCode>,
     },
     /// A heartbeat was refused.
     HeartbeatRefused {
-        /// The code.
+        /// The error code.
         code: ErrorCode,
     },
     /// The controller has unfenced this broker.
     Unfenced,
     /// The controller has fenced this broker.
     Fenced,
-    /// The process may end now.
+    /// The process may exit now.
     ShutDownNow(ShutDown),
 }
 
-/// The state of a broker's life.
+/// The broker lifecycle state machine, like Kafka's `BrokerLifecycleManager`.
 #[derive(Debug)]
 pub struct BrokerLifecycle {
     config: LifecycleConfig,
@@ -136,7 +137,7 @@ pub struct BrokerLifecycle {
     ready: bool,
     fenced: bool,
     heartbeat_under_way: bool,
-    /// Something to say has changed while a heartbeat was under way.
+    /// Whether the state changed while a heartbeat was in flight.
     again: bool,
     next: Mono,
     stopping: Option<Stopping>,
@@ -156,7 +157,7 @@ struct Stopping {
 }
 
 impl BrokerLifecycle {
-    /// A process that starts. Call [`BrokerLifecycle::tick`] at once.
+    /// Creates the state of a starting broker. Call [`BrokerLifecycle::tick`] immediately.
     pub fn new(config: LifecycleConfig, now: Mono) -> BrokerLifecycle {
         BrokerLifecycle {
             config,
@@ -183,13 +184,13 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Whether the controller has this broker fenced, by its last answer.
+    /// Whether the last heartbeat response reported this broker as fenced.
     pub fn fenced(&self) -> bool {
         self.fenced
     }
 
-    /// Whether the applied metadata holds this process's own registration. Before that no replica takes a role: what older
-    /// metadata says of this broker is about an earlier life (KAFKA-10527).
+    /// Whether the applied metadata contains this incarnation's registration. Until then no replica takes a
+    /// role, because older metadata describes a previous incarnation (KAFKA-10527).
     pub fn sees_itself(&self) -> bool {
         matches!((self.phase, self.own), (Phase::Registered(epoch), Some(own)) if own.broker_epoch == epoch)
     }
@@ -213,7 +214,7 @@ impl BrokerLifecycle {
             .min(stopping.heard.after(self.config.session_timeout))
     }
 
-    /// Time passes.
+    /// Runs the timers that are due.
     pub fn tick(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
         if let Some(stopping) = self.stopping
             && self.phase != Phase::Ended
@@ -250,8 +251,8 @@ impl BrokerLifecycle {
         }
     }
 
-    /// An attempt to register was answered; an error of none means that no controller answered. Answers to earlier attempts of
-    /// this process are as good: it is the same incarnation.
+    /// Handles a registration response; `Err(None)` means that no controller responded. Responses to earlier
+    /// attempts are valid too, because the incarnation is the same.
     pub fn registered(
         &mut self,
         now: Mono,
@@ -268,7 +269,7 @@ impl BrokerLifecycle {
                 self.next = now;
                 out.push(LifecycleEffect::Registered { broker_epoch });
                 if self.sees_itself() {
-                    // The metadata was faster than the answer.
+                    // The metadata arrived before the response.
                     out.push(LifecycleEffect::SeesItself);
                 }
                 self.tick(now, out);
@@ -293,37 +294,37 @@ impl BrokerLifecycle {
         self.own = own;
         if !saw_itself && self.sees_itself() {
             out.push(LifecycleEffect::SeesItself);
-            self.at_once(now, out);
+            self.heartbeat_now(now, out);
         }
         if self.stopping.is_some() {
-            // The controller waits until this broker has seen its leaderships go.
-            self.at_once(now, out);
+            // The controller waits until this broker has applied the leadership changes.
+            self.heartbeat_now(now, out);
         }
     }
 
-    /// Logs are loaded and the doors are open: the broker wants to be unfenced.
+    /// Requests unfencing. Call it once the logs are loaded and the listeners are open.
     pub fn ready(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
         self.ready = true;
-        self.at_once(now, out);
+        self.heartbeat_now(now, out);
     }
 
-    /// The process is asked to end: leadership and ISR membership are handed over first.
+    /// Starts a controlled shutdown, which first gives up leadership and ISR membership.
     pub fn shut_down(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
         if self.stopping.is_some() || self.phase == Phase::Ended {
             return;
         }
         self.stopping = Some(Stopping { since: now, heard: now });
         match self.phase {
-            Phase::Registered(_) => self.at_once(now, out),
+            Phase::Registered(_) => self.heartbeat_now(now, out),
             Phase::Registering | Phase::Ended => self.end(ShutDown::NotRegistered, out),
         }
     }
 
-    /// A heartbeat was answered; an error of none means that no active controller answered.
+    /// Handles a heartbeat response; `Err(None)` means that no active controller responded.
     pub fn heartbeat_answered(
         &mut self,
         now: Mono,
-        answer: Result<HeartbeatAnswer, Option<ErrorCode>>,
+        answer: Result<HeartbeatResponse, Option<ErrorCode>>,
         out: &mut Vec<LifecycleEffect>,
     ) {
         self.heartbeat_under_way = false;
@@ -353,12 +354,12 @@ impl BrokerLifecycle {
             }
         }
         if self.again {
-            self.at_once(now, out);
+            self.heartbeat_now(now, out);
         }
     }
 
-    /// Sends a heartbeat at once, or right after the one under way.
-    fn at_once(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
+    /// Sends a heartbeat now, or as soon as the one in flight completes.
+    fn heartbeat_now(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
         if !matches!(self.phase, Phase::Registered(_)) {
             return;
         }

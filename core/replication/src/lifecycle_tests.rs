@@ -1,4 +1,4 @@
-//! A broker's life, step by step.
+//! Tests of the broker lifecycle.
 
 use super::*;
 
@@ -8,14 +8,14 @@ fn at(ms: u64) -> Mono {
 
 const EPOCH: BrokerEpoch = BrokerEpoch(17);
 
-struct Life {
+struct Fixture {
     life: BrokerLifecycle,
     out: Vec<LifecycleEffect>,
 }
 
-impl Life {
-    fn new() -> Life {
-        Life { life: BrokerLifecycle::new(LifecycleConfig::default(), at(0)), out: Vec::new() }
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture { life: BrokerLifecycle::new(LifecycleConfig::default(), at(0)), out: Vec::new() }
     }
 
     fn took(&mut self) -> Vec<LifecycleEffect> {
@@ -23,8 +23,8 @@ impl Life {
     }
 
     /// Registered at 10 ms, caught up at 20 ms, ready at 30 ms, unfenced.
-    fn unfenced() -> Life {
-        let mut it = Life::new();
+    fn unfenced() -> Fixture {
+        let mut it = Fixture::new();
         it.life.tick(at(0), &mut it.out);
         it.life.registered(at(10), 1, Ok(EPOCH), &mut it.out);
         it.life.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
@@ -38,8 +38,8 @@ impl Life {
     }
 }
 
-fn answer(fenced: bool, should_shut_down: bool) -> HeartbeatAnswer {
-    HeartbeatAnswer { caught_up: true, fenced, should_shut_down }
+fn answer(fenced: bool, should_shut_down: bool) -> HeartbeatResponse {
+    HeartbeatResponse { caught_up: true, fenced, should_shut_down }
 }
 
 fn wants(effect: Option<&LifecycleEffect>) -> (bool, bool) {
@@ -51,7 +51,7 @@ fn wants(effect: Option<&LifecycleEffect>) -> (bool, bool) {
 
 #[test]
 fn registration_is_tried_each_interval_and_given_up_after_a_minute() {
-    let mut it = Life::new();
+    let mut it = Fixture::new();
     it.life.tick(at(0), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Register { attempt: 1 }]);
     let code = Some(ErrorCode::DuplicateBrokerRegistration);
@@ -66,19 +66,19 @@ fn registration_is_tried_each_interval_and_given_up_after_a_minute() {
 }
 
 #[test]
-fn heartbeats_go_at_once_when_there_is_something_to_say() {
-    let mut it = Life::new();
+fn a_state_change_triggers_a_heartbeat() {
+    let mut it = Fixture::new();
     it.life.tick(at(0), &mut it.out);
     it.life.registered(at(10), 1, Ok(EPOCH), &mut it.out);
     assert_eq!(wants(it.took().last()), (true, false));
     assert!(!it.life.sees_itself(), "the image is older than the registration");
-    // Ready while the first heartbeat is under way: the second follows its answer.
+    // The broker becomes ready during the first heartbeat, so the second follows its response.
     it.life.ready(at(12), &mut it.out);
     assert!(it.took().is_empty());
     it.life.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, false));
     it.life.heartbeat_answered(at(20), Ok(answer(true, false)), &mut it.out);
-    // Its own registration arrives: again at once.
+    // Applying its own registration triggers another heartbeat.
     let own = OwnRegistration { broker_epoch: EPOCH, fenced: true };
     it.life.metadata(at(30), MetadataOffset(18), Some(own), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, false));
@@ -88,8 +88,8 @@ fn heartbeats_go_at_once_when_there_is_something_to_say() {
 }
 
 #[test]
-fn an_older_life_in_the_image_is_not_this_one() {
-    let mut it = Life::new();
+fn a_previous_registration_is_ignored() {
+    let mut it = Fixture::new();
     it.life.tick(at(0), &mut it.out);
     let older = OwnRegistration { broker_epoch: BrokerEpoch(3), fenced: false };
     it.life.metadata(at(5), MetadataOffset(9), Some(older), &mut it.out);
@@ -99,7 +99,7 @@ fn an_older_life_in_the_image_is_not_this_one() {
 
 #[test]
 fn a_controlled_shutdown_hands_over_first() {
-    let mut it = Life::unfenced();
+    let mut it = Fixture::unfenced();
     it.took();
     it.life.shut_down(at(1000), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, true));
@@ -113,7 +113,7 @@ fn a_controlled_shutdown_hands_over_first() {
 
 #[test]
 fn without_a_quorum_the_shutdown_is_bounded() {
-    let mut it = Life::unfenced();
+    let mut it = Fixture::unfenced();
     it.took();
     it.life.shut_down(at(1000), &mut it.out);
     for n in 0..80 {
@@ -126,8 +126,8 @@ fn without_a_quorum_the_shutdown_is_bounded() {
 }
 
 #[test]
-fn who_is_not_registered_may_end_at_once() {
-    let mut it = Life::new();
+fn an_unregistered_broker_exits_immediately() {
+    let mut it = Fixture::new();
     it.life.tick(at(0), &mut it.out);
     it.took();
     it.life.shut_down(at(5), &mut it.out);

@@ -1,4 +1,4 @@
-//! How requests end: one closed enum for each operation. The doors turn them into Kafka error codes and gRPC statuses.
+//! Request outcomes, one enum per operation. The handlers map them to Kafka error codes and gRPC statuses.
 
 use std::fmt;
 
@@ -11,19 +11,19 @@ use serde::Serialize;
 use crate::Behind;
 use crate::reason::All;
 
-/// Why a request with a leader epoch, or one that only a leader may serve, is not served here (Kafka semantics 4.2).
+/// Why a request failed the leadership or leader epoch check (KIP-320).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotServed {
     /// NOT_LEADER_OR_FOLLOWER (6).
     NotLeader,
     /// FENCED_LEADER_EPOCH (74): the request's epoch is older than ours.
     FencedEpoch {
-        /// Ours.
+        /// This replica's leader epoch.
         ours: LeaderEpoch,
     },
-    /// UNKNOWN_LEADER_EPOCH (75): the request's epoch is newer than ours, or the asker is a replica that we do not know of yet.
+    /// UNKNOWN_LEADER_EPOCH (75): the request's epoch is newer, or its sender is not yet a known replica.
     UnknownEpoch {
-        /// Ours.
+        /// This replica's leader epoch.
         ours: LeaderEpoch,
     },
     /// KAFKA_STORAGE_ERROR (56): the log directory is offline.
@@ -47,10 +47,10 @@ impl fmt::Display for NotServed {
         match self {
             NotServed::NotLeader => f.write_str("this broker does not lead the partition"),
             NotServed::FencedEpoch { ours } => {
-                write!(f, "the request's leader epoch is older than ours, {ours}")
+                write!(f, "the request's leader epoch is older than the current epoch {ours}")
             }
             NotServed::UnknownEpoch { ours } => {
-                write!(f, "the request's leader epoch is newer than ours, {ours}")
+                write!(f, "the request's leader epoch is newer than the current epoch {ours}")
             }
             NotServed::Offline => f.write_str("the replica's log is offline"),
         }
@@ -60,7 +60,7 @@ impl fmt::Display for NotServed {
 /// How long a producer waits (`acks`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
-    /// 0: there is no answer at all.
+    /// 0: no response is sent.
     None,
     /// 1: when the leader has it.
     Leader,
@@ -68,58 +68,60 @@ pub enum Acks {
     All,
 }
 
-/// Where an accepted batch lies in the log.
+/// The position of an accepted batch in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Written {
     /// Offset of its first record.
     pub base_offset: Offset,
     /// Offset of its last record.
     pub last_offset: Offset,
-    /// The stamp given to it, with `message.timestamp.type=LogAppendTime`.
+    /// The assigned timestamp, with `message.timestamp.type=LogAppendTime`.
     pub log_append_time: Option<WallMs>,
     /// The log start offset at that moment.
     pub log_start_offset: Offset,
-    /// It was there already: the same producer, epoch and sequences (Kafka semantics 9.3). Nothing was written.
+    /// Whether the batch repeats an earlier producer id, epoch and sequence range, and was not appended
+    /// again.
     pub duplicate: bool,
 }
 
-/// What a produce does at once.
+/// The immediate result of a produce request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Produced {
-    /// Done: answer now.
+    /// The write is complete; respond now.
     Done(Written),
-    /// In the log, and waiting for the high watermark: [`Effect::Produced`](crate::Effect::Produced) comes with the ticket.
+    /// Appended and waiting for the high watermark. [`Effect::Produced`](crate::Effect::Produced) completes
+    /// it.
     Waiting(Written),
     /// Nothing was written.
     Refused(ProduceRefusal),
 }
 
-/// Why a batch was not appended (Kafka semantics 1.2).
+/// Why a batch was not appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProduceRefusal {
     /// Not the leader (6), or offline (56).
     NotServed(NotServed),
     /// NOT_ENOUGH_REPLICAS (19).
     NotEnoughReplicas(TooFewReplicas),
-    /// The batch itself (87, 10, 2, 32, ...), found before the lock was taken.
+    /// The batch failed validation, which runs before the lock is taken.
     Batch(BatchRefusal),
-    /// RECORD_LIST_TOO_LARGE (18): larger than a segment may be.
+    /// RECORD_LIST_TOO_LARGE (18): the batch exceeds the segment size.
     LargerThanSegment {
-        /// Its bytes.
+        /// The batch size in bytes.
         size: usize,
         /// `segment.bytes`.
         limit: usize,
     },
-    /// KAFKA_STORAGE_ERROR (56): there was no room for it. Nothing was written, and the log is as it was.
+    /// KAFKA_STORAGE_ERROR (56): a resource such as disk space ran out. The log is unchanged.
     NotWritten {
-        /// What the storage said.
+        /// The storage error message.
         why: String,
     },
     /// The producer's state: INVALID_PRODUCER_EPOCH (47), OUT_OF_ORDER_SEQUENCE_NUMBER (45).
     Producer {
-        /// Why.
+        /// The idempotence check that failed.
         refusal: ProducerRefusal,
-        /// Log start offset for the answer.
+        /// The log start offset for the response.
         log_start_offset: Offset,
     },
 }
@@ -131,15 +133,15 @@ impl fmt::Display for ProduceRefusal {
             ProduceRefusal::NotEnoughReplicas(few) => few.fmt(f),
             ProduceRefusal::Batch(refusal) => refusal.fmt(f),
             ProduceRefusal::LargerThanSegment { size, limit } => {
-                write!(f, "a batch of {size} bytes is larger than a segment may be (segment.bytes={limit})")
+                write!(f, "a batch of {size} bytes exceeds the segment size (segment.bytes={limit})")
             }
-            ProduceRefusal::NotWritten { why } => write!(f, "there was no room for it: {why}"),
+            ProduceRefusal::NotWritten { why } => write!(f, "the batch could not be written: {why}"),
             ProduceRefusal::Producer { refusal, .. } => refusal.fmt(f),
         }
     }
 }
 
-/// The members and numbers behind error 19.
+/// The details of a NOT_ENOUGH_REPLICAS error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct TooFewReplicas {
     /// The committed ISR.
@@ -148,7 +150,7 @@ pub struct TooFewReplicas {
     pub needed: usize,
     /// `min.insync.replicas` as configured.
     pub configured: usize,
-    /// The replicas outside.
+    /// The replicas outside the ISR.
     pub missing: Vec<Behind>,
 }
 
@@ -157,7 +159,8 @@ impl fmt::Display for TooFewReplicas {
         let members: Vec<String> = self.isr.iter().map(ToString::to_string).collect();
         write!(
             f,
-            "The in-sync replicas are [{}], {} in number; {} are needed (min.insync.replicas is {}).",
+            "The in-sync replicas are [{}] (ISR size {}), but acks=all requires {} (min.insync.replicas is \
+             {}).",
             members.join(", "),
             self.isr.len(),
             self.needed,
@@ -167,7 +170,7 @@ impl fmt::Display for TooFewReplicas {
     }
 }
 
-/// What became of a write that waited.
+/// The outcome of a write that waited for replication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProduceDone {
     /// Every in-sync replica has it.
@@ -216,18 +219,18 @@ impl fmt::Display for ProduceDone {
         write!(f, "offsets {base_offset} to {last_offset} ")?;
         f.write_str(match self {
             ProduceDone::Committed(_) => "are committed",
-            ProduceDone::TimedOut(_) => "were not committed in time; they still may be",
+            ProduceDone::TimedOut(_) => "were not committed in time, but may be committed later",
             ProduceDone::LeadershipLost(_) => "were not committed before this broker lost its leadership",
             ProduceDone::TooFewAfterAppend(_) => {
-                "are committed, but the ISR fell below the minimum meanwhile"
+                "are committed, but the ISR fell below min.insync.replicas after the append"
             }
             ProduceDone::Offline(_) => "were not committed before the log failed",
-            ProduceDone::Deleted(_) => "went with the partition, which was deleted",
+            ProduceDone::Deleted(_) => "were deleted with the partition",
         })
     }
 }
 
-/// Where two logs part (Kafka semantics 4.4): the largest epoch known here that is not above the one asked for, and where it ends.
+/// Where two logs diverge: the largest local epoch not above the requested one, and its end offset (KIP-279).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
     /// The epoch.

@@ -1,4 +1,4 @@
-//! Appending a client's batch (Kafka semantics 1.2, rows 10 to 21).
+//! Appends a producer's batch on the leader.
 
 use minikafka_model::batch::{Batch, BatchRefusal, Checked};
 use minikafka_model::{Mono, Now, Offset, Ticket, WallMs};
@@ -15,18 +15,18 @@ use crate::{
 /// One batch to append.
 #[derive(Debug)]
 pub struct Produce {
-    /// The batch, checked before the lock was taken; or what is wrong with it, told only if nothing comes first.
+    /// The result of validating the batch outside the lock. An error is reported only if earlier checks pass.
     pub batch: Result<Batch<Checked>, BatchRefusal>,
-    /// When the caller is answered.
+    /// The required acknowledgements.
     pub acks: Acks,
-    /// Names the caller, if it has to wait.
+    /// Identifies the request if it has to wait.
     pub ticket: Ticket,
-    /// With acks=all: when it hears REQUEST_TIMED_OUT.
+    /// When an acks=all write fails with REQUEST_TIMED_OUT.
     pub deadline: Mono,
 }
 
 impl Online {
-    /// Gives the verdict in Kafka's order, appends, and leaves a waiter if the caller has to wait.
+    /// Runs the checks in Kafka's order, appends the batch and registers a waiter if needed.
     pub(crate) fn produce(
         &mut self,
         now: Now,
@@ -87,7 +87,7 @@ impl Online {
         Ok(self.answer_or_wait(written, produce.acks, produce.ticket, produce.deadline))
     }
 
-    /// Rows 10 and 11: leadership and, for acks=all, the minimum.
+    /// Checks leadership and, for acks=all, the minimum ISR.
     fn admit(&mut self, now: Mono, produce: &Produce, out: &mut Vec<Effect>) -> Result<(), ProduceRefusal> {
         let read_only = self.is_read_only();
         let Role::Leader(leader) = &mut self.role else {
@@ -104,8 +104,8 @@ impl Online {
         }
         if produce.acks == Acks::All && leader.below_min_isr(&self.context) {
             let few = leader.too_few(now, &self.context);
-            if leader.refusal_told != Some(leader.isr.partition_epoch()) {
-                leader.refusal_told = Some(leader.isr.partition_epoch());
+            if leader.refusal_reported != Some(leader.isr.partition_epoch()) {
+                leader.refusal_reported = Some(leader.isr.partition_epoch());
                 let event = ReplicaEvent::Refusal { reason: Reason::IsrTooSmall, few: few.clone() };
                 out.push(Effect::Emit(event));
             }
@@ -136,8 +136,8 @@ impl Online {
         Ok(Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
     }
 
-    /// Schedules the work that follows an append. The sync for `flush.messages` happens here, under the lock as
-    /// in Kafka, so that neither a leader nor a follower acknowledges the records before it.
+    /// Schedules the work that follows an append. The sync for `flush.messages` happens here, under the lock
+    /// as in Kafka, so that neither a leader nor a follower acknowledges the records before it.
     pub(crate) fn after_append(
         &mut self,
         appended: Option<Appended>,
@@ -164,14 +164,14 @@ impl Online {
         let committed = written.last_offset < self.high_watermark;
         let Role::Leader(leader) = &mut self.role else { unreachable!("admitted only on a leader") };
         if acks != Acks::All || committed || self.context.config.has(SeededBug::AckOnAppend) {
-            // Error 20 cannot arise here: the ISR was large enough a moment ago, under the same lock.
+            // NOT_ENOUGH_REPLICAS_AFTER_APPEND is impossible: the ISR was checked under the same lock.
             return Produced::Done(written);
         }
         leader.waiters.add(ticket, Waiter { written, leader_epoch: leader.epoch, deadline });
         Produced::Waiting(written)
     }
 
-    /// Waiting writes whose time is over hear REQUEST_TIMED_OUT; what they wrote stays.
+    /// Fails expired writes with REQUEST_TIMED_OUT. Their records stay in the log.
     pub(crate) fn expire_writes(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let high_watermark = self.high_watermark;
         let Role::Leader(leader) = &mut self.role else { return };
@@ -187,7 +187,7 @@ impl Online {
 }
 
 impl Leader {
-    /// The numbers behind error 19.
+    /// Collects the details of a NOT_ENOUGH_REPLICAS error.
     fn too_few(&self, now: Mono, context: &Context) -> TooFewReplicas {
         let outside = self.progress.iter().filter(|(broker, _)| !self.isr.committed().contains(broker));
         TooFewReplicas {
@@ -223,7 +223,7 @@ impl Leader {
             isr_change_waits_ms: self
                 .isr
                 .in_flight()
-                .then(|| u64::try_from(now.since(self.isr_asked).as_millis()).unwrap_or(u64::MAX)),
+                .then(|| u64::try_from(now.since(self.isr_proposed_at).as_millis()).unwrap_or(u64::MAX)),
         }
     }
 }

@@ -1,23 +1,23 @@
-//! What a leader remembers of its followers (Kafka semantics 2.1, with our refinement: only the *acknowledged* log end counts,
-//! and the time a follower was last caught up comes from samples of the leader's own log end).
+//! Follower progress as tracked by the leader. Unlike in Kafka, only the *acknowledged* log end offset
+//! counts, and the last caught-up time is derived from samples of the leader's log end offset.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use minikafka_model::{BrokerEpoch, Mono, Offset};
 
-/// How many samples a leader keeps. Closer ones than the lag limit divided by this are merged, which makes a follower look
-/// caught up earlier than it was, never later, by at most that much.
+/// The number of samples per lag limit. Closer samples are merged, so a last caught-up time can be too early
+/// by up to one interval, but never too late.
 const SAMPLES: u32 = 128;
 
-/// Moments and the leader's log end at each: a follower that has acknowledged that log end was caught up at that moment.
+/// Timestamped log end offsets of the leader. A follower that acknowledges one was caught up at that time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CaughtUpSamples {
     samples: VecDeque<(Mono, Offset)>,
 }
 
 impl CaughtUpSamples {
-    /// At `now` the log ended at `log_end`. Called before each append and at each answer.
+    /// Records a sample. Called before each append and for each fetch response.
     pub(crate) fn take(&mut self, now: Mono, log_end: Offset, lag_time_max: Duration) {
         if let Some((time, end)) = self.samples.back_mut()
             && *end == log_end
@@ -28,7 +28,7 @@ impl CaughtUpSamples {
         if let Some((time, _)) = self.samples.iter().rev().nth(1)
             && now.since(*time) < lag_time_max / SAMPLES
         {
-            // Too close to the last but one: the newest is replaced, so that the list stays short.
+            // Too close to the second newest sample: replace the newest to keep the list short.
             self.samples.pop_back();
         }
         self.samples.push_back((now, log_end));
@@ -48,15 +48,15 @@ impl CaughtUpSamples {
 /// One follower as the leader sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Progress {
-    /// Where its log ends, by its own word; unknown until it has asked in this leader epoch.
+    /// The reported log end offset. `None` until the first fetch in this leader epoch.
     pub acknowledged: Option<Offset>,
-    /// Where its log starts, by its own word.
+    /// The reported log start offset.
     pub log_start: Option<Offset>,
-    /// The epoch of the process that asked.
+    /// The broker epoch in the last fetch.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// When it last had all that the leader had; never, if it did not in this leader epoch.
+    /// When the follower was last caught up, if ever in this leader epoch.
     pub caught_up: Option<Mono>,
-    /// When it last asked.
+    /// When the follower last fetched.
     pub asked: Option<Mono>,
 }
 
@@ -66,13 +66,13 @@ impl Progress {
         Progress { caught_up: member.then_some(now), ..Progress::default() }
     }
 
-    /// Whether it has fallen behind: its log end differs from the leader's, and it last had everything longer ago than the
-    /// limit. Equal log ends always count as in sync (KAFKA-7152).
+    /// Whether the follower was last caught up longer ago than the limit. Equal log end offsets always count
+    /// as in sync (KAFKA-7152).
     pub(crate) fn out_of_sync(&self, now: Mono, log_end: Offset, limit: Duration) -> bool {
         self.acknowledged != Some(log_end) && !self.caught_up_within(now, limit)
     }
 
-    /// Whether it had everything not longer ago than the limit.
+    /// Whether the follower was caught up within the limit.
     pub(crate) fn caught_up_within(&self, now: Mono, limit: Duration) -> bool {
         self.caught_up.is_some_and(|time| now.since(time) <= limit)
     }
@@ -98,7 +98,7 @@ mod tests {
         let caught_up = samples.covered_by(Offset(975)).expect("a sample");
         assert!(caught_up <= at(975 * 20) && at(975 * 20).since(caught_up) <= LAG / 64, "{caught_up:?}");
         assert!(samples.samples.len() <= 2 * SAMPLES as usize + 1);
-        // One that stands still is not: its sample fell out.
+        // A stalled follower is not caught up: its sample has expired.
         assert_eq!(samples.covered_by(Offset(3)), None);
     }
 

@@ -4,21 +4,21 @@ use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 use minikafka_storage::{LogError, LogReader, TimeHit};
 
-use crate::OffsetAnswer;
+use crate::ListOffsetsResult;
 
 /// How much may be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimit {
-    /// Most bytes.
+    /// The maximum number of bytes.
     pub max_bytes: usize,
     /// Read the first batch even if it alone is larger (KIP-74).
     pub at_least_one: bool,
 }
 
-/// What was read: whole batches, one or several in each piece.
+/// The complete batches that a read returned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadBatches {
-    /// The pieces in order; the first batch may begin before the offset asked for.
+    /// Buffers of one or more batches, in order. The first batch may start before the requested offset.
     pub batches: Vec<Bytes>,
     /// Offset after the last record; none if nothing was read.
     pub end: Option<Offset>,
@@ -27,7 +27,7 @@ pub struct ReadBatches {
 }
 
 impl ReadBatches {
-    /// Bytes of all pieces.
+    /// The total size in bytes.
     pub fn size(&self) -> usize {
         self.batches.iter().map(Bytes::len).sum()
     }
@@ -39,20 +39,21 @@ pub struct ReadPlan(pub(crate) Plan);
 
 #[derive(Debug)]
 pub(crate) enum Plan {
-    /// They were in memory.
-    Recent(ReadBatches),
-    /// From where, up to where, how much, in the log of that moment.
+    /// The batches were cached.
+    BatchCache(ReadBatches),
+    /// A range to read from a snapshot of the log.
     Log { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
 }
 
 impl ReadPlan {
-    /// Reads. Nothing is read if the log was cut or deleted, or its start moved, since the plan was made: the asker looks again.
+    /// Performs the read. Returns no batches if the log was truncated or deleted, or its start offset moved,
+    /// since planning; the caller then retries.
     ///
     /// # Errors
-    /// The disk's, and damage.
+    /// An I/O error or corrupt data.
     pub fn run(self) -> Result<ReadBatches, LogError> {
         let (reader, from, upto, limit) = match self.0 {
-            Plan::Recent(read) => return Ok(read),
+            Plan::BatchCache(read) => return Ok(read),
             Plan::Log { reader, from, upto, limit } => (reader, from, upto, limit),
         };
         let ReadLimit { max_bytes, at_least_one } = limit;
@@ -69,7 +70,7 @@ impl ReadPlan {
     }
 }
 
-/// A lookup by time (ListOffsets), in the log of the moment it was planned.
+/// A timestamp lookup (ListOffsets) on a snapshot of the log.
 #[derive(Debug, Clone)]
 pub struct OffsetLookup {
     pub(crate) reader: LogReader,
@@ -80,30 +81,30 @@ pub struct OffsetLookup {
 }
 
 impl OffsetLookup {
-    /// Looks. What lies at or above the high watermark counts as not there, or as not known yet while the leader has not caught up
-    /// with the start of its epoch.
+    /// Performs the lookup. A match at or above the high watermark is reported as not found, or as not
+    /// available until the high watermark reaches the start of the leader's epoch.
     ///
     /// # Errors
-    /// The disk's, and damage.
-    pub fn run(self) -> Result<OffsetAnswer, LogError> {
+    /// An I/O error or corrupt data.
+    pub fn run(self) -> Result<ListOffsetsResult, LogError> {
         let found = match self.at_or_after {
             Some(time) => self.reader.lookup_time(time),
             None => self.reader.max_timestamp(),
         };
         let found: Option<TimeHit> = match found {
             Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
-                return Ok(OffsetAnswer::NotAvailable);
+                return Ok(ListOffsetsResult::NotAvailable);
             }
             found => found?,
         };
         Ok(match found {
-            Some(hit) if hit.offset < self.high_watermark => OffsetAnswer::At {
+            Some(hit) if hit.offset < self.high_watermark => ListOffsetsResult::At {
                 offset: hit.offset,
                 timestamp: Some(hit.timestamp),
                 leader_epoch: hit.leader_epoch,
             },
-            _ if self.behind_epoch_start => OffsetAnswer::NotAvailable,
-            _ => OffsetAnswer::NotFound,
+            _ if self.behind_epoch_start => ListOffsetsResult::NotAvailable,
+            _ => ListOffsetsResult::NotFound,
         })
     }
 }

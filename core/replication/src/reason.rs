@@ -1,4 +1,4 @@
-//! Why a replica does what it does, and who holds it back.
+//! Reason codes for replica events, and details of lagging replicas and uncommitted writes.
 
 use std::fmt;
 
@@ -8,36 +8,36 @@ use serde::Serialize;
 use crate::Progress;
 
 minikafka_model::reasons! {
-    /// Why something happened to a replica.
+    /// Why something actual to a replica.
     Reason {
         Elected = "elected",
         ElectedUnclean = "elected though it may lack committed records",
         LagTime = "behind for longer than replica.lag.time.max.ms",
-        CaughtUp = "it has caught up",
-        OtherState = "answered for another state; newer metadata will tell",
-        NotApplied = "not applied; back to the committed ISR, judged again as usual",
-        AwaitsMetadata = "newer metadata will tell",
+        CaughtUp = "the follower has caught up",
+        OtherState = "the response is for a different epoch; waiting for newer metadata",
+        NotApplied = "not applied; reverting to the committed ISR",
+        AwaitsMetadata = "waiting for newer metadata",
         LeaderEpochsDiffer = "leader epochs differ",
-        EarlierLife = "a process of an earlier life asks",
-        EpochsPart = "the leader's epoch history parts from ours",
-        LeaderEndsEarlier = "the leader's log ends before ours",
-        BoundsNotTold = "the leader did not tell its bounds: asked again after replica.fetch.backoff.ms",
-        Fenced = "fenced in the present leader epoch: waits for newer metadata",
-        AskedAgain = "asked again after replica.fetch.backoff.ms",
-        TooEarly = "it has yet to hear of that epoch: asked again soon",
+        EarlierLife = "stale broker epoch",
+        EpochsPart = "the log diverges from the leader's",
+        LeaderEndsEarlier = "the leader's log is shorter",
+        BoundsNotTold = "the leader did not return its log bounds; retrying after replica.fetch.backoff.ms",
+        Fenced = "fenced in the current leader epoch; waiting for newer metadata",
+        AskedAgain = "retrying after replica.fetch.backoff.ms",
+        TooEarly = "the leader has not applied that epoch yet; retrying shortly",
         IsrTooSmall = "the ISR is below the minimum",
-        MembersLackIt = "in-sync replicas lack it",
+        MembersLackIt = "not replicated to all in-sync replicas",
     }
 }
 
-/// A replica that lacks something, as its leader sees it.
+/// A lagging replica, as seen by its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Behind {
-    /// Who.
+    /// The broker id.
     pub broker: BrokerId,
-    /// Its log end by its own word; unknown until it has asked in this leader epoch.
+    /// The reported log end offset. `None` until the first fetch in this leader epoch.
     pub log_end: Option<Offset>,
-    /// When it last had everything; never, if it did not in this leader epoch.
+    /// Milliseconds since it was last caught up, if ever in this leader epoch.
     pub caught_up_ms_ago: Option<u64>,
 }
 
@@ -53,7 +53,7 @@ impl fmt::Display for Behind {
         write!(f, "broker {} (", self.broker)?;
         match self.log_end {
             Some(end) => write!(f, "log end offset {end}, ")?,
-            None => f.write_str("not heard in this leader epoch, ")?,
+            None => f.write_str("no fetch in this leader epoch, ")?,
         }
         match self.caught_up_ms_ago {
             Some(ms) => write!(f, "last caught up {ms} ms ago)"),
@@ -62,7 +62,7 @@ impl fmt::Display for Behind {
     }
 }
 
-/// Some of them, with commas between.
+/// Formats lagging replicas as a comma-separated list.
 pub(crate) struct All<'a>(pub(crate) &'a [Behind]);
 
 impl fmt::Display for All<'_> {
@@ -77,7 +77,7 @@ impl fmt::Display for All<'_> {
 /// What keeps a written record from being committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Late {
-    /// In one word.
+    /// The reason code.
     pub reason: Reason,
     /// The last offset of the write.
     pub last_offset: Offset,
@@ -85,25 +85,25 @@ pub struct Late {
     pub high_watermark: Offset,
     /// Members of the maximal ISR that do not have it.
     pub lacking: Vec<Behind>,
-    /// How many members there are, and how many have to be.
+    /// The size of the ISR.
     pub members: usize,
     /// The effective minimum.
     pub needed: usize,
-    /// For how long an ISR change has waited for the controllers, if one does.
+    /// How long an ISR change has been pending, in milliseconds, if there is one.
     pub isr_change_waits_ms: Option<u64>,
 }
 
 impl fmt::Display for Late {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Late { last_offset, high_watermark, members, needed, .. } = self;
-        write!(f, "offset {last_offset} is not committed, the high watermark stands at {high_watermark}: ")?;
+        write!(f, "offset {last_offset} is not committed, the high watermark is {high_watermark}: ")?;
         if members < needed {
             write!(f, "the ISR has {members} members and {needed} are needed")?;
         } else {
-            write!(f, "it is lacked by {}", All(&self.lacking))?;
+            write!(f, "waiting for {}", All(&self.lacking))?;
         }
         match self.isr_change_waits_ms {
-            Some(ms) => write!(f, "; an ISR change has waited for the controllers for {ms} ms"),
+            Some(ms) => write!(f, "; an ISR change has waited for the controller for {ms} ms"),
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! One replica of one partition. Every input is a method; what has to be done outside comes back as effects.
+//! The replica state machine. Each input is a method, and work for the runtime is returned as effects.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use crate::follower::Follower;
 use crate::leader::Leader;
 use crate::read::Plan;
 use crate::{
-    Ask, Bounds, Brokers, ConsumerAnswer, ConsumerAsk, Divergence, Effect, EpochEndAnswer, Fetched,
-    FollowerAnswer, FollowerAsk, IsrAnswer, IsrProposal, Late, LeaderBounds, Next, NotServed, OffsetAnswer,
-    OffsetSpec, PartitionFacts, Produce, ProduceDone, ProduceRefusal, Produced, Progress, ReadLimit,
-    ReadPlan, ReplicaConfig, ReplicaDamage, ReplicaEvent, Severity,
+    Bounds, Brokers, ConsumerFetch, ConsumerFetchResult, Divergence, Effect, EpochEndResult, FetchState,
+    Fetched, FollowerFetch, FollowerFetchResult, IsrProposal, IsrResponse, Late, LeaderBounds,
+    ListOffsetsResult, Next, NotServed, OffsetSpec, PartitionMetadata, Produce, ProduceDone, ProduceRefusal,
+    Produced, Progress, ReadLimit, ReadPlan, ReplicaConfig, ReplicaDamage, ReplicaEvent, Severity,
 };
 
 /// Whether a broker may be in an ISR, by the metadata (KIP-841).
@@ -23,8 +23,8 @@ pub(crate) fn eligible(brokers: &Brokers, broker: BrokerId) -> bool {
 
 /// One replica of one partition: leader, follower or offline.
 ///
-/// The shell keeps it behind one lock, calls one method for each input, lets go, and performs the effects in their order. A
-/// replica starts as a follower without a leader; [`Replica::metadata`] gives it its role.
+/// The runtime locks it, calls one method per input, unlocks it and performs the effects in order. A replica
+/// starts as a follower without a leader until [`Replica::metadata`] assigns its role.
 #[derive(Debug)]
 pub struct Replica {
     partition: TopicPartition,
@@ -41,7 +41,7 @@ enum State {
     Removed,
 }
 
-/// What both roles need to know.
+/// State shared by the leader and follower roles.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) me: BrokerId,
@@ -61,7 +61,7 @@ pub(crate) struct Online {
     pub(crate) role: Role,
     /// The newest partition epoch that was applied.
     pub(crate) partition_epoch: Option<PartitionEpoch>,
-    /// Follower: which ask is the present one.
+    /// The current fetch generation of a follower.
     pub(crate) generation: u64,
     pub(crate) damage: Option<ReplicaDamage>,
 }
@@ -72,7 +72,7 @@ pub(crate) enum Role {
     Follower(Box<Follower>),
 }
 
-/// What a replica is at the moment.
+/// A replica's current role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RoleName {
@@ -84,12 +84,12 @@ pub enum RoleName {
     Offline,
 }
 
-/// A replica's state for people: `/v1/state`.
+/// A replica's diagnostic state, as shown by `/v1/state`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaStatus {
     /// The role.
     pub role: RoleName,
-    /// The marks of the log; none when offline.
+    /// The log bounds, or `None` when offline.
     pub bounds: Option<Bounds>,
     /// The newest leader epoch applied.
     pub leader_epoch: Option<LeaderEpoch>,
@@ -101,27 +101,27 @@ pub struct ReplicaStatus {
     pub isr: Vec<BrokerId>,
     /// On a leader: the effective minimum of the ISR.
     pub min_isr: Option<usize>,
-    /// On a leader: the ISR change that is on its way, and since when.
+    /// On a leader: the pending ISR change and when it was proposed.
     pub isr_change: Option<(Vec<BrokerId>, Mono)>,
     /// On a leader: its followers.
     pub followers: Vec<(BrokerId, Progress)>,
-    /// Whether it leads and takes writes: not before the start of its epoch is on disk.
+    /// Whether it is a leader that accepts writes, which requires its epoch's start offset to be on disk.
     pub takes_writes: bool,
     /// On a leader: writes that wait.
     pub waiting_writes: usize,
-    /// On a follower: how far its log end is behind the leader's high watermark, by the leader's last word.
+    /// On a follower: the distance from its log end to the leader's last reported high watermark.
     pub lag: Option<u64>,
     /// On a follower: why it does not fetch.
     pub not_fetching: Option<String>,
     /// Why it is offline.
     pub offline_reason: Option<String>,
-    /// On a leader: why its last write found no room on the disk.
+    /// On a leader: the storage error, if the last write failed for lack of space.
     pub no_room: Option<String>,
 }
 
 impl Replica {
-    /// A replica over its opened log. `checkpointed` is its high watermark from `replication-offset-checkpoint`, moved into
-    /// the log's bounds; without one it starts at the log start.
+    /// Creates a replica for an open log. `checkpointed` is the high watermark from
+    /// `replication-offset-checkpoint`; it is clamped to the log bounds and defaults to the log start offset.
     pub fn new(
         partition: TopicPartition,
         me: BrokerId,
@@ -149,7 +149,7 @@ impl Replica {
         Replica { partition, state: State::Offline { reason } }
     }
 
-    /// What is left where a replica was removed: whoever still comes is sent elsewhere, not told of a broken disk.
+    /// A placeholder for a removed replica. Late requests get NOT_LEADER_OR_FOLLOWER, not a storage error.
     pub fn removed(partition: TopicPartition) -> Replica {
         Replica { partition, state: State::Removed }
     }
@@ -166,7 +166,7 @@ impl Replica {
         }
     }
 
-    /// Why a replica without a working log serves nobody.
+    /// The error that a replica without a usable log returns.
     fn absence(&self) -> NotServed {
         match self.state {
             State::Removed => NotServed::NotLeader,
@@ -184,7 +184,7 @@ impl Replica {
         let State::Online(online) = &mut self.state else { return None };
         match input(online, out) {
             Ok(answer) => {
-                online.check_order_of_marks();
+                online.check_offset_order();
                 Some(answer)
             }
             Err(error) => {
@@ -214,21 +214,22 @@ impl Replica {
         next.or_else(|| self.run(out, |online, _| Ok(online.back_off(now)))).unwrap_or(Next::Stop)
     }
 
-    /// Takes the replica offline: its log, or its log directory, failed. Nothing is ever appended again (KAFKA-10778).
+    /// Takes the replica offline: its log, or its log directory, failed. Nothing is ever appended again
+    /// (KAFKA-10778).
     pub fn fail(&mut self, reason: String, reach: Reach, out: &mut Vec<Effect>) {
         if let State::Online(online) = &mut self.state {
             online.log.fail();
-            online.leave_lead(out, ProduceDone::Offline);
+            online.step_down(out, ProduceDone::Offline);
             out.push(Effect::Emit(ReplicaEvent::Offline { reason: reason.clone() }));
             out.push(Effect::LogFailed { error: reason.clone(), reach });
             self.state = State::Offline { reason };
         }
     }
 
-    /// The partition is deleted here, or no longer assigned: whoever waits is answered. The log comes back, to be removed.
+    /// Removes a deleted or unassigned replica. Completes waiting requests and returns the log for deletion.
     pub fn remove(mut self, out: &mut Vec<Effect>) -> Option<Log> {
         if let State::Online(online) = &mut self.state {
-            online.leave_lead(out, ProduceDone::Deleted);
+            online.step_down(out, ProduceDone::Deleted);
         }
         match self.state {
             State::Online(online) => Some(online.log),
@@ -236,9 +237,15 @@ impl Replica {
         }
     }
 
-    /// What the committed metadata says now: role changes, ISR changes, the brokers. Anything older than what was applied
-    /// already is ignored. A new leader epoch starts the role anew, also with the same leader (KAFKA-7164).
-    pub fn metadata(&mut self, now: Now, facts: &PartitionFacts, brokers: &Brokers, out: &mut Vec<Effect>) {
+    /// Applies committed metadata, ignoring anything older than the current state. A new leader epoch resets
+    /// the role even if the leader is unchanged (KAFKA-7164).
+    pub fn metadata(
+        &mut self,
+        now: Now,
+        facts: &PartitionMetadata,
+        brokers: &Brokers,
+        out: &mut Vec<Effect>,
+    ) {
         let _ = self.run(out, |online, out| online.metadata(now, facts, brokers, out));
     }
 
@@ -252,7 +259,7 @@ impl Replica {
         });
     }
 
-    /// New settings.
+    /// Applies a new configuration.
     pub fn reconfigure(&mut self, now: Mono, config: ReplicaConfig, out: &mut Vec<Effect>) {
         let _ = self.run(out, |online, out| {
             online.context.config = config;
@@ -267,7 +274,7 @@ impl Replica {
             .unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.absence())))
     }
 
-    /// The caller behind this ticket is gone: it is not answered any more, whatever it waited for.
+    /// Cancels the waiting request with this ticket. It gets no response.
     pub fn forget(&mut self, ticket: Ticket) {
         if let State::Online(online) = &mut self.state {
             if let Role::Leader(leader) = &mut online.role {
@@ -278,19 +285,24 @@ impl Replica {
     }
 
     /// One partition of a follower's fetch, on the leader.
-    pub fn follower_fetch(&mut self, now: Mono, ask: &FollowerAsk, out: &mut Vec<Effect>) -> FollowerAnswer {
+    pub fn follower_fetch(
+        &mut self,
+        now: Mono,
+        ask: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) -> FollowerFetchResult {
         self.run(out, |online, out| Ok(online.follower_fetch(now, ask, out)))
-            .unwrap_or_else(|| FollowerAnswer::Refused(self.absence()))
+            .unwrap_or_else(|| FollowerFetchResult::Refused(self.absence()))
     }
 
     /// One partition of a consumer's fetch.
-    pub fn consumer_fetch(&self, ask: &ConsumerAsk) -> ConsumerAnswer {
+    pub fn consumer_fetch(&self, ask: &ConsumerFetch) -> ConsumerFetchResult {
         self.online()
-            .map_or_else(|| ConsumerAnswer::Refused(self.absence()), |online| online.consumer_fetch(ask))
+            .map_or_else(|| ConsumerFetchResult::Refused(self.absence()), |online| online.consumer_fetch(ask))
     }
 
-    /// Leaves a consumer's fetch to be woken by [`Effect::WakeFetch`] when the high watermark passes `position`, or the role
-    /// changes. False if that is so already: look again at once.
+    /// Parks a consumer fetch until the high watermark passes `position` or the role changes, signalled by
+    /// [`Effect::WakeFetch`]. Returns false if the caller should retry immediately.
     pub fn park(&mut self, ticket: Ticket, position: Offset) -> bool {
         match &mut self.state {
             State::Online(online) => online.park(ticket, position),
@@ -298,28 +310,28 @@ impl Replica {
         }
     }
 
-    /// ListOffsets for one partition. `any_role`: a follower may answer too, for a debugger.
+    /// ListOffsets for one partition. `any_role` lets a follower respond, for debugging.
     pub fn list_offsets(
         &self,
         leader_epoch: Option<LeaderEpoch>,
         spec: OffsetSpec,
         any_role: bool,
-    ) -> OffsetAnswer {
+    ) -> ListOffsetsResult {
         self.online().map_or_else(
-            || OffsetAnswer::Refused(self.absence()),
+            || ListOffsetsResult::Refused(self.absence()),
             |online| online.list_offsets(leader_epoch, spec, any_role),
         )
     }
 
     /// OffsetForLeaderEpoch for one partition.
-    pub fn end_of_epoch(&self, leader_epoch: Option<LeaderEpoch>, epoch: LeaderEpoch) -> EpochEndAnswer {
+    pub fn end_of_epoch(&self, leader_epoch: Option<LeaderEpoch>, epoch: LeaderEpoch) -> EpochEndResult {
         self.online().map_or_else(
-            || EpochEndAnswer::Refused(self.absence()),
+            || EpochEndResult::Refused(self.absence()),
             |online| online.end_of_epoch(leader_epoch, epoch),
         )
     }
 
-    /// Log start and log end for a follower that is out of range, in one answer.
+    /// Returns the log start and end offsets together, for a follower that is out of range.
     pub fn bounds_for_follower(&self, leader_epoch: LeaderEpoch) -> Result<LeaderBounds, NotServed> {
         let online = self.online().ok_or_else(|| self.absence())?;
         online.fence(Some(leader_epoch))?;
@@ -334,15 +346,21 @@ impl Replica {
         }
     }
 
-    /// The controller answered a proposal.
-    pub fn isr_answered(&mut self, now: Mono, asked: &IsrProposal, answer: IsrAnswer, out: &mut Vec<Effect>) {
+    /// Handles the controller's response to an ISR proposal.
+    pub fn isr_answered(
+        &mut self,
+        now: Mono,
+        asked: &IsrProposal,
+        answer: IsrResponse,
+        out: &mut Vec<Effect>,
+    ) {
         let _ = self.run(out, |online, out| {
             online.isr_answered(now, asked, answer, out);
             Ok(())
         });
     }
 
-    /// Time passes: expired writes, members that fell behind. Call it at [`Replica::next_wake`].
+    /// Expires writes and checks for lagging ISR members. Call it at [`Replica::next_wake`].
     pub fn tick(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let _ = self.run(out, |online, out| {
             online.expire_writes(now, out);
@@ -364,21 +382,21 @@ impl Replica {
         }
     }
 
-    /// What this follower asks its leader from now on, in a new generation: answers to earlier asks are ignored. None while
-    /// there is nobody to ask. The fetcher takes it when a partition is added to its session and when its stream is opened anew.
-    pub fn ask(&mut self) -> Option<Ask> {
+    /// Starts a new fetch generation, so earlier responses are ignored. Returns `None` if the replica cannot
+    /// fetch. The fetcher calls it when it adds the partition to its session or reconnects.
+    pub fn ask(&mut self) -> Option<FetchState> {
         match &mut self.state {
-            State::Online(online) => online.ask_anew(),
+            State::Online(online) => online.restart_fetch(),
             State::Offline { .. } | State::Removed => None,
         }
     }
 
-    /// The leader's answer for this partition.
+    /// Applies the leader's fetch response.
     pub fn fetched(&mut self, now: Now, fetched: Fetched, out: &mut Vec<Effect>) -> Next {
         self.run_fetch(now.mono, out, |online, out| online.fetched(now, fetched, out))
     }
 
-    /// The leader's bounds, asked for after [`Next::AskBounds`].
+    /// Applies the leader's log bounds, requested by [`Next::AskBounds`].
     pub fn leader_bounds(
         &mut self,
         now: Now,
@@ -389,8 +407,8 @@ impl Replica {
         self.run_fetch(now.mono, out, |online, out| online.leader_bounds(now, generation, bounds, out))
     }
 
-    /// The epoch checkpoint is on disk, as [`Effect::WriteEpochs`] asked: a leader takes writes from now on, a follower appends
-    /// what it held. The answer is for the follower's fetcher.
+    /// Completes [`Effect::WriteEpochs`]: a leader starts accepting writes, and a follower appends its held
+    /// batches. Returns the fetcher's next step.
     pub fn epochs_written(&mut self, now: Now, leader_epoch: LeaderEpoch, out: &mut Vec<Effect>) -> Next {
         self.run_fetch(now.mono, out, |online, out| online.epochs_written(now, leader_epoch, out))
     }
@@ -421,8 +439,8 @@ impl Replica {
         self.online().map(|online| &online.log)
     }
 
-    /// Work on the log that moves none of its marks but the log start: rolling, retention, flushing. Returns
-    /// `None` if the work fails or the log must not be changed.
+    /// Runs maintenance (rolling, retention, flushing) that changes no offset except the log start. Returns
+    /// `None` if it fails or the log must not be changed.
     pub fn with_log<T>(
         &mut self,
         out: &mut Vec<Effect>,
@@ -432,7 +450,7 @@ impl Replica {
         self.run(out, |online, _| work(&mut online.log, online.high_watermark))
     }
 
-    /// The marks of the log; none when offline.
+    /// The log bounds, or `None` when offline.
     pub fn bounds(&self) -> Option<Bounds> {
         self.online().map(Online::bounds)
     }
@@ -442,7 +460,7 @@ impl Replica {
         self.online().is_some_and(|online| matches!(&online.role, Role::Leader(leader) if leader.admitted))
     }
 
-    /// The leader and leader epoch as applied here, for `CurrentLeader` in answers (KIP-951).
+    /// The current leader and leader epoch, for `CurrentLeader` in responses (KIP-951).
     pub fn leader(&self) -> Option<(BrokerId, LeaderEpoch)> {
         let online = self.online()?;
         match &online.role {
@@ -451,7 +469,7 @@ impl Replica {
         }
     }
 
-    /// What keeps a record that this leader wrote from being committed; none where it leads no more.
+    /// Explains why a record is not committed. `None` if this replica is no longer the leader.
     pub fn late(&self, now: Mono, last_offset: Offset) -> Option<Late> {
         let online = self.online()?;
         match &online.role {
@@ -462,7 +480,7 @@ impl Replica {
         }
     }
 
-    /// The state for people.
+    /// Returns the diagnostic state.
     pub fn status(&self) -> ReplicaStatus {
         let mut status = ReplicaStatus {
             role: RoleName::Offline,
@@ -483,7 +501,9 @@ impl Replica {
         };
         match &self.state {
             State::Offline { reason } => status.offline_reason = Some(reason.clone()),
-            State::Removed => status.offline_reason = Some("it was removed from this broker".to_owned()),
+            State::Removed => {
+                status.offline_reason = Some("the replica was removed from this broker".to_owned());
+            }
             State::Online(online) => {
                 status.partition_epoch = online.partition_epoch;
                 let damage = online.damage.as_ref().map(|damage| &damage.reason);
@@ -496,7 +516,8 @@ impl Replica {
                         status.isr = leader.isr.committed().iter().copied().collect();
                         status.min_isr = Some(leader.needed(&online.context));
                         let wanted = leader.isr.in_flight().then(|| leader.isr.proposed());
-                        status.isr_change = wanted.map(|isr| (isr.into_iter().collect(), leader.isr_asked));
+                        status.isr_change =
+                            wanted.map(|isr| (isr.into_iter().collect(), leader.isr_proposed_at));
                         status.followers = leader.followers();
                         status.waiting_writes = leader.waiters.len();
                         status.no_room.clone_from(&leader.no_room);
@@ -506,7 +527,7 @@ impl Replica {
                         status.leader_epoch = online.partition_epoch.map(|_| follower.epoch);
                         let behind =
                             |mark: Offset| u64::try_from(mark.0 - online.log.end_offset().0).unwrap_or(0);
-                        status.lag = follower.leaders_mark.map(behind);
+                        status.lag = follower.leader_high_watermark.map(behind);
                         status.not_fetching = damage
                             .filter(|_| !online.may_fetch())
                             .cloned()
@@ -548,7 +569,7 @@ impl Online {
         ReadPlan(Plan::Log { reader: self.log.reader(), from, upto, limit })
     }
 
-    /// The epoch check of every request that carries one (Kafka semantics 4.2).
+    /// Validates a request's leader epoch (KIP-320).
     pub(crate) fn fence(&self, theirs: Option<LeaderEpoch>) -> Result<(), NotServed> {
         let ours = self.leader_epoch();
         match theirs {
@@ -562,7 +583,7 @@ impl Online {
     fn metadata(
         &mut self,
         now: Now,
-        facts: &PartitionFacts,
+        facts: &PartitionMetadata,
         brokers: &Brokers,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
@@ -576,11 +597,11 @@ impl Online {
         let lead = facts.leader == Some(self.context.me);
         if !new_epoch {
             if lead && matches!(self.role, Role::Leader(_)) {
-                self.leader_facts(now.mono, facts, out);
+                self.update_leader_metadata(now.mono, facts, out);
             }
             return Ok(());
         }
-        self.leave_lead(out, ProduceDone::LeadershipLost);
+        self.step_down(out, ProduceDone::LeadershipLost);
         if lead {
             self.generation += 1;
             self.become_leader(now.mono, facts, out);
@@ -633,7 +654,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_removed_replica_sends_elsewhere_and_a_broken_one_says_so() {
+    fn removed_and_offline_replicas_return_different_errors() {
         let at = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
         let asked =
             |replica: Replica| replica.bounds_for_follower(LeaderEpoch(1)).expect_err("it has no log");

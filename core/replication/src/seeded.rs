@@ -1,25 +1,26 @@
-//! Seeded bugs: one-line faults behind a cargo feature. A test in `sim` shows that each one is caught, so that a guard which
-//! nothing would miss is found out. Without the feature every question is the constant `false`.
+//! Deliberate one-line bugs behind a cargo feature. A test in `sim` must detect each one, which shows that
+//! the safety check it disables is covered. Without the feature they compile to nothing.
 
 use crate::ReplicaConfig;
 
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
-/// A fault that can be planted.
+/// A bug that a test can enable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeededBug {
     /// The high watermark is taken over the committed ISR instead of the maximal one (X7).
     HighWatermarkOverCommittedIsr,
     /// The high watermark moves while the ISR is below the minimum (KAFKA-15583).
     HighWatermarkBelowMinIsr,
-    /// A follower joins the ISR although it lacks what lies below the start of the leader's epoch (KAFKA-7128, X6).
+    /// A follower joins the ISR although it lacks what lies below the start of the leader's epoch
+    /// (KAFKA-7128, X6).
     JoinWithoutEpochStart,
-    /// A follower joins without its broker epoch being looked at (KIP-903, X9).
+    /// A follower joins without a check of its broker epoch (KIP-903, X9).
     JoinWithoutBrokerEpoch,
-    /// On becoming follower the log is cut at the own high watermark (KIP-101, X1).
+    /// A new follower truncates to its own high watermark (KIP-101, X1).
     TruncateToHighWatermark,
-    /// An answer is applied whatever the follower asked for since (X12).
+    /// A response from an earlier fetch generation is applied (X12).
     StaleAnswerApplied,
     /// The leader does not compare leader epochs of fetches (X3).
     FetchNotFenced,
@@ -40,7 +41,7 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    /// Every one of them.
+    /// All seeded bugs.
     pub const ALL: &[SeededBug] = &[
         SeededBug::HighWatermarkOverCommittedIsr,
         SeededBug::HighWatermarkBelowMinIsr,
@@ -60,13 +61,13 @@ impl SeededBug {
 }
 
 impl ReplicaConfig {
-    /// Whether this fault is planted.
+    /// Whether this bug is enabled.
     #[cfg(feature = "seeded-bugs")]
     pub(crate) fn has(&self, bug: SeededBug) -> bool {
         self.seeded == Some(bug)
     }
 
-    /// Whether this fault is planted: never, without the feature.
+    /// Always false without the `seeded-bugs` feature.
     #[cfg(not(feature = "seeded-bugs"))]
     #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
     pub(crate) const fn has(&self, _bug: SeededBug) -> bool {

@@ -1,4 +1,4 @@
-//! Where a follower cuts its log: divergence (Kafka semantics 4.5) and out of range (5.5).
+//! Truncates a follower's log after divergence (KIP-101, KIP-279) or OFFSET_OUT_OF_RANGE.
 
 use minikafka_model::{ErrorCode, Now, Offset, WallMs};
 use minikafka_storage::{LogError, Truncated};
@@ -8,8 +8,9 @@ use crate::replica::{Online, Role};
 use crate::{Divergence, Effect, Reason, ReplicaEvent, SeededBug, Severity};
 
 impl Online {
-    /// One round of the KIP-279 loop: cut at the end of what is surely common as far as this answer shows, then ask again. Each
-    /// round takes away the newest epoch or the part of it that the leader does not have, so the rounds end.
+    /// One round of the KIP-279 loop: truncates to the common prefix that the response indicates and fetches
+    /// again. The loop terminates because each round removes the newest epoch or the part that the leader
+    /// lacks.
     pub(crate) fn truncate_to_common(
         &mut self,
         now: Now,
@@ -20,19 +21,20 @@ impl Online {
         let own = self.log_end_offset_for(leaders.epoch);
         let target = match own {
             Some(own) if own.epoch == leaders.epoch => leaders.end_offset.min(own.end_offset),
-            // The leader's epoch is unknown here: what came after the epoch below it cannot be the leader's.
+            // The leader's epoch is unknown locally, so records after the next lower epoch are not the
+            // leader's.
             Some(own) => own.end_offset,
             None => leaders.end_offset,
         };
         self.truncate(target.min(end), now.wall, Reason::EpochsPart, out)?;
         if (self.log.end_offset(), self.log.last_epoch()) == (end, newest) {
-            // Nothing was left to cut: not a round of the loop, so it must not become a busy one.
+            // Nothing was truncated. Back off to avoid a busy loop.
             return Ok(self.back_off(now.mono));
         }
-        Ok(self.ask_anew().map_or(Next::Stop, Next::Ask))
+        Ok(self.restart_fetch().map_or(Next::Stop, Next::Ask))
     }
 
-    /// Cuts the log and takes the high watermark along, with an event if records went.
+    /// Truncates the log and lowers the high watermark. Emits an event if records were removed.
     fn truncate(
         &mut self,
         to: Offset,
@@ -57,7 +59,8 @@ impl Online {
         Ok(())
     }
 
-    /// Cuts the log, the epoch history with it, also where no record goes (KAFKA-10706). Below its start it begins anew.
+    /// Truncates the log and the epoch history, even if no record is removed (KAFKA-10706). An offset below
+    /// the log start restarts the log there.
     pub(crate) fn cut(&mut self, to: Offset, now: WallMs, out: &mut Vec<Effect>) -> Result<(), LogError> {
         let cut = if to < self.log.start_offset() {
             self.log.truncate_fully_at(to, now)?
@@ -94,7 +97,7 @@ impl Online {
         }
     }
 
-    /// The leader's bounds, after it said OFFSET_OUT_OF_RANGE. Never fatal (KAFKA-7414).
+    /// Handles the leader's log bounds after OFFSET_OUT_OF_RANGE, which is never fatal (KAFKA-7414).
     pub(crate) fn leader_bounds(
         &mut self,
         now: Now,
@@ -131,9 +134,10 @@ impl Online {
             self.high_watermark = bounds.log_start;
             out.push(Effect::Emit(ReplicaEvent::StartedAnew { from: end, at: bounds.log_start }));
         } else {
-            // In range after all, or the epoch is unknown to the leader: paced, as the same answer may come again.
+            // The offset is in range, or the leader does not know the epoch. Back off, as the error may
+            // repeat.
             return Ok(self.back_off(now.mono));
         }
-        Ok(self.ask_anew().map_or(Next::Stop, Next::Ask))
+        Ok(self.restart_fetch().map_or(Next::Stop, Next::Ask))
     }
 }

@@ -1,4 +1,4 @@
-//! The tests of the tests: with each guard of the protocol taken out in turn, at least one transcript tells another story.
+//! Checks that every seeded bug changes at least one transcript.
 
 mod world;
 
@@ -28,15 +28,15 @@ const STORIES: &[(&str, &str)] = &stories! {
 };
 
 #[test]
-fn without_a_guard_a_story_changes() {
+fn every_seeded_bug_changes_a_transcript() {
     let mut missed = Vec::new();
     for bug in SeededBug::ALL {
         let changed: Vec<&str> = STORIES
             .iter()
             .filter(|(_, told)| {
-                // A broken invariant is as good as another story.
+                // An invariant violation also counts as detection.
                 std::panic::catch_unwind(|| world::run_with(told, Some(*bug)))
-                    .map_or(true, |happened| happened != *told)
+                    .map_or(true, |actual| actual != *told)
             })
             .map(|(file, _)| *file)
             .collect();

@@ -1,5 +1,5 @@
-//! A few replicas of one partition and a script for them: what a transcript in `tests/data` runs on. Nothing happens by itself;
-//! each line of a script is one step, and everything a step brings about is written down.
+//! The transcript harness: a few replicas of one partition. Each script line runs one step and records all of
+//! its effects. Nothing runs in the background.
 
 mod batches;
 mod script;
@@ -16,28 +16,29 @@ use minikafka_model::{
     TopicPartition, Uuid, WallMs,
 };
 use minikafka_replication::{
-    Ask, BrokerFacts, Brokers, Effect, Fetched, FetchedAnswer, FollowerAnswer, FollowerAsk, IsrAnswer,
-    IsrProposal, Next, PartitionFacts, ReadLimit, Recovery, Replica, ReplicaConfig, RoleName, StreamId,
+    BrokerMetadata, Brokers, Effect, FetchResponse, FetchState, Fetched, FollowerFetch, FollowerFetchResult,
+    IsrProposal, IsrResponse, Next, PartitionMetadata, ReadLimit, Recovery, Replica, ReplicaConfig, RoleName,
+    StreamId,
 };
 use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk};
 
 const PARTITION: TopicPartition = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(0) };
 
-/// The replicas, and whatever is under way between them.
+/// The replicas and the messages in flight between them.
 pub(crate) struct World {
     now: Mono,
     config: ReplicaConfig,
     brokers: Brokers,
     replicas: BTreeMap<BrokerId, Replica>,
-    /// What each follower asks, as its fetcher holds it.
-    asks: BTreeMap<BrokerId, Ask>,
-    /// Answers on their way to a follower.
+    /// The fetch state of each follower.
+    asks: BTreeMap<BrokerId, FetchState>,
+    /// Responses in flight to each follower.
     answers: BTreeMap<BrokerId, VecDeque<Fetched>>,
     told: BTreeMap<BrokerId, (Offset, Offset)>,
-    /// Streams that a script tells apart from the one that a follower else has: their wake-ups are told.
+    /// Additional streams named by the script. Their wake-ups appear in the transcript.
     named_streams: BTreeSet<StreamId>,
     proposals: VecDeque<(BrokerId, IsrProposal)>,
-    /// Epoch checkpoints are written at once, unless a script wants to see the moment between.
+    /// Whether epoch checkpoints are delayed, so that a script can observe the intermediate state.
     hold_epochs: bool,
     unwritten: VecDeque<(BrokerId, LeaderEpoch)>,
     disk: Arc<dyn Disk>,
@@ -49,8 +50,9 @@ pub(crate) struct World {
 
 impl World {
     fn new(ids: &[BrokerId], config: &ReplicaConfig) -> World {
-        let facts =
-            |id: &BrokerId| (*id, BrokerFacts { epoch: BrokerEpoch(100 + i64::from(id.0)), eligible: true });
+        let facts = |id: &BrokerId| {
+            (*id, BrokerMetadata { epoch: BrokerEpoch(100 + i64::from(id.0)), eligible: true })
+        };
         let mut world = World {
             now: Mono(0),
             config: ReplicaConfig { lag_time_max: Duration::from_secs(10), ..config.clone() },
@@ -169,7 +171,7 @@ impl World {
         }
     }
 
-    /// The fetcher of `id` does what its replica said.
+    /// Performs the fetcher step that replica `id` returned.
     fn follow(&mut self, id: BrokerId, next: Next) {
         match next {
             Next::Ask(ask) => {
@@ -198,8 +200,7 @@ impl World {
         }
     }
 
-    /// A follower's ask reaches its leader, and the answer goes on its way. `to` is another broker for a script that sends it
-    /// astray.
+    /// Sends a follower's fetch and queues the response. `to` redirects it to a broker other than the leader.
     fn ask(&mut self, id: BrokerId, to: Option<BrokerId>, life: Option<BrokerEpoch>, over: Option<StreamId>) {
         let Some(ask) = self.asks.get(&id).copied() else {
             self.say(format!("{id} has nothing to ask"));
@@ -207,7 +208,7 @@ impl World {
         };
         let leader = to.unwrap_or(ask.leader);
         self.named_streams.extend(over);
-        let follower_ask = FollowerAsk {
+        let follower_ask = FollowerFetch {
             broker: id,
             broker_epoch: life.unwrap_or(self.brokers[&id].epoch),
             stream: over.unwrap_or(StreamId(u64::try_from(id.0).expect("positive"))),
@@ -230,45 +231,45 @@ impl World {
         }
     }
 
-    fn answer_of(&mut self, id: BrokerId, answer: FollowerAnswer) -> Option<FetchedAnswer> {
-        let data = |records, bounds: minikafka_replication::Bounds| FetchedAnswer::Data {
+    fn answer_of(&mut self, id: BrokerId, answer: FollowerFetchResult) -> Option<FetchResponse> {
+        let data = |records, bounds: minikafka_replication::Bounds| FetchResponse::Data {
             records,
             high_watermark: bounds.high_watermark,
             log_start: bounds.log_start,
         };
         match answer {
-            FollowerAnswer::Read { plan, bounds } => {
+            FollowerFetchResult::Read { plan, bounds } => {
                 self.told.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(plan.run().expect("readable").batches, bounds))
             }
-            FollowerAnswer::News { bounds } => {
+            FollowerFetchResult::News { bounds } => {
                 self.told.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(Vec::new(), bounds))
             }
-            FollowerAnswer::Later => unreachable!("the limit is never zero here"),
-            FollowerAnswer::Parked { .. } => {
+            FollowerFetchResult::Later => unreachable!("the limit is never zero here"),
+            FollowerFetchResult::Parked { .. } => {
                 self.say(format!("{id} is parked"));
                 None
             }
-            FollowerAnswer::Diverging(divergence) => {
+            FollowerFetchResult::Diverging(divergence) => {
                 self.say(format!(
                     "{id} diverges: epoch {} ends at {}",
                     divergence.epoch, divergence.end_offset
                 ));
-                Some(FetchedAnswer::Diverging(divergence))
+                Some(FetchResponse::Diverging(divergence))
             }
-            FollowerAnswer::OutOfRange => {
+            FollowerFetchResult::OutOfRange => {
                 self.say(format!("{id} is out of range"));
-                Some(FetchedAnswer::Error(minikafka_model::ErrorCode::OffsetOutOfRange))
+                Some(FetchResponse::Error(minikafka_model::ErrorCode::OffsetOutOfRange))
             }
-            FollowerAnswer::Refused(refused) => {
+            FollowerFetchResult::Refused(refused) => {
                 self.say(format!("{id} is refused: {}", refused.code()));
-                Some(FetchedAnswer::Error(refused.code()))
+                Some(FetchResponse::Error(refused.code()))
             }
         }
     }
 
-    /// The oldest answer on its way to `id` arrives.
+    /// Delivers the oldest queued response to `id`.
     fn deliver(&mut self, id: BrokerId) {
         let Some(fetched) = self.answers.get_mut(&id).and_then(VecDeque::pop_front) else { return };
         let now = self.at();
@@ -289,17 +290,17 @@ impl World {
         Some(reader.read(from, limit).expect("readable").records)
     }
 
-    /// Hands `id` whatever `from` has from `position` on, as an answer to its present ask.
+    /// Delivers the records of `from` at `position` as the response to the current fetch of `id`.
     fn craft(&mut self, id: BrokerId, from: BrokerId, position: Offset) {
         let Some(generation) = self.asks.get(&id).map(|ask| ask.generation) else { return };
         let records = self.read(from, position).unwrap_or_default();
         let answer =
-            FetchedAnswer::Data { records: vec![records], high_watermark: Offset(0), log_start: Offset(0) };
+            FetchResponse::Data { records: vec![records], high_watermark: Offset(0), log_start: Offset(0) };
         self.answers.entry(id).or_default().push_back(Fetched { generation, answer });
         self.deliver(id);
     }
 
-    fn metadata(&mut self, facts: &PartitionFacts, to: &[BrokerId]) {
+    fn metadata(&mut self, facts: &PartitionMetadata, to: &[BrokerId]) {
         for id in to {
             let (now, brokers) = (self.at(), self.brokers.clone());
             let mut out = Vec::new();
@@ -309,7 +310,7 @@ impl World {
         }
     }
 
-    fn isr_answer(&mut self, answer: impl FnOnce(&IsrProposal) -> IsrAnswer) {
+    fn isr_answer(&mut self, answer: impl FnOnce(&IsrProposal) -> IsrResponse) {
         let Some((id, proposal)) = self.proposals.pop_front() else {
             self.say("nothing was proposed");
             return;
@@ -368,8 +369,8 @@ fn facts(
     partition_epoch: i32,
     isr: BTreeSet<BrokerId>,
     replicas: Vec<BrokerId>,
-) -> PartitionFacts {
-    PartitionFacts {
+) -> PartitionMetadata {
+    PartitionMetadata {
         replicas,
         isr,
         leader,
@@ -379,13 +380,13 @@ fn facts(
     }
 }
 
-/// Runs a transcript and gives it back with what really happened.
+/// Runs a transcript and returns it with the actual output.
 #[cfg_attr(feature = "seeded-bugs", allow(dead_code, reason = "used by one of the two tests"))]
 pub(crate) fn run(script: &str) -> String {
     script::run(script, &ReplicaConfig::default())
 }
 
-/// The same with a fault planted.
+/// Runs a transcript with a seeded bug enabled.
 #[cfg(feature = "seeded-bugs")]
 #[allow(dead_code, reason = "used by one of the two tests")]
 pub(crate) fn run_with(script: &str, seeded: Option<minikafka_replication::SeededBug>) -> String {

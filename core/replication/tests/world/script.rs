@@ -1,5 +1,5 @@
-//! The language of the transcripts. A line that starts with `#` is narration, one that is indented is what happened, the others
-//! are commands: a word, then arguments, some of them `name=value`.
+//! The transcript syntax. `#` starts a comment and indented lines are expected output. Other lines are
+//! commands: a word followed by positional or `name=value` arguments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,8 +9,8 @@ use minikafka_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMs,
 };
 use minikafka_replication::{
-    Acks, ConsumerAnswer, ConsumerAsk, EpochEndAnswer, IsrAnswer, OffsetAnswer, OffsetSpec, Produce,
-    ProduceRefusal, Produced, ReadLimit, ReplicaConfig, StreamId,
+    Acks, ConsumerFetch, ConsumerFetchResult, EpochEndResult, IsrResponse, ListOffsetsResult, OffsetSpec,
+    Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, StreamId,
 };
 
 use minikafka_storage::Reach;
@@ -65,9 +65,9 @@ pub(super) fn run(script: &str, config: &ReplicaConfig) -> String {
             continue;
         }
         world.command(&Line::parse(line));
-        for happened in std::mem::take(&mut world.lines) {
+        for actual in std::mem::take(&mut world.lines) {
             told.push_str("    ");
-            told.push_str(&happened);
+            told.push_str(&actual);
             told.push('\n');
         }
     }
@@ -101,7 +101,7 @@ impl World {
                 );
             }
             "craft" => {
-                // A follower is handed what another replica has, under its own present ask.
+                // Delivers another replica's records as the response to the follower's current fetch.
                 let from = BrokerId(line.number("from").expect("from=ID"));
                 let position = Offset(line.number("position").expect("position=OFFSET"));
                 self.craft(line.broker(1), from, position);
@@ -221,7 +221,7 @@ impl World {
     /// `isr accept pe=2`, `isr already`, `isr not-applied|await|again`, `isr drop`.
     fn isr(&mut self, line: &Line<'_>) {
         let accepted = |pe: i32| {
-            move |proposal: &minikafka_replication::IsrProposal| IsrAnswer::Accepted {
+            move |proposal: &minikafka_replication::IsrProposal| IsrResponse::Accepted {
                 isr: proposal.isr.keys().copied().collect(),
                 leader_epoch: proposal.leader_epoch,
                 partition_epoch: minikafka_model::PartitionEpoch(pe),
@@ -229,9 +229,9 @@ impl World {
         };
         match line.word(1) {
             "accept" => self.isr_answer(accepted(line.number("pe").expect("pe=N"))),
-            "not-applied" => self.isr_answer(|_| IsrAnswer::NotApplied),
-            "await" => self.isr_answer(|_| IsrAnswer::AwaitMetadata),
-            "again" => self.isr_answer(|_| IsrAnswer::TryAgain),
+            "not-applied" => self.isr_answer(|_| IsrResponse::NotApplied),
+            "await" => self.isr_answer(|_| IsrResponse::AwaitMetadata),
+            "again" => self.isr_answer(|_| IsrResponse::TryAgain),
             other => panic!("isr {other}"),
         }
     }
@@ -245,7 +245,7 @@ impl World {
         self.perform(id, out);
     }
 
-    /// `new-life 2 epoch=200`: the broker's process starts anew and is registered; with `wiped=yes` on an empty disk.
+    /// `new-life 2 epoch=200`: restarts and registers the broker, on an empty disk with `wiped=yes`.
     fn new_life(&mut self, line: &Line<'_>) {
         let id = line.broker(1);
         self.brokers.get_mut(&id).expect("known").epoch = BrokerEpoch(line.number("epoch").expect("epoch=N"));
@@ -270,8 +270,8 @@ impl World {
         self.replicas.insert(id, replica);
     }
 
-    fn consumer_ask(line: &Line<'_>) -> ConsumerAsk {
-        ConsumerAsk {
+    fn consumer_ask(line: &Line<'_>) -> ConsumerFetch {
+        ConsumerFetch {
             leader_epoch: line.number("epoch").map(LeaderEpoch),
             position: Offset(line.number("from").unwrap_or(0)),
             last_epoch: line.number("last").map(LeaderEpoch),
@@ -283,16 +283,16 @@ impl World {
     fn consume(&mut self, line: &Line<'_>) {
         let answer = self.replica(line.broker(1)).consumer_fetch(&World::consumer_ask(line));
         self.say(match answer {
-            ConsumerAnswer::Read { plan, bounds } => {
+            ConsumerFetchResult::Read { plan, bounds } => {
                 let records = plan.run().expect("readable").batches.concat().into();
                 format!("{} (hw {})", told(&records).join(" "), bounds.high_watermark)
             }
-            ConsumerAnswer::Empty { bounds } => format!("nothing (hw {})", bounds.high_watermark),
-            ConsumerAnswer::Diverging(divergence, _) => {
+            ConsumerFetchResult::Empty { bounds } => format!("nothing (hw {})", bounds.high_watermark),
+            ConsumerFetchResult::Diverging(divergence, _) => {
                 format!("diverging: epoch {} ends at {}", divergence.epoch, divergence.end_offset)
             }
-            ConsumerAnswer::OutOfRange(_) => "OFFSET_OUT_OF_RANGE (1)".to_owned(),
-            ConsumerAnswer::Refused(refused) => format!("refused: {}", refused.code()),
+            ConsumerFetchResult::OutOfRange(_) => "OFFSET_OUT_OF_RANGE (1)".to_owned(),
+            ConsumerFetchResult::Refused(refused) => format!("refused: {}", refused.code()),
         });
     }
 
@@ -309,19 +309,19 @@ impl World {
             spec,
             false,
         ) {
-            OffsetAnswer::Lookup(lookup) => lookup.run().expect("readable"),
+            ListOffsetsResult::Lookup(lookup) => lookup.run().expect("readable"),
             answer => answer,
         };
         self.say(match answer {
-            OffsetAnswer::At { offset, timestamp, leader_epoch } => format!(
+            ListOffsetsResult::At { offset, timestamp, leader_epoch } => format!(
                 "offset {offset}{}{}",
                 timestamp.map_or(String::new(), |time| format!(", time {}", time.0)),
                 leader_epoch.map_or(String::new(), |epoch| format!(", epoch {epoch}"))
             ),
-            OffsetAnswer::Lookup(_) => unreachable!("a lookup gives an answer"),
-            OffsetAnswer::NotFound => "not found".to_owned(),
-            OffsetAnswer::NotAvailable => "OFFSET_NOT_AVAILABLE (78)".to_owned(),
-            OffsetAnswer::Refused(refused) => format!("refused: {}", refused.code()),
+            ListOffsetsResult::Lookup(_) => unreachable!("a lookup gives an answer"),
+            ListOffsetsResult::NotFound => "not found".to_owned(),
+            ListOffsetsResult::NotAvailable => "OFFSET_NOT_AVAILABLE (78)".to_owned(),
+            ListOffsetsResult::Refused(refused) => format!("refused: {}", refused.code()),
         });
     }
 
@@ -329,9 +329,9 @@ impl World {
         let asked = LeaderEpoch(line.number("of").expect("of=EPOCH"));
         let answer = self.replica(line.broker(1)).end_of_epoch(line.number("epoch").map(LeaderEpoch), asked);
         self.say(match answer {
-            EpochEndAnswer::Found(end) => format!("epoch {} ends at {}", end.epoch, end.end_offset),
-            EpochEndAnswer::Unknown => "unknown".to_owned(),
-            EpochEndAnswer::Refused(refused) => format!("refused: {}", refused.code()),
+            EpochEndResult::Found(end) => format!("epoch {} ends at {}", end.epoch, end.end_offset),
+            EpochEndResult::Unknown => "unknown".to_owned(),
+            EpochEndResult::Refused(refused) => format!("refused: {}", refused.code()),
         });
     }
 

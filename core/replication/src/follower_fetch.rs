@@ -1,4 +1,4 @@
-//! Serving a follower's fetch (Kafka semantics 2.1, 4.2, 4.4): fencing, divergence, progress, then records or waiting.
+//! Serves a follower's fetch: checks epochs and divergence, records progress, then reads or parks.
 
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset};
 
@@ -8,48 +8,48 @@ use crate::{
     Bounds, Divergence, Effect, NotServed, ReadLimit, ReadPlan, Reason, ReplicaEvent, SeededBug, StreamId,
 };
 
-/// What a follower's stream asks of one partition. [`LeaderSession`](crate::LeaderSession) makes these.
+/// A follower's fetch of one partition, as built by [`LeaderSession`](crate::LeaderSession).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FollowerAsk {
-    /// Who asks.
+pub struct FollowerFetch {
+    /// The follower's broker id.
     pub broker: BrokerId,
-    /// The epoch of the process that asks.
+    /// The follower's broker epoch.
     pub broker_epoch: BrokerEpoch,
-    /// Over which stream.
+    /// The stream that carries the fetch.
     pub stream: StreamId,
     /// The leader epoch it follows.
     pub leader_epoch: LeaderEpoch,
-    /// Read from here.
+    /// The offset to read from.
     pub position: Offset,
     /// Epoch of the batch before `position`; none while the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Its log end: what it has written. News of it come with a request, not with a wake-up.
+    /// The follower's log end offset. Present for a new request, absent for a wake-up.
     pub acknowledged: Option<Offset>,
     /// Its log start.
     pub log_start: Offset,
-    /// The high watermark and log start that this stream was last told.
+    /// The high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
-    /// Whether these marks, where they alone have moved, may wait for records to go with.
+    /// Whether a change to only those offsets may be delayed until there are records to send.
     pub marks_may_wait: bool,
-    /// How much may be read. Zero bytes: only take note of the progress.
+    /// The read limit. Zero bytes only records the follower's progress.
     pub limit: ReadLimit,
 }
 
-/// What a leader says to a follower's fetch.
+/// The result of a follower fetch.
 #[derive(Debug)]
-pub enum FollowerAnswer {
-    /// Records are there: run the plan without the lock.
+pub enum FollowerFetchResult {
+    /// Records are available. Run the plan after releasing the lock.
     Read {
-        /// The read.
+        /// The read to perform.
         plan: ReadPlan,
-        /// The marks at this moment.
+        /// The current log bounds.
         bounds: Bounds,
     },
     /// There are records, and the limit was zero.
     Later,
     /// No records, but the high watermark or the log start moved.
     News {
-        /// The marks.
+        /// The current log bounds.
         bounds: Bounds,
     },
     /// Nothing to send now: [`Effect::WakeStream`] will come.
@@ -57,11 +57,11 @@ pub enum FollowerAnswer {
         /// The high watermark or the log start moved, and may wait.
         untold: bool,
     },
-    /// The logs part: the follower truncates and asks again.
+    /// The logs diverge: the follower must truncate and fetch again.
     Diverging(Divergence),
     /// OFFSET_OUT_OF_RANGE (1).
     OutOfRange,
-    /// Not served.
+    /// The replica cannot serve the request.
     Refused(NotServed),
 }
 
@@ -70,31 +70,31 @@ impl Online {
     pub(crate) fn follower_fetch(
         &mut self,
         now: Mono,
-        ask: &FollowerAsk,
+        ask: &FollowerFetch,
         out: &mut Vec<Effect>,
-    ) -> FollowerAnswer {
+    ) -> FollowerFetchResult {
         if let Err(refused) = self.fence_follower(ask, out) {
-            return FollowerAnswer::Refused(refused);
+            return FollowerFetchResult::Refused(refused);
         }
         self.consider_successor(now, ask, out);
         match self.place(ask.position, ask.last_epoch) {
             // A follower may hold the only copy of records that this log has lost.
-            _ if self.has_lost_tail() => return FollowerAnswer::Refused(NotServed::Offline),
+            _ if self.has_lost_tail() => return FollowerFetchResult::Refused(NotServed::Offline),
             Place::Within => {}
-            _ if self.is_read_only() => return FollowerAnswer::Refused(NotServed::Offline),
+            _ if self.is_read_only() => return FollowerFetchResult::Refused(NotServed::Offline),
             Place::Diverging(divergence) => {
                 if self.context.config.has(SeededBug::DivergingCounts) {
                     self.note_progress(now, ask, out);
                 }
-                return FollowerAnswer::Diverging(divergence);
+                return FollowerFetchResult::Diverging(divergence);
             }
-            Place::OutOfRange => return FollowerAnswer::OutOfRange,
+            Place::OutOfRange => return FollowerFetchResult::OutOfRange,
         }
         self.note_progress(now, ask, out);
         let bounds = self.bounds();
         if ask.position < bounds.log_end {
             if ask.limit.max_bytes == 0 && !ask.limit.at_least_one {
-                return FollowerAnswer::Later;
+                return FollowerFetchResult::Later;
             }
             let recent = match &self.role {
                 Role::Leader(leader) => leader.recent.read(ask.position, ask.limit),
@@ -102,22 +102,22 @@ impl Online {
             };
             let plan = recent.map_or_else(
                 || self.plan_read(ask.position, bounds.log_end, ask.limit),
-                |read| ReadPlan(Plan::Recent(read)),
+                |read| ReadPlan(Plan::BatchCache(read)),
             );
-            return FollowerAnswer::Read { plan, bounds };
+            return FollowerFetchResult::Read { plan, bounds };
         }
         let untold = ask.told != Some((bounds.high_watermark, bounds.log_start));
         if untold && !ask.marks_may_wait {
-            return FollowerAnswer::News { bounds };
+            return FollowerFetchResult::News { bounds };
         }
         if let Role::Leader(leader) = &mut self.role {
             leader.park_stream(ask.broker, ask.stream, out);
         }
-        FollowerAnswer::Parked { untold }
+        FollowerFetchResult::Parked { untold }
     }
 
-    /// Epoch first, then leadership, then membership, then the life of the process (Kafka semantics 4.2 and 2.1).
-    fn fence_follower(&mut self, ask: &FollowerAsk, out: &mut Vec<Effect>) -> Result<(), NotServed> {
+    /// Checks the leader epoch, leadership, assignment and broker epoch, in that order.
+    fn fence_follower(&mut self, ask: &FollowerFetch, out: &mut Vec<Effect>) -> Result<(), NotServed> {
         let fencing = |reason, our_epoch| {
             Effect::Emit(ReplicaEvent::Fencing {
                 reason,
@@ -136,7 +136,7 @@ impl Online {
         }
         let Role::Leader(leader) = &self.role else { return Err(NotServed::NotLeader) };
         let Some(progress) = leader.progress.get(&ask.broker) else {
-            // It may know of an assignment that we have not heard of (KAFKA-13837).
+            // The follower may have applied a newer assignment than this leader (KAFKA-13837).
             return Err(NotServed::UnknownEpoch { ours });
         };
         let registered = self.context.brokers.get(&ask.broker).map(|facts| facts.epoch);
@@ -149,15 +149,15 @@ impl Online {
         Ok(())
     }
 
-    /// Takes note of what the follower has, which is verified to be a prefix of this log.
-    fn note_progress(&mut self, now: Mono, ask: &FollowerAsk, out: &mut Vec<Effect>) {
+    /// Records the progress of a follower whose log is a verified prefix of this one.
+    fn note_progress(&mut self, now: Mono, ask: &FollowerFetch, out: &mut Vec<Effect>) {
         let log_end = self.log.end_offset();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.samples.take(now, log_end, self.context.config.lag_time_max);
         let Some(acknowledged) = ask.acknowledged else { return };
         let Some(progress) = leader.progress.get_mut(&ask.broker) else { return };
         if progress.broker_epoch != Some(ask.broker_epoch) {
-            // Another life of the broker: nothing that the old one had counts.
+            // The broker restarted, so the previous incarnation's progress no longer counts.
             progress.acknowledged = None;
             if progress.broker_epoch.is_some() {
                 progress.caught_up = None;
@@ -166,13 +166,14 @@ impl Online {
         progress.broker_epoch = Some(ask.broker_epoch);
         progress.asked = Some(now);
         let begins_later = progress.log_start.replace(ask.log_start) != Some(ask.log_start);
-        // Within one life and one leader epoch a verified log only grows; a late request of an old stream cannot take it back.
+        // Within one incarnation and leader epoch a verified log only grows. A late request from an old
+        // stream must not lower the offset.
         let before = progress.acknowledged;
         progress.acknowledged = before.max(Some(acknowledged));
         let moved = progress.acknowledged != before;
         leader.refresh_caught_up(ask.broker);
         if begins_later {
-            // Somebody may wait for a deletion.
+            // A DeleteRecords request may be waiting for the low watermark.
             self.wake_consumers(out);
         }
         if moved {
@@ -181,7 +182,7 @@ impl Online {
         self.maybe_expand(now, ask.broker, out);
     }
 
-    /// Where a reader that holds everything below `position`, ending in `last_epoch`, stands against this log.
+    /// Compares this log with that of a reader whose records end at `position` in `last_epoch`.
     pub(crate) fn place(&self, position: Offset, last_epoch: Option<LeaderEpoch>) -> Place {
         if let Some(last_epoch) = last_epoch {
             let Some(found) = self.log_end_offset_for(last_epoch) else { return Place::OutOfRange };
@@ -200,7 +201,7 @@ impl Online {
     }
 }
 
-/// Where a reader stands against a log (Kafka semantics 4.4).
+/// How a reader's position relates to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
     Within,

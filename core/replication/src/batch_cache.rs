@@ -1,5 +1,5 @@
-//! A leader's newest batches, kept in memory until every in-sync replica has them: followers that are close behind are served without
-//! looking anything up or reading a file.
+//! Caches a leader's newest batches until every in-sync replica has them, so that up-to-date followers are
+//! served without an index lookup or a file read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,21 +11,21 @@ use minikafka_model::{LeaderEpoch, Offset};
 
 use crate::read::{ReadBatches, ReadLimit};
 
-/// Most bytes of one partition: a follower that lags holds back the high watermark, and must not hold the memory of all others.
-const MOST_OF_ONE: usize = 4 << 20;
-/// Counted for the smallest batch, which may keep a larger request alive.
-const LEAST_COUNTED: usize = 4 << 10;
+/// The byte limit per partition, so that one lagging follower cannot use up the shared budget.
+const MAX_PARTITION_BYTES: usize = 4 << 20;
+/// The minimum charge per batch, because a small batch may keep a larger request buffer alive.
+const MIN_BATCH_CHARGE: usize = 4 << 10;
 
-/// Bytes that the leaders of one broker may keep together. Clones share it.
+/// The cache budget for all leaders on a broker. Clones share it.
 #[derive(Debug, Clone)]
-pub struct RecentBudget {
+pub struct BatchCacheBudget {
     left: Arc<AtomicUsize>,
 }
 
-impl RecentBudget {
-    /// So many bytes.
-    pub fn new(bytes: usize) -> RecentBudget {
-        RecentBudget { left: Arc::new(AtomicUsize::new(bytes)) }
+impl BatchCacheBudget {
+    /// Creates a budget of `bytes`.
+    pub fn new(bytes: usize) -> BatchCacheBudget {
+        BatchCacheBudget { left: Arc::new(AtomicUsize::new(bytes)) }
     }
 
     fn take(&self, bytes: usize) -> bool {
@@ -38,20 +38,20 @@ impl RecentBudget {
     }
 }
 
-impl Default for RecentBudget {
+impl Default for BatchCacheBudget {
     /// 64 MiB.
-    fn default() -> RecentBudget {
-        RecentBudget::new(64 << 20)
+    fn default() -> BatchCacheBudget {
+        BatchCacheBudget::new(64 << 20)
     }
 }
 
-impl PartialEq for RecentBudget {
-    fn eq(&self, other: &RecentBudget) -> bool {
+impl PartialEq for BatchCacheBudget {
+    fn eq(&self, other: &BatchCacheBudget) -> bool {
         Arc::ptr_eq(&self.left, &other.left)
     }
 }
 
-impl Eq for RecentBudget {}
+impl Eq for BatchCacheBudget {}
 
 /// One batch.
 #[derive(Debug)]
@@ -63,30 +63,30 @@ struct Kept {
 
 impl Kept {
     fn counted(&self) -> usize {
-        self.bytes.len().max(LEAST_COUNTED)
+        self.bytes.len().max(MIN_BATCH_CHARGE)
     }
 }
 
 /// The newest batches of one leader epoch, without a gap up to the log end.
 #[derive(Debug)]
-pub(crate) struct Recent {
+pub(crate) struct BatchCache {
     epoch: LeaderEpoch,
     batches: VecDeque<Kept>,
     counted: usize,
-    budget: RecentBudget,
+    budget: BatchCacheBudget,
 }
 
-impl Recent {
-    pub(crate) fn new(epoch: LeaderEpoch, budget: &RecentBudget) -> Recent {
-        Recent { epoch, batches: VecDeque::new(), counted: 0, budget: budget.clone() }
+impl BatchCache {
+    pub(crate) fn new(epoch: LeaderEpoch, budget: &BatchCacheBudget) -> BatchCache {
+        BatchCache { epoch, batches: VecDeque::new(), counted: 0, budget: budget.clone() }
     }
 
-    /// Keeps a batch that was just appended. Where it finds no room, everything is let go: the file has it.
+    /// Caches an appended batch. If it does not fit, the cache is cleared and reads fall back to the log.
     pub(crate) fn appended(&mut self, batch: Batch<Assigned>) {
         let header = batch.header();
         let kept = Kept { base: header.base_offset, next: header.next_offset(), bytes: batch.into_bytes() };
         let bytes = kept.counted();
-        if self.counted + bytes > MOST_OF_ONE || !self.budget.take(bytes) {
+        if self.counted + bytes > MAX_PARTITION_BYTES || !self.budget.take(bytes) {
             self.drop_below(Offset(i64::MAX));
             return;
         }
@@ -94,7 +94,7 @@ impl Recent {
         self.batches.push_back(kept);
     }
 
-    /// Everybody who counts has what lies below this offset.
+    /// Evicts the batches below an offset that is fully replicated.
     pub(crate) fn drop_below(&mut self, offset: Offset) {
         while let Some(kept) = self.batches.pop_front_if(|kept| kept.next <= offset) {
             let bytes = kept.counted();
@@ -103,7 +103,7 @@ impl Recent {
         }
     }
 
-    /// The batches from the one that holds `from` on, as a read of the log would give them; `None`: the log has to be read.
+    /// Returns the same batches as a log read at `from`, or `None` on a cache miss.
     pub(crate) fn read(&self, from: Offset, limit: ReadLimit) -> Option<ReadBatches> {
         let first = self.batches.partition_point(|kept| kept.next <= from);
         if self.batches.get(first)?.base > from {
@@ -124,7 +124,7 @@ impl Recent {
     }
 }
 
-impl Drop for Recent {
+impl Drop for BatchCache {
     fn drop(&mut self) {
         self.budget.give_back(self.counted);
     }
@@ -149,8 +149,8 @@ mod tests {
         checked.assign(Offset(base), EPOCH, None)
     }
 
-    fn recent(budget: &RecentBudget, bases: &[i64]) -> Recent {
-        let mut recent = Recent::new(EPOCH, budget);
+    fn recent(budget: &BatchCacheBudget, bases: &[i64]) -> BatchCache {
+        let mut recent = BatchCache::new(EPOCH, budget);
         bases.iter().for_each(|base| recent.appended(batch(*base)));
         recent
     }
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_read_gives_whole_batches_within_the_limit() {
-        let recent = recent(&RecentBudget::default(), &[10, 12, 14]);
+        let recent = recent(&BatchCacheBudget::default(), &[10, 12, 14]);
         let one = batch(0).bytes().len();
         let ends =
             |from: i64, limit| recent.read(Offset(from), limit).map(|read| (read.batches.len(), read.end));
@@ -174,18 +174,18 @@ mod tests {
 
     #[test]
     fn memory_is_given_back() {
-        let budget = RecentBudget::new(2 * LEAST_COUNTED);
+        let budget = BatchCacheBudget::new(2 * MIN_BATCH_CHARGE);
         let mut first = recent(&budget, &[0, 2]);
         assert!(first.read(Offset(0), ALL).is_some());
         let second = recent(&budget, &[0]);
-        assert!(second.read(Offset(0), ALL).is_none(), "no room is left");
+        assert!(second.read(Offset(0), ALL).is_none(), "the budget is exhausted");
         first.drop_below(Offset(2));
         assert!(first.read(Offset(0), ALL).is_none() && first.read(Offset(2), ALL).is_some());
-        // The third finds room, the fourth does not: a gap must not arise, so nothing is kept.
+        // The third batch fits and the fourth does not. The cache is cleared to avoid a gap.
         first.appended(batch(4));
         first.appended(batch(6));
         assert!(first.read(Offset(4), ALL).is_none() && first.read(Offset(6), ALL).is_none());
         drop(first);
-        assert!(budget.take(2 * LEAST_COUNTED));
+        assert!(budget.take(2 * MIN_BATCH_CHARGE));
     }
 }

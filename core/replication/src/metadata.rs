@@ -1,16 +1,16 @@
-//! What the metadata image says: the facts a replica is told, never asks for.
+//! The parts of the metadata image that the runtime passes to a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_metadata::{BrokerRegistration, Image, PartitionState};
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 
-/// What the committed metadata says of one partition.
+/// The committed metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PartitionFacts {
+pub struct PartitionMetadata {
     /// The assigned replicas in their order, those being added or removed included.
     pub replicas: Vec<BrokerId>,
-    /// The in-sync replicas. Their order carries no meaning (Kafka semantics 2.4).
+    /// The in-sync replicas. Their order carries no meaning.
     pub isr: BTreeSet<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
@@ -18,7 +18,7 @@ pub struct PartitionFacts {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch.
     pub partition_epoch: PartitionEpoch,
-    /// Whether the leader came from an unclean election and has not reported itself recovered yet (Kafka semantics 6.4).
+    /// Whether the leader came from an unclean election and has not reported itself recovered yet.
     pub recovery: Recovery,
 }
 
@@ -31,9 +31,9 @@ pub enum Recovery {
     Recovering,
 }
 
-/// What the committed metadata says of one broker, as far as a leader cares.
+/// The committed broker metadata that a leader needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BrokerFacts {
+pub struct BrokerMetadata {
     /// The epoch of its current registration.
     pub epoch: BrokerEpoch,
     /// Registered, not fenced and not in controlled shutdown: may be a member of an ISR (KIP-841).
@@ -41,11 +41,11 @@ pub struct BrokerFacts {
 }
 
 /// The registered brokers. A broker that is absent is not eligible.
-pub type Brokers = BTreeMap<BrokerId, BrokerFacts>;
+pub type Brokers = BTreeMap<BrokerId, BrokerMetadata>;
 
-impl From<&PartitionState> for PartitionFacts {
-    fn from(state: &PartitionState) -> PartitionFacts {
-        PartitionFacts {
+impl From<&PartitionState> for PartitionMetadata {
+    fn from(state: &PartitionState) -> PartitionMetadata {
+        PartitionMetadata {
             replicas: state.replicas.clone(),
             isr: state.isr_set(),
             leader: state.leader,
@@ -59,13 +59,17 @@ impl From<&PartitionState> for PartitionFacts {
     }
 }
 
-impl From<&BrokerRegistration> for BrokerFacts {
-    fn from(registration: &BrokerRegistration) -> BrokerFacts {
-        BrokerFacts { epoch: registration.epoch, eligible: registration.is_active() }
+impl From<&BrokerRegistration> for BrokerMetadata {
+    fn from(registration: &BrokerRegistration) -> BrokerMetadata {
+        BrokerMetadata { epoch: registration.epoch, eligible: registration.is_active() }
     }
 }
 
 /// The registered brokers of an image.
 pub fn brokers_of(image: &Image) -> Brokers {
-    image.brokers().iter().map(|(id, registration)| (*id, BrokerFacts::from(registration.as_ref()))).collect()
+    image
+        .brokers()
+        .iter()
+        .map(|(id, registration)| (*id, BrokerMetadata::from(registration.as_ref())))
+        .collect()
 }
