@@ -1,26 +1,26 @@
-//! ISR changes: the leader's judgement, the controller's commit (Kafka semantics 2.6). The order of the checks is Kafka's and decides
-//! which code a leader sees.
+//! AlterPartition: validates and commits the ISR changes that leaders propose (KIP-497). The checks run in
+//! Kafka's order, which determines the error code.
 
 use std::collections::BTreeSet;
 
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{BrokerId, ErrorCode};
 
-use crate::answer::{AlteredPartition, Answer, PartitionOutcome};
 use crate::command::{AlterPartition, NewIsr};
 use crate::draft::{Draft, Exclusion};
-use crate::election::Wish;
+use crate::election::PartitionUpdate;
 use crate::event::ControlEvent;
 use crate::reason::Reason;
+use crate::response::{AlteredPartition, PartitionOutcome, Response};
 use crate::seeded::{Faults, SeededBug};
 
-/// A code and the rule behind it.
-type Objection = (ErrorCode, String);
+/// An error code and a description of the failed check.
+type Rejection = (ErrorCode, String);
 
 impl Draft<'_> {
-    pub(crate) fn alter_partition(&mut self, it: &AlterPartition) -> Answer {
+    pub(crate) fn alter_partition(&mut self, it: &AlterPartition) -> Response {
         if let Err(refusal) = self.check_identity(it.from) {
-            return Answer::Refused(refusal);
+            return Response::Refused(refusal);
         }
         let leader = it.from.broker;
         let results = it
@@ -28,7 +28,7 @@ impl Draft<'_> {
             .iter()
             .map(|item| AlteredPartition { at: item.at, outcome: self.alter_one(leader, item) })
             .collect();
-        Answer::AlteredPartitions(results)
+        Response::AlteredPartitions(results)
     }
 
     fn alter_one(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionOutcome, ErrorCode> {
@@ -49,12 +49,12 @@ impl Draft<'_> {
             });
             return Err(code);
         }
-        let wish = Wish {
+        let update = PartitionUpdate {
             recovery: Some(if item.recovering { Recovery::Recovering } else { Recovery::Recovered }),
-            ..Wish::isr(item.isr.iter().map(|member| member.broker).collect())
+            ..PartitionUpdate::isr(item.isr.iter().map(|member| member.broker).collect())
         };
-        let kind = self.usual_kind(at.topic);
-        let change = self.edit(at, wish, kind, Exclusion::default(), Reason::LeaderProposed);
+        let kind = self.default_election_kind(at.topic);
+        let change = self.edit(at, update, kind, Exclusion::default(), Reason::LeaderProposed);
         let after = match change {
             Some(change) if change.after.leader != Some(sender) => return Err(ErrorCode::NewLeaderElected),
             Some(change) => change.after,
@@ -67,7 +67,7 @@ impl Draft<'_> {
         Ok(outcome(after))
     }
 
-    fn check_new_isr(&self, sender: BrokerId, item: &NewIsr) -> Result<(), Objection> {
+    fn check_new_isr(&self, sender: BrokerId, item: &NewIsr) -> Result<(), Rejection> {
         let topic = self.image.topic(item.at.topic);
         let topic = topic.ok_or((ErrorCode::UnknownTopicId, "the topic does not exist".to_owned()))?;
         let state = topic.partitions.get(&item.at.partition);
@@ -78,8 +78,8 @@ impl Draft<'_> {
         self.check_members(item)
     }
 
-    /// Nobody joins an ISR who is not alive in exactly the life that the leader saw (KIP-841, KIP-903).
-    fn check_members(&self, item: &NewIsr) -> Result<(), Objection> {
+    /// Every proposed member must be active, with the broker epoch that the leader saw (KIP-841, KIP-903).
+    fn check_members(&self, item: &NewIsr) -> Result<(), Rejection> {
         if self.config.faults.has(SeededBug::IneligibleMemberJoins) {
             return Ok(());
         }
@@ -114,13 +114,14 @@ fn check_epochs(
     sender: BrokerId,
     item: &NewIsr,
     faults: Faults,
-) -> Result<(), Objection> {
+) -> Result<(), Rejection> {
     let (leader_epoch, partition_epoch) = (state.leader_epoch, state.partition_epoch);
     if item.leader_epoch > leader_epoch || item.partition_epoch > partition_epoch {
         return Err((
             ErrorCode::NotController,
             format!(
-                "it is built on leader epoch {} and partition epoch {}, this controller is at {leader_epoch} and {partition_epoch}",
+                "the proposal is based on leader epoch {} and partition epoch {}, this controller is at \
+                 {leader_epoch} and {partition_epoch}",
                 item.leader_epoch, item.partition_epoch
             ),
         ));
@@ -128,7 +129,10 @@ fn check_epochs(
     if item.leader_epoch < leader_epoch && !faults.has(SeededBug::OldLeaderEpochTaken) {
         return Err((
             ErrorCode::FencedLeaderEpoch,
-            format!("it is built on leader epoch {}, the partition is at {leader_epoch}", item.leader_epoch),
+            format!(
+                "the proposal is based on leader epoch {}, the partition is at {leader_epoch}",
+                item.leader_epoch
+            ),
         ));
     }
     if state.leader != Some(sender) {
@@ -138,7 +142,7 @@ fn check_epochs(
         return Err((
             ErrorCode::InvalidUpdateVersion,
             format!(
-                "it is built on partition epoch {}, the partition is at {partition_epoch}",
+                "the proposal is based on partition epoch {}, the partition is at {partition_epoch}",
                 item.partition_epoch
             ),
         ));
@@ -146,20 +150,20 @@ fn check_epochs(
     Ok(())
 }
 
-fn check_shape(state: &PartitionState, item: &NewIsr) -> Result<(), Objection> {
+fn check_shape(state: &PartitionState, item: &NewIsr) -> Result<(), Rejection> {
     let members: BTreeSet<BrokerId> = item.isr.iter().map(|member| member.broker).collect();
     let invalid = |text: &str| Err((ErrorCode::InvalidRequest, text.to_owned()));
     if members.len() < item.isr.len() || members.iter().any(|id| !state.replicas.contains(id)) {
-        return invalid("the ISR names a broker twice, or one that holds no replica");
+        return invalid("the ISR contains a duplicate broker or one that is not a replica");
     }
     if state.leader.is_none_or(|leader| !members.contains(&leader)) {
-        return invalid("the ISR lacks the leader");
+        return invalid("the ISR does not contain the leader");
     }
     if item.recovering && members.len() > 1 {
-        return invalid("a leader that is recovering has nobody else in its ISR");
+        return invalid("a recovering leader must be the only member of its ISR");
     }
     if item.recovering && state.recovery == Recovery::Recovered {
-        return invalid("a leader that has recovered does not recover again");
+        return invalid("the leader recovery state cannot change from RECOVERED to RECOVERING");
     }
     Ok(())
 }

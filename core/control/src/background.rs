@@ -1,29 +1,29 @@
-//! What the active controller does without being asked: fencing, unclean elections, moving leaderships back.
+//! Periodic controller tasks: fencing expired brokers, unclean elections and preferred leader elections.
 
 use minikafka_metadata::{BrokerRegistration, Image, METADATA_VERSION};
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 
-use crate::answer::{Answer, Background};
-use crate::control::{Control, Decision, Moment};
+use crate::control::{Control, Decision, DecisionContext};
 use crate::draft::{Draft, Exclusion};
-use crate::election::{ElectionKind, Wish};
+use crate::election::{ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
+use crate::response::{Background, Response};
 
-/// Preferred elections in one decision; more follow at once.
+/// The maximum number of preferred elections per decision. The rest follow immediately.
 const MAX_ELECTIONS: usize = 1000;
 
 impl Control {
-    /// What is due now, as one decision; none when nothing is. The desk calls this again with the next moment until it is none, and
-    /// then sleeps until [`Control::next_wake`]. One broker is fenced in a decision (Kafka semantics 6.3).
+    /// Runs one task that is due, if any. Call it until it returns `None`, then sleep until
+    /// [`Control::next_wake`]. Each decision fences at most one broker.
     ///
     /// # Panics
-    /// If the decision breaks an invariant of the metadata: the process has to stop before it is written.
-    pub fn tick(&mut self, at: &Moment) -> Option<Decision> {
+    /// If the decision violates a metadata invariant, so that it is never written.
+    pub fn tick(&mut self, at: &DecisionContext) -> Option<Decision> {
         let first = self.begin_cluster(at);
         first.or_else(|| self.sweep(at)).or_else(|| self.unclean_elections(at)).or_else(|| self.rebalance(at))
     }
 
-    /// When [`Control::tick`] has something to look at; none while this controller is not active.
+    /// When [`Control::tick`] is next due. `None` while this controller is inactive.
     pub fn next_wake(&self) -> Option<Mono> {
         let active = self.active.as_ref()?;
         if is_new(&active.image) {
@@ -33,15 +33,15 @@ impl Control {
         [Some(active.next_sweep), Some(active.next_unclean), rebalance].into_iter().flatten().min()
     }
 
-    /// The first decision of a new cluster: what its features are.
-    fn begin_cluster(&mut self, at: &Moment) -> Option<Decision> {
+    /// Writes the initial feature levels of a new cluster.
+    fn begin_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
         let active = self.active.as_mut().filter(|active| is_new(&active.image))?;
         let mut draft = Draft::new(&self.config, at, active.image.clone());
         draft.set_features_of_new_cluster();
-        Some(active.settle(at, draft, Answer::Background(Background::NewCluster)))
+        Some(active.settle(at, draft, Response::Background(Background::NewCluster)))
     }
 
-    fn sweep(&mut self, at: &Moment) -> Option<Decision> {
+    fn sweep(&mut self, at: &DecisionContext) -> Option<Decision> {
         let (now, period) = (at.now.mono, self.sweep_period());
         let active = self.active.as_mut().filter(|active| active.next_sweep <= now)?;
         while let Some((broker, epoch, contact)) = active.sessions.expired(now, self.config.session_timeout) {
@@ -51,14 +51,14 @@ impl Control {
             let silent = u64::try_from(now.since(contact).as_millis()).unwrap_or(u64::MAX);
             let mut draft = Draft::new(&self.config, at, active.image.clone());
             draft.fence_silent(&known, silent);
-            // The next sweep stays due: the next one to fence follows at once.
-            return Some(active.settle(at, draft, Answer::Background(Background::Fenced(broker))));
+            // Leave the check due, so that the next expired broker is fenced immediately.
+            return Some(active.settle(at, draft, Response::Background(Background::Fenced(broker))));
         }
         active.next_sweep = now.after(period);
         None
     }
 
-    fn unclean_elections(&mut self, at: &Moment) -> Option<Decision> {
+    fn unclean_elections(&mut self, at: &DecisionContext) -> Option<Decision> {
         let now = at.now.mono;
         let active = self.active.as_mut().filter(|active| active.next_unclean <= now)?;
         active.next_unclean = now.after(self.config.unclean_interval);
@@ -66,15 +66,15 @@ impl Control {
         for (partition, _) in draft.partitions_where(|state| state.leader.is_none()) {
             if draft.unclean_allowed(partition.topic) {
                 let (kind, out) = (ElectionKind::Unclean, Exclusion::default());
-                draft.edit(partition, Wish::default(), kind, out, Reason::UncleanEnabled);
+                draft.edit(partition, PartitionUpdate::default(), kind, out, Reason::UncleanEnabled);
             }
         }
         let something = !draft.records.is_empty();
-        let decision = active.settle(at, draft, Answer::Background(Background::UncleanElections));
+        let decision = active.settle(at, draft, Response::Background(Background::UncleanElections));
         something.then_some(decision)
     }
 
-    fn rebalance(&mut self, at: &Moment) -> Option<Decision> {
+    fn rebalance(&mut self, at: &DecisionContext) -> Option<Decision> {
         if !self.config.auto_rebalance {
             return None;
         }
@@ -86,8 +86,8 @@ impl Control {
                 break;
             }
             let out = Exclusion::default();
-            let change = draft.plan(partition, Wish::default(), ElectionKind::Preferred, out);
-            // An election that ends elsewhere than at the preferred leader helps nobody.
+            let change = draft.plan(partition, PartitionUpdate::default(), ElectionKind::Preferred, out);
+            // Skip elections that would not choose the preferred leader.
             if let Some(change) = change.filter(|c| c.after.leader == c.after.preferred_leader()) {
                 draft.commit(partition, &change, Reason::PreferredLeader);
             }
@@ -96,12 +96,12 @@ impl Control {
             active.next_rebalance = now.after(self.config.rebalance_interval);
         }
         let something = !draft.records.is_empty();
-        let decision = active.settle(at, draft, Answer::Background(Background::PreferredElections));
+        let decision = active.settle(at, draft, Response::Background(Background::PreferredElections));
         something.then_some(decision)
     }
 }
 
-/// Nothing was ever decided in this cluster.
+/// Whether the cluster has no metadata yet.
 fn is_new(image: &Image) -> bool {
     image.feature(METADATA_VERSION) == 0
 }

@@ -1,4 +1,4 @@
-//! What the active controller is asked.
+//! Requests to the active controller.
 
 use std::collections::BTreeMap;
 
@@ -10,43 +10,43 @@ use minikafka_model::{
 
 use crate::election::ElectionKind;
 
-/// A question or an order to the active controller.
+/// A request to the active controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// A broker process registers (Kafka semantics 6.2).
+    /// Register a broker (KIP-631).
     RegisterBroker(RegisterBroker),
-    /// A broker is alive, and says what it wants (6.3).
+    /// Renew a broker's session and apply its requested state.
     Heartbeat(Heartbeat),
-    /// A leader proposes ISRs (2.6).
+    /// Change ISRs as a leader proposes (KIP-497).
     AlterPartition(AlterPartition),
-    /// A broker wants a block of producer ids (9.1).
+    /// Allocate a block of producer ids (KIP-730).
     AllocateProducerIds(BrokerIdentity),
-    /// Topics are created (6.8). Auto-creation comes the same way.
+    /// Create topics, explicitly or by auto-creation.
     CreateTopics(CreateTopics),
-    /// Topics are deleted.
+    /// Delete topics.
     DeleteTopics(DeleteTopics),
-    /// Topics get more partitions.
+    /// Add partitions to topics.
     CreatePartitions(CreatePartitions),
-    /// Leaders are elected anew (6.7).
+    /// Run preferred or unclean leader elections (KIP-460).
     ElectLeaders(ElectLeaders),
-    /// Replicas move (6.8).
+    /// Start or cancel reassignments (KIP-455).
     ReassignPartitions(ReassignPartitions),
-    /// Which reassignments are under way. No partitions named: all.
+    /// List the ongoing reassignments of the given partitions, or of all.
     ListReassignments(Option<Vec<PartitionName>>),
     /// Dynamic configuration is changed key by key.
     IncrementalAlterConfigs(IncrementalAlterConfigs),
     /// Dynamic configuration is replaced.
     AlterConfigs(AlterConfigs),
-    /// A broker is removed for good.
+    /// Remove a broker's registration.
     UnregisterBroker(BrokerId),
     /// Feature levels are changed.
     UpdateFeatures(UpdateFeatures),
 }
 
-/// Who a broker says it is.
+/// The broker id and epoch in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrokerIdentity {
-    /// Its id.
+    /// The id.
     pub broker: BrokerId,
     /// The epoch of its registration.
     pub epoch: BrokerEpoch,
@@ -57,11 +57,11 @@ pub struct BrokerIdentity {
 pub struct RegisterBroker {
     /// The broker.
     pub broker: BrokerId,
-    /// The cluster it believes to be part of.
+    /// The broker's cluster id.
     pub cluster: ClusterId,
-    /// Drawn at the start of its process.
+    /// A random id generated at process start.
     pub incarnation: IncarnationId,
-    /// Where it is reached.
+    /// The advertised listeners.
     pub listeners: Vec<Listener>,
     /// Its rack.
     pub rack: Option<String>,
@@ -74,13 +74,13 @@ pub struct RegisterBroker {
 /// A heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Who.
+    /// The sender.
     pub from: BrokerIdentity,
     /// How far it has applied the metadata.
     pub metadata_offset: Option<MetadataOffset>,
     /// It is not ready to serve.
     pub want_fence: bool,
-    /// It wants to end.
+    /// The broker requests a controlled shutdown.
     pub want_shut_down: bool,
     /// Log directories that have failed.
     pub offline_log_dirs: Vec<DirectoryId>,
@@ -91,7 +91,7 @@ pub struct Heartbeat {
 pub struct IsrMember {
     /// The broker.
     pub broker: BrokerId,
-    /// Its epoch as the leader knows it; none is not checked.
+    /// The broker epoch known to the leader. `None` skips the check.
     pub epoch: Option<BrokerEpoch>,
 }
 
@@ -104,7 +104,7 @@ pub struct NewIsr {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch it was built on.
     pub partition_epoch: PartitionEpoch,
-    /// The members wanted.
+    /// The proposed members.
     pub isr: Vec<IsrMember>,
     /// The leader has not recovered from its unclean election yet.
     pub recovering: bool,
@@ -131,15 +131,15 @@ pub struct Assignment {
 /// A topic to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// Number of partitions; none takes `num.partitions`. A value that makes no sense is refused with Kafka's words.
+    /// The number of partitions, by default `num.partitions`. Invalid values get Kafka's error message.
     pub partitions: Option<i32>,
     /// Replication factor; none takes `default.replication.factor`.
     pub replication_factor: Option<i32>,
     /// The replicas, where the user gives them.
     pub assignments: Vec<Assignment>,
-    /// Configuration, in the order given. A value that is absent is refused with Kafka's words.
+    /// Configuration in request order. Null values get Kafka's error message.
     pub configs: KeyedValues,
 }
 
@@ -148,7 +148,7 @@ pub struct NewTopic {
 pub struct CreateTopics {
     /// The topics.
     pub topics: Vec<NewTopic>,
-    /// Only say what would happen.
+    /// Validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -184,7 +184,7 @@ pub struct NewPartitions {
 pub struct CreatePartitions {
     /// The topics.
     pub topics: Vec<NewPartitions>,
-    /// Only say what would happen.
+    /// Validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -197,7 +197,7 @@ pub struct PartitionName {
     pub partition: PartitionIndex,
 }
 
-/// Elections asked for by a user.
+/// An ElectLeaders request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ElectLeaders {
     /// Preferred or unclean.
@@ -209,9 +209,9 @@ pub struct ElectLeaders {
 /// One partition to move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
-    /// Which.
+    /// The partition to reassign.
     pub at: PartitionName,
-    /// The replicas wanted; none cancels what is under way.
+    /// The target replicas. `None` cancels the ongoing reassignment.
     pub replicas: Option<Vec<BrokerId>>,
 }
 
@@ -229,7 +229,7 @@ pub struct ReassignPartitions {
 pub enum ConfigOp {
     /// Set to this value; an absent value is refused.
     Set(Option<String>),
-    /// Back to what is below.
+    /// Remove the override.
     Delete,
     /// Added to a list.
     Append(Option<String>),
@@ -242,12 +242,12 @@ pub type KeyedOps = Vec<(String, ConfigOp)>;
 /// The value of each key named; an absent value is refused.
 pub type KeyedValues = Vec<(String, Option<String>)>;
 
-/// Changes key by key. A resource is changed as a whole or not at all.
+/// An IncrementalAlterConfigs request. Each resource is changed atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncrementalAlterConfigs {
     /// The changes of each resource, by the topic's name or the broker.
     pub resources: Vec<(NamedResource, KeyedOps)>,
-    /// Only say what would happen.
+    /// Validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -256,11 +256,11 @@ pub struct IncrementalAlterConfigs {
 pub struct AlterConfigs {
     /// The new configuration of each resource.
     pub resources: Vec<(NamedResource, KeyedValues)>,
-    /// Only say what would happen.
+    /// Validate the request without applying it.
     pub validate_only: bool,
 }
 
-/// What a user's configuration change belongs to.
+/// The resource that a configuration request names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NamedResource {
     /// A topic by name.
@@ -291,14 +291,14 @@ pub enum UpgradeType {
     SafeDowngrade,
     /// Down, losing what the lower level cannot hold.
     UnsafeDowngrade,
-    /// None that is known here: refused.
+    /// An unknown upgrade type, which is rejected.
     Unknown,
 }
 
 /// One feature to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// Its name.
+    /// The name.
     pub name: String,
     /// The level wanted.
     pub level: i16,
@@ -311,7 +311,7 @@ pub struct FeatureUpdate {
 pub struct UpdateFeatures {
     /// The features.
     pub updates: Vec<FeatureUpdate>,
-    /// Only say what would happen.
+    /// Validate the request without applying it.
     pub validate_only: bool,
 }
 

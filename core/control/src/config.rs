@@ -1,4 +1,4 @@
-//! The controller's settings, and what it needs to know of configuration keys.
+//! Controller settings and the interface for validating configuration keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,16 +27,16 @@ pub struct ConfigEntry {
     pub sensitive: bool,
 }
 
-/// Why a value is not taken: Kafka's code and words.
+/// A rejected configuration value, with Kafka's error code and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigRefusal {
     /// `INVALID_CONFIG` or `INVALID_REQUEST`.
     pub code: ErrorCode,
-    /// The text.
+    /// The error message.
     pub message: String,
 }
 
-/// What the table of configuration keys, together with this node's static configuration, knows.
+/// Validates and resolves values using the key definitions and this node's static configuration.
 pub trait ConfigRules: fmt::Debug + Send + Sync {
     /// Whether a topic may have this value.
     ///
@@ -44,17 +44,17 @@ pub trait ConfigRules: fmt::Debug + Send + Sync {
     /// An unknown key or a bad value.
     fn check_topic(&self, key: &str, value: &str) -> Result<(), ConfigRefusal>;
 
-    /// Whether a broker, or all of them (`one_broker` false), may have this dynamic value; none deletes it.
+    /// Validates a dynamic value for one broker or, if `one_broker` is false, for all. `None` deletes it.
     ///
     /// # Errors
-    /// A key that cannot be changed while running, or a bad value. Unknown keys are taken.
+    /// A read-only key or an invalid value. Unknown keys are accepted.
     fn check_broker(&self, key: &str, value: Option<&str>, one_broker: bool) -> Result<(), ConfigRefusal>;
 
     /// The built-in value of a key whose value is a list, so that it can be appended to; none for other keys.
     fn default_list(&self, resource: &NamedResource, key: &str) -> Option<&'static str>;
 
-    /// The effective value of a topic's key: the topic's own, else the cluster's dynamic default under the broker's name of the key,
-    /// else this node's static value, else the default.
+    /// The effective value of a topic's key: the topic's own, else the cluster's dynamic default under the
+    /// broker's name of the key, else this node's static value, else the default.
     fn topic_value(
         &self,
         key: &str,
@@ -62,7 +62,7 @@ pub trait ConfigRules: fmt::Debug + Send + Sync {
         cluster: &BTreeMap<String, String>,
     ) -> Option<String>;
 
-    /// All effective values of a topic, in the order of their names, for the answer to CreateTopics.
+    /// All effective values of a topic, sorted by name, for the CreateTopics response.
     fn topic_entries(
         &self,
         topic: &BTreeMap<String, String>,
@@ -75,7 +75,7 @@ pub trait ConfigRules: fmt::Debug + Send + Sync {
 pub struct ControlConfig {
     /// This controller.
     pub id: ControllerId,
-    /// `broker.session.timeout.ms`. Sessions are looked at every eighth of it.
+    /// `broker.session.timeout.ms`. Sessions are checked eight times per timeout.
     pub session_timeout: Duration,
     /// `num.partitions`.
     pub default_partitions: i32,
@@ -93,7 +93,7 @@ pub struct ControlConfig {
     pub elr_of_new_cluster: u16,
     /// The configuration keys.
     pub rules: Arc<dyn ConfigRules>,
-    /// Faults planted for a test of the tests: none.
+    /// Seeded bugs, enabled only in tests.
     pub faults: Faults,
 }
 

@@ -1,4 +1,4 @@
-//! Dynamic configuration (Kafka semantics 6.9). A resource is changed as a whole or not at all.
+//! Dynamic configuration changes (KIP-226, KIP-339). Each resource is changed atomically.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record
 use minikafka_model::config::{EACH_ONCE, check_changed_keys};
 use minikafka_model::{ErrorCode, TopicId};
 
-use crate::answer::{Answer, Refusal, ResourceResult};
 use crate::command::{
     AlterConfigs, ConfigOp, IncrementalAlterConfigs, KeyedOps, KeyedValues, NamedResource, Overrides,
 };
 use crate::draft::{Draft, MIN_ISR};
 use crate::event::ControlEvent;
+use crate::response::{Refusal, ResourceResult, Response};
 use crate::topic_name::check_topic_name;
 
 /// The new values of one resource; none deletes a key.
 type Changes = BTreeMap<String, Option<String>>;
 
 impl Draft<'_> {
-    pub(crate) fn incremental_alter_configs(&mut self, it: IncrementalAlterConfigs) -> Answer {
+    pub(crate) fn incremental_alter_configs(&mut self, it: IncrementalAlterConfigs) -> Response {
         let keys = |ops: &KeyedOps| {
             let lacks = |op: &ConfigOp| {
                 matches!(op, ConfigOp::Set(None) | ConfigOp::Append(None) | ConfigOp::Subtract(None))
@@ -35,38 +35,39 @@ impl Draft<'_> {
         })
     }
 
-    pub(crate) fn alter_configs(&mut self, it: AlterConfigs) -> Answer {
+    pub(crate) fn alter_configs(&mut self, it: AlterConfigs) -> Response {
         let keys = |values: &KeyedValues| {
             check_keys(values.iter().map(|(key, value)| (key.as_str(), value.is_none())))
         };
         self.alter_each(it.resources, it.validate_only, keys, |_, _, now, values| {
-            // What is not named goes back to what is below.
+            // Keys that the request omits lose their overrides.
             let mut changes: Changes = now.keys().map(|key| (key.clone(), None)).collect();
             changes.extend(values);
             Ok(changes)
         })
     }
 
-    /// In Kafka's order: the keys, the new values' making, the topic's name, each value, and at last whether the topic exists.
+    /// Validates in Kafka's order: the keys, the operations, the topic name, each value, and finally that the
+    /// topic exists.
     fn alter_each<T>(
         &mut self,
         resources: Vec<(NamedResource, T)>,
         validate_only: bool,
         check_keys: impl Fn(&T) -> Result<(), Refusal>,
         changes_of: impl Fn(&Draft<'_>, &NamedResource, &Overrides, T) -> Result<Changes, Refusal>,
-    ) -> Answer {
+    ) -> Response {
         let mut count: BTreeMap<NamedResource, usize> = BTreeMap::new();
         for (resource, _) in &resources {
             *count.entry(resource.clone()).or_default() += 1;
         }
-        let mut change = |resource: &NamedResource, wish| {
+        let mut change = |resource: &NamedResource, update| {
             if count[resource] > 1 {
                 return Err(Refusal::new(ErrorCode::InvalidRequest, EACH_ONCE));
             }
-            check_keys(&wish)?;
+            check_keys(&update)?;
             let target = resource.resolve(|name| self.image.topic_id(name));
             let now = target.map_or_else(Overrides::new, |target| self.overrides(target));
-            let changes = changes_of(self, resource, &now, wish)?;
+            let changes = changes_of(self, resource, &now, update)?;
             check_name(resource)?;
             for (key, value) in &changes {
                 self.check_value(resource, key, value.as_deref())?;
@@ -83,19 +84,20 @@ impl Draft<'_> {
         };
         let results = resources
             .into_iter()
-            .map(|(resource, wish)| {
-                let outcome = change(&resource, wish);
+            .map(|(resource, update)| {
+                let outcome = change(&resource, update);
                 ResourceResult { resource, outcome }
             })
             .collect();
-        Answer::AlteredConfigs(results)
+        Response::AlteredConfigs(results)
     }
 
     fn overrides(&self, target: ConfigResource) -> Overrides {
         self.image.configs(target).map(|map| map.as_ref().clone()).unwrap_or_default()
     }
 
-    /// Lists are changed upon what is set, else upon Kafka's default: what lies between is not looked at.
+    /// List operations start from the resource's own value or else the built-in default, ignoring other
+    /// sources.
     fn new_value(
         &self,
         resource: &NamedResource,
@@ -122,7 +124,8 @@ impl Draft<'_> {
         };
         let now = current.map_or(default, String::as_str);
         let mut parts: Vec<&str> = now.split(',').filter(|part| !part.is_empty()).collect();
-        // As Java splits it: nothing comes after a last comma, but an empty text is one empty part, which some lists may not have.
+        // Split as Java does: trailing commas are dropped, but an empty string is one empty element, which
+        // some lists reject.
         let given = value.trim_end_matches(',');
         for part in given.split(',').filter(|_| !given.is_empty() || value.is_empty()) {
             if !append {
@@ -207,7 +210,7 @@ impl Draft<'_> {
     }
 }
 
-/// Only the names of topics are judged: others name what exists.
+/// Validates a topic's name. Other resource names need no check.
 fn check_name(resource: &NamedResource) -> Result<(), Refusal> {
     let NamedResource::Topic(name) = resource else { return Ok(()) };
     if name.is_empty() {
@@ -216,7 +219,7 @@ fn check_name(resource: &NamedResource) -> Result<(), Refusal> {
     check_topic_name(name).map_err(|text| Refusal::new(ErrorCode::InvalidTopicException, text))
 }
 
-/// No key twice, and none (`true`) without the value it needs.
+/// Rejects duplicate keys and keys that lack a required value (marked `true`).
 fn check_keys<'a>(keys: impl Iterator<Item = (&'a str, bool)>) -> Result<(), Refusal> {
     check_changed_keys(keys).map_err(|text| Refusal::new(ErrorCode::InvalidRequest, text))
 }

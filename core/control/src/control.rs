@@ -1,57 +1,57 @@
-//! The active controller: its image, its sessions, and the one door for commands.
+//! The controller state machine: holds the metadata image and broker sessions, and dispatches commands.
 
 use std::time::Duration;
 
 use minikafka_metadata::{Image, Position, Record};
 use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, Mono, Now};
 
-use crate::answer::{Answer, Refusal};
 use crate::command::{BrokerIdentity, Command};
 use crate::config::ControlConfig;
 use crate::draft::Draft;
 use crate::event::ControlEvent;
+use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
 
-/// When and where a decision is made.
+/// The time, log position and random seed for one decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Moment {
+pub struct DecisionContext {
     /// The time.
     pub now: Now,
-    /// Where the decision's entry will stand in the log: the offset after everything that this controller has proposed. A broker
-    /// epoch is this offset, so it has to be right.
+    /// The position of the decision's entry, after all entries proposed so far. It must be exact, because
+    /// broker epochs are derived from it.
     pub next: Position,
-    /// Random bits, drawn anew for each decision.
+    /// Fresh random bits for each decision.
     pub seed: u128,
-    /// When the caller stops waiting. A command that comes later is answered with `REQUEST_TIMED_OUT` and nothing is decided.
+    /// The caller's deadline. A command handled later fails with `REQUEST_TIMED_OUT` and changes nothing.
     pub deadline: Option<Mono>,
 }
 
-/// What the controller decided: one entry for the log (where there are records), the answer, and what to tell.
+/// The result of a command: metadata records, a response and events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// The records of one entry. Without any there is no entry; the answer then waits for all entries proposed before it.
+    /// The records of one log entry. If empty, nothing is written and the response waits for earlier entries.
     pub records: Vec<Record>,
-    /// For whoever asked.
-    pub answer: Answer,
-    /// For the log and the ring.
+    /// The response to the caller.
+    pub answer: Response,
+    /// Events to record and log.
     pub events: Vec<ControlEvent>,
 }
 
 impl Decision {
     pub(crate) fn refused(refusal: Refusal) -> Decision {
-        Decision { records: Vec::new(), answer: Answer::Refused(refusal), events: Vec::new() }
+        Decision { records: Vec::new(), answer: Response::Refused(refusal), events: Vec::new() }
     }
 }
 
-/// The controller's mind. It decides only while it is active.
+/// The controller state machine. It handles commands only while active.
 #[derive(Debug)]
 pub struct Control {
     pub(crate) config: ControlConfig,
     pub(crate) active: Option<Active>,
 }
 
-/// What an active controller knows.
+/// The state of an active controller.
 #[derive(Debug)]
 pub(crate) struct Active {
     /// Committed metadata and what was decided on top of it.
@@ -62,7 +62,7 @@ pub(crate) struct Active {
     pub(crate) next_rebalance: Mono,
 }
 
-/// The controller looks at the sessions eight times in a session.
+/// The number of expiry checks per session timeout.
 const SWEEPS_IN_A_SESSION: u32 = 8;
 
 impl Control {
@@ -71,8 +71,8 @@ impl Control {
         Control { config, active: None }
     }
 
-    /// This controller leads the quorum from now on. `image` is everything in the log up to the start of its term, committed by it. Every unfenced
-    /// broker gets a fresh session (Kafka semantics 6.3).
+    /// Activates the controller as quorum leader. `image` must be the committed log up to the start of its
+    /// term. Every unfenced broker gets a new session.
     pub fn activate(&mut self, now: Mono, image: Image) {
         self.active = Some(Active {
             sessions: if self.config.faults.has(SeededBug::NoFreshSessions) {
@@ -87,12 +87,12 @@ impl Control {
         });
     }
 
-    /// It leads no more. What it decided and did not commit is forgotten; callers are answered by the desk.
+    /// Deactivates the controller and discards uncommitted state. The event queue fails the waiting requests.
     pub fn deactivate(&mut self) {
         self.active = None;
     }
 
-    /// Whether it decides.
+    /// Whether this is the active controller.
     pub fn is_active(&self) -> bool {
         self.active.is_some()
     }
@@ -111,8 +111,8 @@ impl Control {
         self.config.session_timeout / SWEEPS_IN_A_SESSION
     }
 
-    /// A heartbeat of a broker arrived at this moment. The desk notes arrivals outside its queue and brings them here before it
-    /// asks for anything else, so that a busy controller fences nobody who is alive.
+    /// Records a heartbeat's arrival time. The runtime tracks arrivals outside the event queue and reports
+    /// them before any other input, so that a busy controller does not fence live brokers.
     pub fn contact(&mut self, arrived: Mono, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(active) = &mut self.active
             && active.image.broker(broker).is_some_and(|known| known.epoch == epoch)
@@ -128,18 +128,18 @@ impl Control {
         active.sessions.left(broker, epoch, now, self.config.session_timeout)
     }
 
-    /// Takes note that an entry without metadata (Raft's own) was written at this position.
+    /// Advances past a Raft entry that contains no metadata.
     pub fn advance(&mut self, to: Position) {
         if let Some(active) = &mut self.active {
             active.image.advance(to);
         }
     }
 
-    /// Decides a command. What it decides is at once the ground for the next command.
+    /// Handles a command. Its changes are visible to the next command immediately.
     ///
     /// # Panics
-    /// If the decision breaks an invariant of the metadata: the process has to stop before it is written.
-    pub fn handle(&mut self, at: &Moment, command: Command) -> Decision {
+    /// If the decision violates a metadata invariant, so that it is never written.
+    pub fn handle(&mut self, at: &DecisionContext, command: Command) -> Decision {
         let Some(active) = &mut self.active else {
             return Decision::refused(Refusal::bare(ErrorCode::NotController));
         };
@@ -153,20 +153,20 @@ impl Control {
 }
 
 impl Active {
-    /// Makes a draft the ground for what comes next.
-    pub(crate) fn settle(&mut self, at: &Moment, draft: Draft<'_>, answer: Answer) -> Decision {
+    /// Applies a draft to the speculative image.
+    pub(crate) fn settle(&mut self, at: &DecisionContext, draft: Draft<'_>, answer: Response) -> Decision {
         let Draft { records, events, .. } = draft;
         if !records.is_empty()
             && let Err(error) = self.image.apply(at.next, &records)
         {
-            panic!("the controller decided an entry that does not apply: {error}");
+            panic!("the controller generated an entry that cannot be applied: {error}");
         }
         Decision { records, answer, events }
     }
 }
 
 impl Draft<'_> {
-    fn decide(&mut self, sessions: &mut Sessions, command: Command) -> Answer {
+    fn decide(&mut self, sessions: &mut Sessions, command: Command) -> Response {
         match command {
             Command::RegisterBroker(it) => self.register_broker(sessions, it),
             Command::Heartbeat(it) => self.heartbeat(sessions, &it),
@@ -185,7 +185,7 @@ impl Draft<'_> {
         }
     }
 
-    /// The sender is who it says it is: its epoch is that of the registration (Kafka semantics 2.6, rule 0).
+    /// Checks that the sender's broker epoch matches its registration.
     pub(crate) fn check_identity(&self, from: BrokerIdentity) -> Result<(), Refusal> {
         match self.image.broker(from.broker) {
             Some(known) if known.epoch == from.epoch => Ok(()),

@@ -1,14 +1,14 @@
-//! Topics get more partitions (Kafka semantics 6.8). Texts and codes are those that Kafka 4.4 gave the oracle's probe.
+//! CreatePartitions. Error codes and messages match Kafka 4.4.
 
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{PartitionState, Record};
 use minikafka_model::{ErrorCode, PartitionIndex, TopicPartition};
 
-use crate::answer::{Answer, Refusal, TopicResult};
 use crate::command::{CreatePartitions, NewPartitions};
 use crate::draft::Draft;
 use crate::event::ControlEvent;
+use crate::response::{Refusal, Response, TopicResult};
 use crate::topic_create::MAX_PARTITIONS_PER_REQUEST;
 
 fn too_many_more() -> Refusal {
@@ -17,7 +17,7 @@ fn too_many_more() -> Refusal {
 }
 
 impl Draft<'_> {
-    pub(crate) fn create_partitions(&mut self, it: &CreatePartitions) -> Answer {
+    pub(crate) fn create_partitions(&mut self, it: &CreatePartitions) -> Response {
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
         for topic in &it.topics {
             *count.entry(&topic.topic).or_default() += 1;
@@ -35,7 +35,7 @@ impl Draft<'_> {
             let outcome = self.more_partitions(topic, &mut left, it.validate_only);
             results.push(TopicResult { name: topic.topic.clone(), outcome });
         }
-        Answer::CreatedPartitions(results)
+        Response::CreatedPartitions(results)
     }
 
     fn more_partitions(
@@ -90,7 +90,8 @@ impl Draft<'_> {
             return Err(Refusal::new(
                 ErrorCode::InvalidReplicaAssignment,
                 format!(
-                    "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",
+                    "Attempted to add {more} additional partition(s), but only {} assignment(s) were \
+                     specified.",
                     assignments.len()
                 ),
             ));

@@ -1,4 +1,4 @@
-//! One decision while it is being made: an image that moves with each record, the records, the events.
+//! A decision under construction: its records, its events and an image with those records applied.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use minikafka_model::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use crate::command::Overrides;
 use crate::config::ControlConfig;
-use crate::control::Moment;
-use crate::dice::Dice;
-use crate::election::{Change, Elected, ElectionKind, ElectionRules, Wish, change_partition};
+use crate::control::DecisionContext;
+use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
 use crate::reason::Reason;
+use crate::rng::SeededRng;
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -20,31 +20,38 @@ pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 #[derive(Debug)]
 pub(crate) struct Draft<'a> {
     pub(crate) config: &'a ControlConfig,
-    pub(crate) at: Moment,
+    pub(crate) at: DecisionContext,
     pub(crate) image: Image,
     pub(crate) records: Vec<Record>,
     pub(crate) events: Vec<ControlEvent>,
-    pub(crate) dice: Dice,
+    pub(crate) rng: SeededRng,
 }
 
-/// Who may lead besides the active brokers, and who may not although it is one.
+/// Exceptions to the rule that active brokers may lead.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Exclusion {
-    /// On its way out.
+    /// A broker that is being fenced or shut down.
     pub(crate) leaving: Option<BrokerId>,
     /// May have lost records.
     pub(crate) unclean: Option<BrokerId>,
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(config: &'a ControlConfig, at: &Moment, image: Image) -> Draft<'a> {
-        Draft { config, at: *at, image, records: Vec::new(), events: Vec::new(), dice: Dice::new(at.seed) }
+    pub(crate) fn new(config: &'a ControlConfig, at: &DecisionContext, image: Image) -> Draft<'a> {
+        Draft {
+            config,
+            at: *at,
+            image,
+            records: Vec::new(),
+            events: Vec::new(),
+            rng: SeededRng::new(at.seed),
+        }
     }
 
     /// Adds a record; what is decided after it sees its effect.
     pub(crate) fn put(&mut self, record: Record) {
         if let Err(error) = self.image.draft(self.at.next, &record) {
-            panic!("the controller decided a record that does not apply: {error}");
+            panic!("the controller generated a record that cannot be applied: {error}");
         }
         self.records.push(record);
     }
@@ -64,7 +71,7 @@ impl<'a> Draft<'a> {
         self.config.rules.topic_value(key, own, cluster)
     }
 
-    /// The effective min ISR of a topic: no more than its replicas (Kafka semantics 1.3).
+    /// The effective min ISR of a topic: no more than its replicas.
     pub(crate) fn min_isr(&self, at: TopicPartition) -> usize {
         let configured =
             self.topic_value(at.topic, MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1);
@@ -72,17 +79,17 @@ impl<'a> Draft<'a> {
         self.image.partition(first).map_or(configured, |state| configured.min(state.replicas.len()))
     }
 
-    /// Whether this topic prefers availability over its records.
+    /// Whether the topic enables unclean leader election.
     pub(crate) fn unclean_allowed(&self, topic: TopicId) -> bool {
         self.topic_value(topic, UNCLEAN_ELECTION).is_some_and(|value| value == "true")
     }
 
-    /// The kind of election that goes with a change of ISR.
-    pub(crate) fn usual_kind(&self, topic: TopicId) -> ElectionKind {
+    /// The kind of election to run when the ISR changes.
+    pub(crate) fn default_election_kind(&self, topic: TopicId) -> ElectionKind {
         if self.unclean_allowed(topic) { ElectionKind::Unclean } else { ElectionKind::Online }
     }
 
-    /// Where a new replica on this broker lies: known when the broker has one directory.
+    /// The directory for a new replica, which is known only if the broker has exactly one.
     pub(crate) fn only_directory(&self, broker: BrokerId) -> Option<DirectoryId> {
         match self.image.broker(broker)?.log_dirs.as_slice() {
             [only] => Some(*only),
@@ -100,11 +107,11 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// What would come of a wish.
+    /// Computes a partition change without applying it.
     pub(crate) fn plan(
         &self,
         at: TopicPartition,
-        wish: Wish,
+        update: PartitionUpdate,
         kind: ElectionKind,
         out: Exclusion,
     ) -> Option<Change> {
@@ -117,19 +124,19 @@ impl<'a> Draft<'a> {
             acceptable: &acceptable,
             faults: self.config.faults,
         };
-        change_partition(before, wish, &rules)
+        change_partition(before, update, &rules)
     }
 
-    /// Changes a partition; says what was decided. None where nothing changes.
+    /// Applies and returns a partition change. `None` if nothing changes.
     pub(crate) fn edit(
         &mut self,
         at: TopicPartition,
-        wish: Wish,
+        update: PartitionUpdate,
         kind: ElectionKind,
         out: Exclusion,
         reason: Reason,
     ) -> Option<Change> {
-        let change = self.plan(at, wish, kind, out)?;
+        let change = self.plan(at, update, kind, out)?;
         self.commit(at, &change, reason);
         Some(change)
     }
@@ -157,7 +164,7 @@ impl<'a> Draft<'a> {
         let (was, is): (BTreeSet<_>, BTreeSet<_>) = (before.isr_set(), after.isr_set());
         let partition_epoch = after.partition_epoch;
         let needed = self.min_isr(at).min(after.replicas.len());
-        // An election from outside the ISR replaces it; the election says so.
+        // Electing a leader from outside the ISR replaces the ISR, which the election event already reports.
         let replaced = change.elected.is_some_and(|how| how != Elected::FromIsr);
         if was != is && !replaced {
             let topic = Arc::clone(&topic);

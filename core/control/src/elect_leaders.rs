@@ -1,17 +1,17 @@
-//! Elections asked for by a user (Kafka semantics 6.7).
+//! ElectLeaders: elections requested by an administrator (KIP-460).
 
 use minikafka_model::{ErrorCode, TopicPartition};
 
-use crate::answer::{Answer, ElectedPartition, Refusal};
 use crate::command::{ElectLeaders, PartitionName};
 use crate::draft::{Draft, Exclusion};
-use crate::election::{ElectionKind, Wish};
+use crate::election::{ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
+use crate::response::{ElectedPartition, Refusal, Response};
 
 const REASON: Reason = Reason::ElectionAskedFor;
 
 impl Draft<'_> {
-    pub(crate) fn elect_leaders(&mut self, it: ElectLeaders) -> Answer {
+    pub(crate) fn elect_leaders(&mut self, it: ElectLeaders) -> Response {
         let all = it.partitions.is_none();
         let wanted = it.partitions.unwrap_or_else(|| self.all_partition_names());
         let results = wanted
@@ -20,10 +20,10 @@ impl Draft<'_> {
                 let outcome = self.elect_one(&at, it.kind);
                 ElectedPartition { at, outcome }
             })
-            // Who asks for all partitions does not hear of those that need nothing.
+            // A request for all partitions omits those that need no election.
             .filter(|result| !all || !is_needless(&result.outcome))
             .collect();
-        Answer::Elected(results)
+        Response::Elected(results)
     }
 
     fn all_partition_names(&self) -> Vec<PartitionName> {
@@ -68,7 +68,7 @@ impl Draft<'_> {
                 "Eligible topic partition leaders are not available.",
             ),
         };
-        self.edit(id, Wish::default(), kind, Exclusion::default(), REASON)
+        self.edit(id, PartitionUpdate::default(), kind, Exclusion::default(), REASON)
             .map(|_| ())
             .ok_or_else(|| Refusal::new(code, text))
     }

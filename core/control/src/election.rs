@@ -1,25 +1,25 @@
-//! Every change of a partition is computed here: a state, a wish and the rules go in, the next state comes out (Kafka semantics 6.4, 6.5,
-//! 6.6, KIP-966). A pure function; nothing else in this room sets a leader, an epoch or an ELR.
+//! Computes a partition's next state, like Kafka's `PartitionChangeBuilder`: a pure function that elects the
+//! leader and updates the epochs, the ISR and the eligible leader replicas (ELR, KIP-966).
 
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{BrokerId, DirectoryId};
 
 use crate::seeded::{Faults, SeededBug};
 
-/// Which candidates count.
+/// The strategy for choosing a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionKind {
-    /// The leader stays where it can; else the first in-sync replica.
+    /// Keep the current leader if possible, otherwise elect the first in-sync replica.
     Online,
-    /// The first replica where it is in sync.
+    /// Elect the first replica if it is in sync.
     Preferred,
-    /// As `Online`, but where nobody is in sync any live replica.
+    /// Like `Online`, but fall back to any live replica.
     Unclean,
 }
 
-/// What is wanted of a partition. What is absent stays.
+/// The requested changes to a partition. `None` leaves a field unchanged.
 #[derive(Debug, Clone, Default)]
-pub struct Wish {
+pub struct PartitionUpdate {
     /// The ISR.
     pub isr: Option<Vec<BrokerId>>,
     /// The recovery state.
@@ -34,16 +34,16 @@ pub struct Wish {
     pub unclean_shutdown: Vec<BrokerId>,
 }
 
-impl Wish {
-    /// Another ISR and nothing else.
-    pub fn isr(isr: Vec<BrokerId>) -> Wish {
-        Wish { isr: Some(isr), ..Wish::default() }
+impl PartitionUpdate {
+    /// Requests only a new ISR.
+    pub fn isr(isr: Vec<BrokerId>) -> PartitionUpdate {
+        PartitionUpdate { isr: Some(isr), ..PartitionUpdate::default() }
     }
 }
 
-/// By what a change is judged.
+/// The constraints on a partition change.
 pub struct ElectionRules<'a> {
-    /// Which election.
+    /// The election strategy.
     pub kind: ElectionKind,
     /// Whether the cluster keeps eligible leader replicas.
     pub elr: bool,
@@ -51,7 +51,7 @@ pub struct ElectionRules<'a> {
     pub min_isr: usize,
     /// Whether a broker may lead: active, and its directory of this replica is online.
     pub acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// Faults planted for a test of the tests: none.
+    /// Seeded bugs, enabled only in tests.
     pub faults: Faults,
 }
 
@@ -80,31 +80,35 @@ impl Elected {
 pub struct Change {
     /// The state.
     pub after: PartitionState,
-    /// How its leader was found, where it is another one than before.
+    /// How the new leader was chosen, if one was elected.
     pub elected: Option<Elected>,
     /// A reassignment was completed by it.
     pub completed_reassignment: bool,
 }
 
 /// The next state, or none where nothing changes.
-pub fn change_partition(before: &PartitionState, wish: Wish, rules: &ElectionRules<'_>) -> Option<Change> {
+pub fn change_partition(
+    before: &PartitionState,
+    update: PartitionUpdate,
+    rules: &ElectionRules<'_>,
+) -> Option<Change> {
     let mut after = before.clone();
-    let mut isr = wish.isr.unwrap_or_else(|| before.isr.clone());
-    if let Some(recovery) = wish.recovery {
+    let mut isr = update.isr.unwrap_or_else(|| before.isr.clone());
+    if let Some(recovery) = update.recovery {
         after.recovery = recovery;
     }
-    if let Some(replicas) = wish.replicas {
+    if let Some(replicas) = update.replicas {
         (after.replicas, after.directories) = replicas.into_iter().unzip();
     }
-    if let Some(adding) = wish.adding {
+    if let Some(adding) = update.adding {
         after.adding = adding;
     }
-    if let Some(removing) = wish.removing {
+    if let Some(removing) = update.removing {
         after.removing = removing;
     }
     let completed_reassignment = complete_reassignment(&mut after, &mut isr);
     let mut elr = if rules.elr {
-        target_elr(before, &after.replicas, &isr, &wish.unclean_shutdown, rules)
+        target_elr(before, &after.replicas, &isr, &update.unclean_shutdown, rules)
     } else {
         Vec::new()
     };
@@ -126,7 +130,7 @@ pub fn change_partition(before: &PartitionState, wish: Wish, rules: &ElectionRul
         None => {}
     }
     if isr.is_empty() && !rules.elr {
-        // Without ELR the last member stays listed, so that it is known who held everything.
+        // Without ELR the last member stays in the ISR, to record which replica has all committed records.
         isr = before.isr.iter().copied().filter(|id| after.replicas.contains(id)).collect();
     }
     after.last_known_elr = last_known_leader(before, leader, &isr, rules.elr);
@@ -139,7 +143,7 @@ pub fn change_partition(before: &PartitionState, wish: Wish, rules: &ElectionRul
     }
     let lost_replicas = !rules.faults.has(SeededBug::EpochStaysOnRemoval)
         && before.replicas.iter().any(|id| !after.replicas.contains(id));
-    // An election that ends with the same leader in an unclean way is an election all the same: it starts a new epoch.
+    // An unclean election starts a new epoch even if it chooses the same leader.
     let elected_again =
         leader.is_some() && leader == before.leader && found.is_some_and(|(_, how)| how.is_unclean());
     if leader != before.leader || lost_replicas || elected_again {
@@ -149,8 +153,8 @@ pub fn change_partition(before: &PartitionState, wish: Wish, rules: &ElectionRul
     Some(Change { after, elected, completed_reassignment })
 }
 
-/// A reassignment is complete when what it adds is in sync; where it adds nothing, when a member that stays is in sync; and where the
-/// number of replicas falls, when all that stay are (Kafka semantics 6.8, KAFKA-15665).
+/// Completes a reassignment once all added replicas are in sync or, if none are added, once a remaining
+/// replica is. If the replication factor decreases, all remaining replicas must be in sync (KAFKA-15665).
 fn complete_reassignment(after: &mut PartitionState, isr: &mut Vec<BrokerId>) -> bool {
     if !after.is_reassigning() {
         return false;
@@ -174,8 +178,8 @@ fn complete_reassignment(after: &mut PartitionState, isr: &mut Vec<BrokerId>) ->
     true
 }
 
-/// Whoever was in the ISR when it fell below the minimum holds every committed record, for nothing is committed below it (Kafka
-/// semantics 6.6, rules 1 and 2).
+/// Computes the ELR. Nothing is committed while the ISR is below the minimum, so replicas that were members
+/// when it fell below have every committed record (KIP-966).
 fn target_elr(
     before: &PartitionState,
     replicas: &[BrokerId],
@@ -241,7 +245,7 @@ fn elect(
         })
 }
 
-/// Remembered at the moment a partition becomes leaderless, forgotten as soon as it has a leader (rule 5).
+/// The last known leader is set when a partition loses its leader and cleared when it gets one.
 fn last_known_leader(
     before: &PartitionState,
     leader: Option<BrokerId>,
@@ -253,7 +257,7 @@ fn last_known_leader(
     } else if isr.is_empty() && before.leader.is_some() {
         before.leader
     } else if isr.is_empty() && before.last_known_elr.is_none() {
-        // It became leaderless before ELR was switched on: the last member of its ISR is who led.
+        // The partition lost its leader before ELR was enabled, so the last ISR member was the leader.
         before.isr.first().copied()
     } else {
         before.last_known_elr

@@ -1,4 +1,4 @@
-//! What the active controller did and why, with its numbers. The shell keeps these in its ring and writes their sentence to its log.
+//! Controller events. The runtime stores them in a ring buffer and logs them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,69 +10,69 @@ use serde::Serialize;
 
 use crate::reason::Reason;
 
-/// A decision of the controller. It is told when the decision is made; it counts once its records are committed.
+/// A controller decision. The event is emitted before the decision's records are committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ControlEvent {
     /// A broker registered.
     Registration {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// New, or the same process again.
         reason: Reason,
     },
     /// A registration was refused.
     RegistrationRefused {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// The code.
+        /// The error code.
         code: i16,
         /// Kafka's name of the error.
         reason: &'static str,
-        /// Why.
+        /// A description of the failed check.
         why: String,
     },
     /// A broker was fenced.
     Fencing {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         broker_epoch: BrokerEpoch,
-        /// Why.
+        /// The reason code.
         reason: Reason,
-        /// How long ago it had last been heard of, in milliseconds.
+        /// Milliseconds since the last heartbeat.
         silent_ms: Option<u64>,
     },
     /// A broker was unfenced.
     Unfencing {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// How far it had applied the metadata.
         metadata_offset: Option<MetadataOffset>,
     },
     /// A broker began its controlled shutdown.
     ControlledShutdown {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// Partitions it led.
         led: usize,
     },
-    /// A broker was told that it may end.
+    /// A broker was allowed to shut down.
     Shutdown {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         broker_epoch: BrokerEpoch,
     },
     /// A broker lost log directories.
     LogDirsOffline {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
         /// How many failed.
         failed: usize,
@@ -81,12 +81,12 @@ pub enum ControlEvent {
     },
     /// A broker was removed.
     Unregistration {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
-        /// Its epoch.
+        /// The broker epoch.
         broker_epoch: BrokerEpoch,
     },
-    /// A partition has another leader, or none any more.
+    /// A partition's leader changed or was lost.
     Election {
         /// The topic's name.
         topic: Arc<str>,
@@ -102,11 +102,11 @@ pub enum ControlEvent {
         partition_epoch: PartitionEpoch,
         /// The ISR now.
         isr: Vec<BrokerId>,
-        /// Who else holds every committed record: the ELR now.
+        /// The new ELR: other replicas that have every committed record.
         elr: Vec<BrokerId>,
         /// It may have lost records: the leader was not known to hold all that was committed.
         unclean: bool,
-        /// Why.
+        /// The reason code.
         reason: Reason,
     },
     /// A partition's ISR got smaller.
@@ -115,15 +115,15 @@ pub enum ControlEvent {
         topic: Arc<str>,
         /// The partition.
         partition: PartitionIndex,
-        /// Before.
+        /// The previous ISR.
         from: Vec<BrokerId>,
-        /// Now.
+        /// The new ISR.
         to: Vec<BrokerId>,
         /// The partition epoch now.
         partition_epoch: PartitionEpoch,
         /// How many members a write with acks=all needs.
         needed: usize,
-        /// Why.
+        /// The reason code.
         reason: Reason,
     },
     /// A partition's ISR got bigger, or got another member.
@@ -132,16 +132,16 @@ pub enum ControlEvent {
         topic: Arc<str>,
         /// The partition.
         partition: PartitionIndex,
-        /// Before.
+        /// The previous ISR.
         from: Vec<BrokerId>,
-        /// Now.
+        /// The new ISR.
         to: Vec<BrokerId>,
         /// The partition epoch now.
         partition_epoch: PartitionEpoch,
-        /// Why.
+        /// The reason code.
         reason: Reason,
     },
-    /// An ISR proposal was not taken.
+    /// An ISR proposal was rejected.
     IsrRefused {
         /// The topic's name or id.
         topic: Arc<str>,
@@ -149,18 +149,18 @@ pub enum ControlEvent {
         partition: PartitionIndex,
         /// The leader that proposed it.
         broker: BrokerId,
-        /// The code.
+        /// The error code.
         code: i16,
         /// Kafka's name of the error.
         reason: &'static str,
-        /// Which rule, with its numbers.
+        /// The failed check and the values involved.
         why: String,
     },
     /// A topic was created.
     TopicCreated {
-        /// Its name.
+        /// The name.
         topic: Arc<str>,
-        /// Its id.
+        /// The id.
         topic_id: TopicId,
         /// Its number of partitions.
         partitions: usize,
@@ -169,18 +169,18 @@ pub enum ControlEvent {
     },
     /// A topic was deleted.
     TopicDeleted {
-        /// Its name.
+        /// The name.
         topic: Arc<str>,
-        /// Its id.
+        /// The id.
         topic_id: TopicId,
     },
     /// A topic got more partitions.
     PartitionsCreated {
-        /// Its name.
+        /// The name.
         topic: Arc<str>,
-        /// How many it had.
+        /// The previous partition count.
         from: usize,
-        /// How many it has.
+        /// The new partition count.
         to: usize,
     },
     /// A reassignment began, ended or was cancelled.
@@ -200,25 +200,25 @@ pub enum ControlEvent {
     },
     /// A broker got a block of producer ids.
     ProducerIds {
-        /// Who.
+        /// The broker id.
         broker: BrokerId,
         /// The first id.
         first: ProducerId,
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
     /// Dynamic configuration was changed.
     ConfigChange {
-        /// Whose.
+        /// The topic or broker that was changed.
         resource: String,
         /// The key.
         key: String,
-        /// The value; none is deleted.
+        /// The new value, or `None` if it was deleted.
         value: Option<String>,
     },
-    /// A feature has another level.
+    /// A feature level changed.
     FeatureLevel {
-        /// Which.
+        /// The feature name.
         feature: String,
         /// The level.
         level: u16,
@@ -231,7 +231,7 @@ struct Members<'a>(&'a [BrokerId]);
 impl fmt::Display for Members<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
-            return f.write_str("nobody");
+            return f.write_str("(empty)");
         }
         for (n, member) in self.0.iter().enumerate() {
             write!(f, "{}{member}", if n == 0 { "" } else { "," })?;
@@ -256,7 +256,7 @@ impl fmt::Display for ControlEvent {
             }
             ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms } => {
                 write!(f, "Fencing broker {broker} with broker epoch {broker_epoch}: {reason}")?;
-                silent_ms.map_or(Ok(()), |ms| write!(f, ", last heard of {ms} ms ago"))
+                silent_ms.map_or(Ok(()), |ms| write!(f, ", last heartbeat {ms} ms ago"))
             }
             ControlEvent::Unfencing { broker, broker_epoch, metadata_offset } => {
                 write!(f, "Unfencing broker {broker} with broker epoch {broker_epoch}")?;
@@ -264,7 +264,8 @@ impl fmt::Display for ControlEvent {
             }
             ControlEvent::ControlledShutdown { broker, broker_epoch, led } => write!(
                 f,
-                "Controlled shutdown of broker {broker} with broker epoch {broker_epoch}: moving {led} leaderships away"
+                "Controlled shutdown of broker {broker} with broker epoch {broker_epoch}: moving {led} \
+                 leaderships away"
             ),
             ControlEvent::Shutdown { broker, broker_epoch } => {
                 write!(f, "Broker {broker} with broker epoch {broker_epoch} may shut down now")
@@ -277,7 +278,8 @@ impl fmt::Display for ControlEvent {
             }
             ControlEvent::TopicCreated { topic, topic_id, partitions, replication_factor } => write!(
                 f,
-                "Created topic {topic} with topic ID {topic_id}: {partitions} partitions, replication factor {replication_factor}"
+                "Created topic {topic} with topic ID {topic_id}: {partitions} partitions, replication factor \
+                 {replication_factor}"
             ),
             ControlEvent::TopicDeleted { topic, topic_id } => {
                 write!(f, "Removed topic {topic} with topic ID {topic_id}")
@@ -286,7 +288,7 @@ impl fmt::Display for ControlEvent {
                 write!(f, "Topic {topic} has {to} partitions instead of {from}")
             }
             ControlEvent::ProducerIds { broker, first, count } => {
-                write!(f, "Gave broker {broker} the block of {count} producer ids from {first}")
+                write!(f, "Allocated to broker {broker} the block of {count} producer ids from {first}")
             }
             ControlEvent::ConfigChange { resource, key, value: Some(value) } => {
                 write!(f, "Set {key}={value} for {resource}")
@@ -331,7 +333,8 @@ impl ControlEvent {
                 match to {
                     Some(to) if *unclean => write!(
                         f,
-                        "UNCLEAN election of broker {to} as leader of {topic}-{partition}, records may be lost,"
+                        "UNCLEAN election of broker {to} as leader of {topic}-{partition}, records may be \
+                         lost,"
                     )?,
                     Some(to) => write!(f, "Elected broker {to} leader of {topic}-{partition}")?,
                     None => write!(f, "No leader for {topic}-{partition}")?,
@@ -350,24 +353,27 @@ impl ControlEvent {
             ControlEvent::IsrShrink { topic, partition, from, to, partition_epoch, needed, reason } => {
                 write!(
                     f,
-                    "Shrinking ISR of {topic}-{partition} from {} to {} in partition epoch {partition_epoch}: {reason}",
+                    "Shrinking ISR of {topic}-{partition} from {} to {} in partition epoch \
+                     {partition_epoch}: {reason}",
                     Members(from),
                     Members(to)
                 )?;
                 if to.len() < *needed {
-                    write!(f, "; acks=all needs {needed} and is refused")?;
+                    write!(f, "; acks=all writes are rejected (minimum ISR {needed})")?;
                 }
                 Ok(())
             }
             ControlEvent::IsrExpand { topic, partition, from, to, partition_epoch, reason } => write!(
                 f,
-                "Expanding ISR of {topic}-{partition} from {} to {} in partition epoch {partition_epoch}: {reason}",
+                "Expanding ISR of {topic}-{partition} from {} to {} in partition epoch {partition_epoch}: \
+                 {reason}",
                 Members(from),
                 Members(to)
             ),
             ControlEvent::IsrRefused { topic, partition, broker, code, why, .. } => write!(
                 f,
-                "Refused the ISR that broker {broker} proposed for {topic}-{partition} with error {code}: {why}"
+                "Refused the ISR that broker {broker} proposed for {topic}-{partition} with error {code}: \
+                 {why}"
             ),
             ControlEvent::Reassignment { topic, partition, reason, replicas, adding, removing } => {
                 write!(f, "Reassignment of {topic}-{partition} {reason}: replicas {}", Members(replicas))?;

@@ -1,21 +1,21 @@
-//! Feature levels: what the cluster has agreed to do.
+//! Cluster-wide feature levels (KIP-584).
 
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record};
 use minikafka_model::{BrokerId, ErrorCode};
 
-use crate::answer::{Answer, FeatureResult, Refusal};
 use crate::command::{FeatureUpdate, Overrides, UpdateFeatures, UpgradeType};
 use crate::draft::{Draft, Exclusion, MIN_ISR};
-use crate::election::Wish;
+use crate::election::PartitionUpdate;
 use crate::event::ControlEvent;
 use crate::reason::Reason;
+use crate::response::{FeatureResult, Refusal, Response};
 
 /// Which levels of a feature this program can work with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeatureRange {
-    /// Its name.
+    /// The name.
     pub name: &'static str,
     /// The lowest level.
     pub min: u16,
@@ -26,8 +26,8 @@ pub struct FeatureRange {
 /// The level of `metadata.version` that this program writes: Kafka's 4.4-IV2.
 pub const METADATA_VERSION_LEVEL: u16 = 33;
 
-/// The lowest level of `metadata.version` that Kafka 4.4 names as supported. A cluster of this program is born at
-/// [`METADATA_VERSION_LEVEL`] and never goes below it.
+/// The lowest `metadata.version` that Kafka 4.4 reports as supported. A minikafka cluster starts at
+/// [`METADATA_VERSION_LEVEL`] and never goes below that.
 const LOWEST_METADATA_VERSION: u16 = 7;
 
 /// The features of this program.
@@ -36,8 +36,8 @@ pub const FEATURES: [FeatureRange; 2] = [
     FeatureRange { name: METADATA_VERSION, min: LOWEST_METADATA_VERSION, max: METADATA_VERSION_LEVEL },
 ];
 
-/// The feature levels of a new cluster, as [`crate::Control::tick`] decides them first of all; for tests that begin with a cluster.
-/// `elr` is the level of `eligible.leader.replicas.version`.
+/// The feature records that [`crate::Control::tick`] writes for a new cluster, for use in tests. `elr` is the
+/// level of `eligible.leader.replicas.version`.
 pub fn bootstrap_records(elr: u16) -> Vec<Record> {
     vec![
         Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level: METADATA_VERSION_LEVEL },
@@ -46,16 +46,17 @@ pub fn bootstrap_records(elr: u16) -> Vec<Record> {
 }
 
 impl Draft<'_> {
-    pub(crate) fn update_features(&mut self, it: UpdateFeatures) -> Answer {
-        // Of several wishes for one feature the last one counts.
+    pub(crate) fn update_features(&mut self, it: UpdateFeatures) -> Response {
+        // If a feature is listed more than once, the last update wins.
         let wanted: BTreeMap<String, FeatureUpdate> =
             it.updates.into_iter().map(|update| (update.name.clone(), update)).collect();
         for update in wanted.values() {
             if let Err(problem) = self.check_feature(update) {
-                return Answer::Refused(Refusal::new(
+                return Response::Refused(Refusal::new(
                     ErrorCode::InvalidUpdateVersion,
                     format!(
-                        "The update failed for all features since the following feature had an error: {problem}"
+                        "The update failed for all features since the following feature had an error: \
+                         {problem}"
                     ),
                 ));
             }
@@ -70,7 +71,7 @@ impl Draft<'_> {
                 FeatureResult { name: update.name, level }
             })
             .collect();
-        Answer::UpdatedFeatures(results)
+        Response::UpdatedFeatures(results)
     }
 
     fn check_feature(&self, update: &FeatureUpdate) -> Result<(), String> {
@@ -95,7 +96,8 @@ impl Draft<'_> {
         let current = self.image.feature(name);
         if wanted < current && *kind == UpgradeType::Upgrade {
             return invalid(
-                "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade."
+                "Can't downgrade the version of this feature without setting the upgrade type to either safe \
+                 or unsafe downgrade."
                     .to_owned(),
             );
         }
@@ -106,7 +108,8 @@ impl Draft<'_> {
             let why = match kind {
                 UpgradeType::UnsafeDowngrade => "Unsafe metadata downgrade is not supported in this version.",
                 UpgradeType::SafeDowngrade | UpgradeType::Upgrade | UpgradeType::Unknown => {
-                    "Refusing to perform the requested downgrade because it might delete metadata information."
+                    "Refusing to perform the requested downgrade because it might delete metadata \
+                     information."
                 }
             };
             return Err(format!("Unsupported metadata.version downgrade from {current} to {wanted}. {why}"));
@@ -136,30 +139,31 @@ impl Draft<'_> {
         }
     }
 
-    /// Without ELR an ISR is never empty: one who holds every committed record is listed, so that it can lead when it is back.
+    /// Without ELR an ISR is never empty. Lists a replica with all committed records, to lead when it
+    /// returns.
     fn list_one_in_empty_isrs(&mut self) {
         for (at, state) in self.partitions_where(|state| state.isr.is_empty()) {
             let last = state
                 .last_known_elr
                 .filter(|id| state.replicas.contains(id) && (state.elr.is_empty() || state.elr.contains(id)));
             let Some(keeper) = last.or_else(|| state.elr.first().copied()) else { continue };
-            let wish = Wish::isr(vec![keeper]);
-            let kind = self.usual_kind(at.topic);
-            self.edit(at, wish, kind, Exclusion::default(), Reason::ElrOff);
+            let update = PartitionUpdate::isr(vec![keeper]);
+            let kind = self.default_election_kind(at.topic);
+            self.edit(at, update, kind, Exclusion::default(), Reason::ElrOff);
         }
     }
 
-    /// With ELR a broker that is away is in no ISR: the member that stayed listed without one becomes eligible instead.
+    /// With ELR an offline broker is in no ISR. Moves the last member of each leaderless ISR to the ELR.
     fn empty_isrs_of_the_leaderless(&mut self) {
         for (at, state) in self.partitions_where(|state| state.leader.is_none()) {
             let isr = state.isr.iter().copied().filter(|id| self.image.is_active(*id)).collect();
-            let (wish, kind) = (Wish::isr(isr), self.usual_kind(at.topic));
-            self.edit(at, wish, kind, Exclusion::default(), Reason::ElrOn);
+            let (update, kind) = (PartitionUpdate::isr(isr), self.default_election_kind(at.topic));
+            self.edit(at, update, kind, Exclusion::default(), Reason::ElrOn);
         }
     }
 
-    /// With ELR the minimum must be one and the same for all brokers: the static value becomes a dynamic default of the cluster, and
-    /// brokers' own values go (Kafka semantics 6.6).
+    /// ELR requires the same minimum ISR on all brokers (KIP-966). Makes the static value a dynamic cluster
+    /// default and removes per-broker overrides.
     fn pin_min_isr(&mut self) {
         if self.image.config(ConfigResource::ClusterDefault, MIN_ISR).is_none() {
             let none = Overrides::new();

@@ -1,14 +1,14 @@
-//! Heartbeats: who is fenced, who is on its way out, who may end (Kafka semantics 6.3).
+//! Broker heartbeats: fencing, unfencing and controlled shutdown (KIP-631).
 
 use minikafka_metadata::{BrokerChange, BrokerRegistration, Record};
 use minikafka_model::{BrokerId, DirectoryId, ErrorCode, MetadataOffset};
 
-use crate::answer::{Answer, HeartbeatReply, Refusal};
 use crate::command::Heartbeat;
 use crate::draft::Draft;
 use crate::event::ControlEvent;
 use crate::reason::Reason;
 use crate::registration::not_registered;
+use crate::response::{HeartbeatReply, Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::{Session, Sessions};
 
@@ -18,7 +18,7 @@ enum State {
     Fenced,
     Unfenced,
     ControlledShutdown,
-    /// Fenced, and it may end.
+    /// Fenced and allowed to shut down.
     ShutdownNow,
 }
 
@@ -33,13 +33,13 @@ impl State {
 }
 
 impl Draft<'_> {
-    pub(crate) fn heartbeat(&mut self, sessions: &mut Sessions, it: &Heartbeat) -> Answer {
+    pub(crate) fn heartbeat(&mut self, sessions: &mut Sessions, it: &Heartbeat) -> Response {
         let broker = it.from.broker;
         let Some(known) = self.image.broker(broker).cloned() else {
-            return Answer::Refused(not_registered(broker));
+            return Response::Refused(not_registered(broker));
         };
         if known.epoch != it.from.epoch {
-            return Answer::Refused(Refusal::new(
+            return Response::Refused(Refusal::new(
                 ErrorCode::StaleBrokerEpoch,
                 format!("broker {broker} has broker epoch {}, not {}", known.epoch, it.from.epoch),
             ));
@@ -56,18 +56,19 @@ impl Draft<'_> {
             sessions.contact(broker, known.epoch, self.at.now.mono).shutdown_offset = shutdown_offset;
         }
         if next == State::ShutdownNow {
-            // It said farewell: the next process need not wait for the end of this one's session.
+            // End the session now, so that the next incarnation need not wait for it to expire.
             sessions.end(broker);
         }
         self.take_dirs_offline(broker, &it.offline_log_dirs);
-        Answer::Heartbeat(HeartbeatReply {
+        Response::Heartbeat(HeartbeatReply {
             caught_up,
             fenced: matches!(next, State::Fenced | State::ShutdownNow),
             should_shut_down: next == State::ShutdownNow,
         })
     }
 
-    /// The entry that the other brokers must have applied before this one may end: the one being decided, or the last one.
+    /// The offset that other brokers must apply before this one may exit: the current entry, or else the
+    /// last.
     fn shutdown_offset(&self) -> MetadataOffset {
         if self.records.is_empty() {
             self.image.offset().unwrap_or(self.at.next.offset)
@@ -98,15 +99,15 @@ impl Draft<'_> {
             State::ControlledShutdown if self.leaderships(known.id) > 0 => State::ControlledShutdown,
             State::ControlledShutdown => {
                 let known_by_all =
-                    session.shutdown_offset.is_some_and(|at| self.all_active_know(sessions, at))
+                    session.shutdown_offset.is_some_and(|at| self.all_active_applied(sessions, at))
                         || self.config.faults.has(SeededBug::EndsTooEarly);
                 if known_by_all { State::ShutdownNow } else { State::ControlledShutdown }
             }
         }
     }
 
-    /// Every active broker has applied the metadata up to this entry, so that nobody sends clients to the old leader any more.
-    fn all_active_know(&self, sessions: &Sessions, at: MetadataOffset) -> bool {
+    /// Whether all active brokers have applied this offset, so that none directs clients to the old leader.
+    fn all_active_applied(&self, sessions: &Sessions, at: MetadataOffset) -> bool {
         self.image.brokers().values().filter(|broker| broker.is_active()).all(|broker| {
             sessions.get(broker.id, broker.epoch).is_some_and(|session| session.metadata_offset >= Some(at))
         })

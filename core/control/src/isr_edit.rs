@@ -1,4 +1,4 @@
-//! What the controller does to ISRs and leaderships by its own judgement, when a broker comes or goes (Kafka semantics 2.8, 6.3).
+//! ISR and leader changes that the controller initiates when a broker becomes available or unavailable.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use minikafka_metadata::PartitionState;
 use minikafka_model::{BrokerId, DirectoryId, TopicPartition};
 
 use crate::draft::{Draft, Exclusion};
-use crate::election::Wish;
+use crate::election::PartitionUpdate;
 use crate::reason::Reason;
 use crate::seeded::SeededBug;
 
@@ -44,7 +44,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Takes a broker out of the ISRs of those replicas that lie on a failed directory.
+    /// Removes a broker from the ISRs of its replicas in a failed directory.
     pub(crate) fn remove_from_failed_dirs(
         &mut self,
         broker: BrokerId,
@@ -68,14 +68,20 @@ impl Draft<'_> {
     ) {
         let Some(state) = self.image.partition(at) else { return };
         let isr = state.isr.iter().copied().filter(|id| *id != broker).collect();
-        let wish = Wish { unclean_shutdown, ..Wish::isr(isr) };
-        self.edit(at, wish, self.usual_kind(at.topic), out, reason);
+        let update = PartitionUpdate { unclean_shutdown, ..PartitionUpdate::isr(isr) };
+        self.edit(at, update, self.default_election_kind(at.topic), out, reason);
     }
 
-    /// Looks again at every partition without a leader, now that somebody is there who could be one.
+    /// Retries the election for every leaderless partition after a broker becomes available.
     pub(crate) fn elect_where_leaderless(&mut self, reason: Reason) {
         for (at, _) in self.partitions_where(|state| state.leader.is_none()) {
-            self.edit(at, Wish::default(), self.usual_kind(at.topic), Exclusion::default(), reason);
+            self.edit(
+                at,
+                PartitionUpdate::default(),
+                self.default_election_kind(at.topic),
+                Exclusion::default(),
+                reason,
+            );
         }
     }
 }

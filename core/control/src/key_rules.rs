@@ -1,4 +1,4 @@
-//! The rules of configuration keys by the table of keys and this node's static configuration.
+//! Validates configuration using the key definitions and this node's static configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use minikafka_model::config::{Dynamic, Kind, Resolved, Update, broker_key, check
 
 use crate::config::{ConfigEntry, ConfigRefusal, ConfigRules};
 
-/// [`ConfigRules`] over `model`'s table. Texts and codes are those that Kafka 4.4 gave the oracle's probe.
+/// [`ConfigRules`] for the keys defined in `minikafka_model`. Error codes and messages match Kafka 4.4.
 #[derive(Debug, Clone)]
 pub struct KeyRules {
     config: Arc<Resolved>,
@@ -37,7 +37,8 @@ impl ConfigRules for KeyRules {
             Update::ReadOnly => return refused(format!("Cannot update these configs dynamically: [{key}]")),
             Update::PerBroker if !one_broker => {
                 return refused(format!(
-                    "Cannot update these configs at default cluster level, broker id must be specified: [{key}]"
+                    "Cannot update these configs at default cluster level, broker id must be specified: \
+                     [{key}]"
                 ));
             }
             Update::PerBroker | Update::ClusterWide => {}
@@ -102,7 +103,7 @@ mod tests {
         result.map_or_else(|refusal| (refusal.code.code(), refusal.message), |()| (0, String::new()))
     }
 
-    /// The answers of cases create.config.* and configs.inc.* of the oracle's probe.
+    /// The expected errors were recorded from Kafka 4.4 (oracle cases create.config.* and configs.inc.*).
     #[test]
     fn refusals_are_kafkas() {
         let rules = rules(&[]);
@@ -124,7 +125,8 @@ mod tests {
             topic("unclean.leader.election.enable", "maybe"),
             (
                 40,
-                "Invalid value maybe for configuration unclean.leader.election.enable: Expected value to be either true or false"
+                "Invalid value maybe for configuration unclean.leader.election.enable: Expected value to be \
+                 either true or false"
                     .into()
             )
         );
@@ -136,7 +138,8 @@ mod tests {
             topic("compression.type", "rar"),
             (
                 40,
-                "Invalid value rar for configuration compression.type: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer"
+                "Invalid value rar for configuration compression.type: String must be one of: uncompressed, \
+                 zstd, lz4, snappy, gzip, producer"
                     .into()
             )
         );
@@ -149,7 +152,8 @@ mod tests {
             broker("listeners", "x", false),
             (
                 42,
-                "Cannot update these configs at default cluster level, broker id must be specified: [listeners]"
+                "Cannot update these configs at default cluster level, broker id must be specified: \
+                 [listeners]"
                     .into()
             )
         );

@@ -1,13 +1,14 @@
-//! Where the replicas of new partitions go: striped over racks and brokers (Kafka semantics 6.8).
+//! Replica placement for new partitions, like Kafka's `StripedReplicaPlacer`.
 //!
-//! Each partition takes one broker of each rack in turn, and the next partition starts one rack and one broker further, so that both
-//! leaders and replicas spread evenly and no two partitions in a row share their set of brokers in the same order.
+//! Each partition takes one broker from each rack in turn, and the next partition starts one rack and one
+//! broker further. This spreads leaders and replicas evenly and gives consecutive partitions different
+//! replica lists.
 
 use std::collections::BTreeMap;
 
 use minikafka_model::BrokerId;
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 /// A broker that may get a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,15 +21,16 @@ pub struct Candidate {
     pub fenced: bool,
 }
 
-/// Why there is no placement, in Kafka's words.
+/// A placement failure, with Kafka's message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
-    /// Nobody can lead.
+    /// No broker can lead.
     #[error("All brokers are currently fenced.")]
     AllFenced,
     /// More replicas than brokers.
     #[error(
-        "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered or some brokers have all their log directories cordoned."
+        "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are \
+         registered or some brokers have all their log directories cordoned."
     )]
     TooFewBrokers {
         /// The replication factor.
@@ -49,7 +51,7 @@ pub fn place(
     candidates: &[Candidate],
     count: usize,
     replication_factor: usize,
-    dice: &mut Dice,
+    rng: &mut SeededRng,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     if replication_factor == 0 {
         return Err(PlacementError::NotPositive(replication_factor));
@@ -64,11 +66,11 @@ pub fn place(
             registered: candidates.len(),
         });
     }
-    let mut racks = Racks::new(candidates, dice);
+    let mut racks = Racks::new(candidates, rng);
     Ok((0..count)
         .map(|n| {
             if n > 0 && n % unfenced == 0 {
-                racks.shuffle(dice);
+                racks.shuffle(rng);
             }
             racks.next_partition(n, replication_factor)
         })
@@ -116,7 +118,7 @@ struct Racks {
 }
 
 impl Racks {
-    fn new(candidates: &[Candidate], dice: &mut Dice) -> Racks {
+    fn new(candidates: &[Candidate], rng: &mut SeededRng) -> Racks {
         let mut sorted: Vec<&Candidate> = candidates.iter().collect();
         sorted.sort_by_key(|candidate| candidate.broker);
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
@@ -127,19 +129,20 @@ impl Racks {
         }
         let mut racks: Vec<Rack> = racks.into_values().collect();
         for rack in &mut racks {
-            rack.unfenced.start = dice.below(rack.unfenced.brokers.len());
-            rack.fenced.start = dice.below(rack.fenced.brokers.len());
+            rack.unfenced.start = rng.below(rack.unfenced.brokers.len());
+            rack.fenced.start = rng.below(rack.fenced.brokers.len());
         }
-        let start = dice.below(racks.len());
+        let start = rng.below(racks.len());
         Racks { racks, start }
     }
 
-    /// After as many partitions as there are unfenced brokers everything would repeat: go on in another order.
-    fn shuffle(&mut self, dice: &mut Dice) {
-        dice.shuffle(&mut self.racks);
+    /// Reorders racks and brokers. Otherwise the pattern would repeat after one partition per unfenced
+    /// broker.
+    fn shuffle(&mut self, rng: &mut SeededRng) {
+        rng.shuffle(&mut self.racks);
         for rack in &mut self.racks {
-            dice.shuffle(&mut rack.unfenced.brokers);
-            dice.shuffle(&mut rack.fenced.brokers);
+            rng.shuffle(&mut rack.unfenced.brokers);
+            rng.shuffle(&mut rack.fenced.brokers);
         }
     }
 
@@ -149,7 +152,7 @@ impl Racks {
         let start = self.start % racks;
         self.start = start + 1;
         let mut replicas = Vec::with_capacity(replication_factor);
-        // The rack whose turn it is may have nobody who can lead; then the next one gives the first replica.
+        // If this rack has no unfenced broker, the next rack provides the first replica.
         let mut leads = None;
         for at in (0..racks).map(|n| (start + n) % racks) {
             if let Some(broker) = self.racks[at].unfenced.next(round) {

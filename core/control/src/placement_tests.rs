@@ -1,4 +1,4 @@
-//! Kafka semantics 6.8: striping, and what must hold of every placement.
+//! Tests of striping and of the properties of every placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use minikafka_model::BrokerId;
 use proptest::prelude::*;
 
 use super::{Candidate, PlacementError, place};
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 fn candidate(broker: i32, rack: Option<&str>, fenced: bool) -> Candidate {
     Candidate { broker: BrokerId(broker), rack: rack.map(str::to_owned), fenced }
@@ -19,7 +19,7 @@ fn three() -> Vec<Candidate> {
 #[test]
 fn three_brokers_in_one_rack_rotate() {
     for seed in 0..20 {
-        let placed = place(&three(), 3, 3, &mut Dice::new(seed)).unwrap();
+        let placed = place(&three(), 3, 3, &mut SeededRng::new(seed)).unwrap();
         for (n, replicas) in placed.iter().enumerate() {
             let first = (placed[0][0].0 - 1 + n as i32) % 3;
             let expected: Vec<BrokerId> = (0..3).map(|k| BrokerId((first + k) % 3 + 1)).collect();
@@ -34,7 +34,7 @@ fn racks_take_turns() {
     let candidates: Vec<Candidate> =
         racks.iter().map(|(id, rack)| candidate(*id, Some(rack), false)).collect();
     for seed in 0..50 {
-        for replicas in place(&candidates, 5, 3, &mut Dice::new(seed)).unwrap() {
+        for replicas in place(&candidates, 5, 3, &mut SeededRng::new(seed)).unwrap() {
             let used: BTreeSet<i32> = replicas.iter().map(|id| id.0 / 10).collect();
             assert_eq!(used.len(), 3, "one replica in each rack: {replicas:?}");
         }
@@ -42,15 +42,16 @@ fn racks_take_turns() {
 }
 
 #[test]
-fn what_is_impossible_is_said_in_kafkas_words() {
-    let error = place(&three(), 1, 4, &mut Dice::new(1)).unwrap_err();
+fn errors_match_kafka() {
+    let error = place(&three(), 1, 4, &mut SeededRng::new(1)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "The target replication factor of 4 cannot be reached because only 3 broker(s) are registered or some brokers have all their log directories cordoned."
+        "The target replication factor of 4 cannot be reached because only 3 broker(s) are registered or \
+         some brokers have all their log directories cordoned."
     );
     let fenced: Vec<Candidate> = (1..=3).map(|id| candidate(id, None, true)).collect();
-    assert_eq!(place(&fenced, 1, 1, &mut Dice::new(1)), Err(PlacementError::AllFenced));
-    assert_eq!(place(&three(), 1, 0, &mut Dice::new(1)), Err(PlacementError::NotPositive(0)));
+    assert_eq!(place(&fenced, 1, 1, &mut SeededRng::new(1)), Err(PlacementError::AllFenced));
+    assert_eq!(place(&three(), 1, 0, &mut SeededRng::new(1)), Err(PlacementError::NotPositive(0)));
 }
 
 proptest! {
@@ -67,7 +68,7 @@ proptest! {
             .map(|(id, (rack, fenced))| candidate(id as i32, (*rack > 0).then(|| ["", "a", "b", "c"][usize::from(*rack)]), *fenced))
             .collect();
         let unfenced: BTreeSet<BrokerId> = candidates.iter().filter(|c| !c.fenced).map(|c| c.broker).collect();
-        let Ok(placed) = place(&candidates, count, replicas, &mut Dice::new(seed)) else {
+        let Ok(placed) = place(&candidates, count, replicas, &mut SeededRng::new(seed)) else {
             prop_assert!(unfenced.is_empty() || replicas > candidates.len());
             return Ok(());
         };

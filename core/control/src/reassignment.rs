@@ -1,20 +1,20 @@
-//! Replicas move (Kafka semantics 6.8). While a reassignment is under way the replica list is the target followed by what is being
-//! removed; it completes as a side effect of an ISR change (see `election`).
+//! Partition reassignment (KIP-455). During a reassignment the replica list is the target followed by the
+//! replicas being removed. It completes as a side effect of an ISR change (see `election`).
 
 use std::sync::Arc;
 
 use minikafka_metadata::PartitionState;
 use minikafka_model::{BrokerId, DirectoryId, ErrorCode, TopicPartition};
 
-use crate::answer::{Answer, OngoingReassignment, ReassignedPartition, Refusal};
 use crate::command::{PartitionName, ReassignPartitions};
 use crate::draft::{Draft, Exclusion};
-use crate::election::{ElectionKind, Wish};
+use crate::election::{ElectionKind, PartitionUpdate};
 use crate::event::ControlEvent;
 use crate::reason::Reason;
+use crate::response::{OngoingReassignment, ReassignedPartition, Refusal, Response};
 
 impl Draft<'_> {
-    pub(crate) fn reassign_partitions(&mut self, it: ReassignPartitions) -> Answer {
+    pub(crate) fn reassign_partitions(&mut self, it: ReassignPartitions) -> Response {
         let results = it
             .partitions
             .into_iter()
@@ -26,7 +26,7 @@ impl Draft<'_> {
                 ReassignedPartition { at: item.at, outcome }
             })
             .collect();
-        Answer::Reassigned(results)
+        Response::Reassigned(results)
     }
 
     fn reassigned_state(&self, at: &PartitionName) -> Result<(TopicPartition, Arc<PartitionState>), Refusal> {
@@ -45,7 +45,7 @@ impl Draft<'_> {
     fn reassign(&mut self, at: &PartitionName, target: &[BrokerId], any_size: bool) -> Result<(), Refusal> {
         let (id, state) = self.reassigned_state(at)?;
         self.check_assignment(target, None)?;
-        // What was there before any reassignment under way; a new one replaces that.
+        // Start from the original replicas, because a new reassignment replaces an ongoing one.
         let settled: Vec<BrokerId> = without(&state.replicas, &state.adding);
         if !any_size {
             let current = without(&state.replicas, &state.removing).len();
@@ -59,14 +59,14 @@ impl Draft<'_> {
         let adding = without(target, &settled);
         let removing = without(&state.replicas, target);
         let replicas: Vec<BrokerId> = target.iter().chain(&removing).copied().collect();
-        let wish = Wish {
+        let update = PartitionUpdate {
             replicas: Some(self.with_directories(&state, &replicas)),
             adding: Some(adding.clone()),
             removing: Some(removing.clone()),
-            ..Wish::default()
+            ..PartitionUpdate::default()
         };
-        let kind = self.usual_kind(id.topic);
-        let Some(change) = self.plan(id, wish, kind, Exclusion::default()) else { return Ok(()) };
+        let kind = self.default_election_kind(id.topic);
+        let Some(change) = self.plan(id, update, kind, Exclusion::default()) else { return Ok(()) };
         self.tell(ControlEvent::Reassignment {
             topic: self.name(id.topic),
             partition: id.partition,
@@ -91,23 +91,24 @@ impl Draft<'_> {
             Refusal::new(
                 ErrorCode::InvalidReplicaAssignment,
                 format!(
-                    "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",
+                    "Unable to revert partition assignment for {}:{} because it would require an unclean \
+                     leader election.",
                     at.topic, at.partition
                 ),
             )
         };
-        let kind = self.usual_kind(id.topic);
+        let kind = self.default_election_kind(id.topic);
         if unclean && kind != ElectionKind::Unclean {
             return Err(impossible());
         }
-        let wish = Wish {
+        let update = PartitionUpdate {
             isr: Some(isr),
             replicas: Some(self.with_directories(&state, &replicas)),
             adding: Some(Vec::new()),
             removing: Some(Vec::new()),
-            ..Wish::default()
+            ..PartitionUpdate::default()
         };
-        let Some(change) = self.plan(id, wish, kind, Exclusion::default()) else { return Ok(()) };
+        let Some(change) = self.plan(id, update, kind, Exclusion::default()) else { return Ok(()) };
         if unclean && change.after.leader.is_none() {
             return Err(impossible());
         }
@@ -135,7 +136,7 @@ impl Draft<'_> {
         replicas.iter().map(|id| (*id, directory(*id))).collect()
     }
 
-    pub(crate) fn list_reassignments(&self, which: Option<&[PartitionName]>) -> Answer {
+    pub(crate) fn list_reassignments(&self, which: Option<&[PartitionName]>) -> Response {
         let wanted = |topic: &str, partition| {
             which.is_none_or(|list| list.iter().any(|at| at.topic == topic && at.partition == partition))
         };
@@ -152,7 +153,7 @@ impl Draft<'_> {
                 removing: state.removing.clone(),
             })
             .collect();
-        Answer::Reassignments(ongoing)
+        Response::Reassignments(ongoing)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Brokers come and go for good (Kafka semantics 6.2).
+//! Broker registration and unregistration (KIP-631).
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use minikafka_metadata::{
 };
 use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode};
 
-use crate::answer::{Answer, Refusal};
 use crate::command::RegisterBroker;
 use crate::draft::{Draft, Exclusion};
-use crate::election::Wish;
+use crate::election::PartitionUpdate;
 use crate::event::ControlEvent;
 use crate::reason::Reason;
+use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
 
@@ -20,7 +20,7 @@ use crate::session::Sessions;
 const RESERVED_DIRECTORY_IDS: u128 = 100;
 
 impl Draft<'_> {
-    pub(crate) fn register_broker(&mut self, sessions: &mut Sessions, it: RegisterBroker) -> Answer {
+    pub(crate) fn register_broker(&mut self, sessions: &mut Sessions, it: RegisterBroker) -> Response {
         if let Err(refusal) = self.check_registration(sessions, &it) {
             self.tell(ControlEvent::RegistrationRefused {
                 broker: it.broker,
@@ -28,7 +28,7 @@ impl Draft<'_> {
                 reason: refusal.code.name(),
                 why: refusal.message.clone().unwrap_or_default(),
             });
-            return Answer::Refused(refusal);
+            return Response::Refused(refusal);
         }
         let known = self.image.broker(it.broker).cloned();
         match known {
@@ -55,7 +55,7 @@ impl Draft<'_> {
             ));
         }
         let other = self.image.broker(it.broker).filter(|known| known.incarnation != it.incarnation);
-        // A process in controlled shutdown is expected to go: its successor need not wait.
+        // A broker in controlled shutdown is about to exit, so its successor need not wait.
         if let Some(known) = other.filter(|known| !known.in_controlled_shutdown) {
             let (now, timeout) = (self.at.now.mono, self.config.session_timeout);
             if let Some(left) = sessions.left(it.broker, known.epoch, now, timeout)
@@ -64,7 +64,8 @@ impl Draft<'_> {
                 return Err(Refusal::new(
                     ErrorCode::DuplicateBrokerRegistration,
                     format!(
-                        "another process is registered as broker {}; its session ends in {} ms unless it is alive",
+                        "another process is registered as broker {}; its session expires in {} ms unless it \
+                         sends a heartbeat",
                         it.broker,
                         left.as_millis()
                     ),
@@ -76,11 +77,11 @@ impl Draft<'_> {
 
     fn check_log_dirs(&self, it: &RegisterBroker) -> Result<(), String> {
         if it.log_dirs.is_empty() {
-            return Err("the registration names no log directory".into());
+            return Err("the registration lists no log directory".into());
         }
         let distinct: BTreeSet<_> = it.log_dirs.iter().collect();
         if distinct.len() < it.log_dirs.len() {
-            return Err("the registration names a log directory twice".into());
+            return Err("the registration lists a log directory twice".into());
         }
         for dir in &it.log_dirs {
             if dir.0.0 < RESERVED_DIRECTORY_IDS {
@@ -98,8 +99,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// The same process again: its addresses may be new, its epoch and its state are not.
-    fn amend(&mut self, known: &BrokerRegistration, it: RegisterBroker) -> Answer {
+    /// Re-registers the same incarnation. Its listeners may change, but not its epoch or state.
+    fn amend(&mut self, known: &BrokerRegistration, it: RegisterBroker) -> Response {
         let same = known.listeners == it.listeners && known.rack == it.rack && known.log_dirs == it.log_dirs;
         if !same {
             self.put_registration(it, known.epoch, known.fenced, known.in_controlled_shutdown);
@@ -109,10 +110,10 @@ impl Draft<'_> {
             broker_epoch: known.epoch,
             reason: Reason::SameIncarnation,
         });
-        Answer::Registered(known.epoch)
+        Response::Registered(known.epoch)
     }
 
-    /// The records about the old life come first, the new registration last.
+    /// Cleans up after the previous incarnation. These records precede the new registration.
     fn clean_up_after(&mut self, known: &BrokerRegistration, previous_epoch: Option<BrokerEpoch>) {
         if self.config.faults.has(SeededBug::NewLifeKeepsIsr) {
             return;
@@ -124,16 +125,16 @@ impl Draft<'_> {
         }
     }
 
-    fn register_anew(&mut self, it: RegisterBroker) -> Answer {
+    fn register_anew(&mut self, it: RegisterBroker) -> Response {
         let (broker, epoch) = (it.broker, BrokerEpoch(self.at.next.offset.0));
         self.put_registration(it, epoch, true, false);
         self.move_to_known_dirs(broker);
         self.tell(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });
-        Answer::Registered(epoch)
+        Response::Registered(epoch)
     }
 
-    /// Replicas whose directory the broker does not have any more (a new disk) lie where the broker puts them now: in its one
-    /// directory, or where it will say.
+    /// Reassigns replicas whose directory is gone, as after a disk replacement, to the broker's only
+    /// directory. With several directories they become unassigned.
     fn move_to_known_dirs(&mut self, broker: BrokerId) {
         let Some(known) = self.image.broker(broker).cloned() else { return };
         let gone = |state: &PartitionState| {
@@ -143,9 +144,9 @@ impl Draft<'_> {
         for (at, state) in self.partitions_where(gone) {
             let place = |id: BrokerId| if id == broker { now } else { state.directory(id) };
             let replicas = state.replicas.iter().map(|id| (*id, place(*id))).collect();
-            let wish = Wish { replicas: Some(replicas), ..Wish::default() };
-            let kind = self.usual_kind(at.topic);
-            self.edit(at, wish, kind, Exclusion::default(), Reason::LogDirReplaced);
+            let update = PartitionUpdate { replicas: Some(replicas), ..PartitionUpdate::default() };
+            let kind = self.default_election_kind(at.topic);
+            self.edit(at, update, kind, Exclusion::default(), Reason::LogDirReplaced);
         }
     }
 
@@ -162,16 +163,16 @@ impl Draft<'_> {
         }));
     }
 
-    /// Removes a broker from every ISR and ELR, and then for good. Its replicas stay assigned.
-    pub(crate) fn unregister_broker(&mut self, sessions: &mut Sessions, broker: BrokerId) -> Answer {
+    /// Removes a broker from every ISR and ELR and deletes its registration. Its replicas stay assigned.
+    pub(crate) fn unregister_broker(&mut self, sessions: &mut Sessions, broker: BrokerId) -> Response {
         let Some(known) = self.image.broker(broker).cloned() else {
-            return Answer::Refused(not_registered(broker));
+            return Response::Refused(not_registered(broker));
         };
         self.remove_unclean(broker, Reason::Unregistered);
         self.put(Record::UnregisterBroker { broker, epoch: known.epoch });
         self.tell(ControlEvent::Unregistration { broker, broker_epoch: known.epoch });
         sessions.end(broker);
-        Answer::Unregistered
+        Response::Unregistered
     }
 }
 

@@ -8,7 +8,7 @@ use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::command::NewIsr;
 use crate::draft::{Draft, Exclusion};
-use crate::election::{Change, Wish};
+use crate::election::{Change, PartitionUpdate};
 use crate::reason::Reason;
 
 impl Draft<'_> {
@@ -23,9 +23,9 @@ impl Draft<'_> {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
         let isr = before.isr.iter().copied().filter(|id| *id != sender).collect();
-        let wish = Wish { unclean_shutdown: vec![sender], ..Wish::isr(isr) };
+        let update = PartitionUpdate { unclean_shutdown: vec![sender], ..PartitionUpdate::isr(isr) };
         let excluded = Exclusion { leaving: None, unclean: Some(sender) };
-        let planned = self.plan(item.at, wish, self.usual_kind(item.at.topic), excluded);
+        let planned = self.plan(item.at, update, self.default_election_kind(item.at.topic), excluded);
         let mut change = planned.unwrap_or_else(|| Change {
             after: PartitionState::clone(before),
             elected: None,
@@ -34,8 +34,8 @@ impl Draft<'_> {
         if change.after.leader.is_none() {
             return Err(ErrorCode::EligibleLeadersNotAvailable);
         }
-        // In a new leader epoch the leader forgets how far the sender had fetched, so it cannot put the sender
-        // back into the ISR for records that the repair is about to set aside.
+        // In a new leader epoch the leader forgets how far the sender had fetched, so it cannot put the
+        // sender back into the ISR for records that the repair is about to set aside.
         change.after.leader_epoch = before.leader_epoch.next();
         change.after.partition_epoch = before.partition_epoch.next();
         self.commit(item.at, &change, Reason::ReplicaResigned);

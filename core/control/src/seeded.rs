@@ -1,13 +1,13 @@
-//! Seeded bugs: one-line faults behind a cargo feature. A test shows that each one is caught, so that a guard which nothing would
-//! miss is found out. Without the feature every question is the constant `false`.
+//! Deliberate one-line bugs behind a cargo feature. A test must detect each one, which shows that the safety
+//! check it disables is covered. Without the feature they compile to nothing.
 
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
-/// A fault that can be planted.
+/// A bug that a test can enable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeededBug {
-    /// A member of a proposed ISR is not asked whether it is alive (KIP-841).
+    /// Members of a proposed ISR are not checked for eligibility (KIP-841).
     IneligibleMemberJoins,
     /// A member's broker epoch is not compared (KIP-903, X9).
     MemberEpochNotChecked,
@@ -15,7 +15,7 @@ pub enum SeededBug {
     OldPartitionEpochTaken,
     /// A proposal built on an old leader epoch is taken.
     OldLeaderEpochTaken,
-    /// Where nobody is in sync any live replica is elected, whatever the topic says.
+    /// Unclean elections happen regardless of the topic's configuration.
     UncleanWithoutLeave,
     /// The leader epoch stays when a reassignment takes replicas away.
     EpochStaysOnRemoval,
@@ -27,9 +27,9 @@ pub enum SeededBug {
     NewLifeKeepsIsr,
     /// A broker is unfenced before it knows its own registration.
     UnfencedTooEarly,
-    /// A broker may end before the others know who leads.
+    /// A broker may shut down before the others have applied the leader changes.
     EndsTooEarly,
-    /// A new active controller remembers nobody.
+    /// A newly active controller starts without broker sessions.
     NoFreshSessions,
     /// A broker that may have lost records stays in the ELR (KAFKA-18106).
     UncleanStaysInElr,
@@ -40,7 +40,7 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    /// Every one of them.
+    /// All seeded bugs.
     pub const ALL: &[SeededBug] = &[
         SeededBug::IneligibleMemberJoins,
         SeededBug::MemberEpochNotChecked,
@@ -60,7 +60,7 @@ impl SeededBug {
     ];
 }
 
-/// The fault planted for a test of the tests, if any.
+/// The seeded bug to enable, if any.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Faults {
     #[cfg(feature = "seeded-bugs")]
@@ -74,13 +74,13 @@ impl Faults {
         Faults { planted: Some(bug) }
     }
 
-    /// Whether this fault is planted.
+    /// Whether this bug is enabled.
     #[cfg(feature = "seeded-bugs")]
     pub(crate) fn has(self, bug: SeededBug) -> bool {
         self.planted == Some(bug)
     }
 
-    /// Whether this fault is planted: never, without the feature.
+    /// Always false without the `seeded-bugs` feature.
     #[cfg(not(feature = "seeded-bugs"))]
     #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
     pub(crate) const fn has(self, _bug: SeededBug) -> bool {

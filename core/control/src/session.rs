@@ -1,5 +1,5 @@
-//! When each broker was last heard of. Soft state of the active controller: it is in no record, and a new active controller starts
-//! with a fresh session for every unfenced broker (Kafka semantics 6.3).
+//! Broker sessions. They exist only in the active controller's memory, so a newly active controller starts a
+//! new session for every unfenced broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,16 +7,16 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono};
 
-/// What is known of a broker's process beyond its registration.
+/// The heartbeat state of one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Session {
     /// The registration it belongs to.
     pub(crate) epoch: BrokerEpoch,
-    /// When it was last heard of.
+    /// The time of the last heartbeat.
     pub(crate) contact: Mono,
     /// How far it had applied the metadata then.
     pub(crate) metadata_offset: Option<MetadataOffset>,
-    /// Where the entry stands that began its controlled shutdown.
+    /// The offset of the entry that started its controlled shutdown.
     pub(crate) shutdown_offset: Option<MetadataOffset>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// Every unfenced broker has just been heard of.
+    /// Starts a session for every unfenced broker.
     pub(crate) fn fresh(image: &Image, now: Mono) -> Sessions {
         let by_broker = image
             .brokers()
@@ -49,7 +49,7 @@ impl Sessions {
         self.by_broker.get(&broker).filter(|session| session.epoch == epoch)
     }
 
-    /// A broker was heard of at this moment. Time does not go back, and an older life does not replace a newer one.
+    /// Records a heartbeat. Neither the contact time nor the broker epoch can decrease.
     pub(crate) fn contact(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) -> &mut Session {
         let fresh = Session { epoch, contact: at, metadata_offset: None, shutdown_offset: None };
         let session = self.by_broker.entry(broker).or_insert(fresh);
@@ -60,7 +60,8 @@ impl Sessions {
         session
     }
 
-    /// As [`Sessions::contact`], where there is a session: one that was ended by a farewell stays ended, whatever was heard before.
+    /// Like [`Sessions::contact`], but only for an existing session, so one ended by a shutdown is not
+    /// revived.
     pub(crate) fn touch(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) {
         if self.get(broker, epoch).is_some() {
             self.contact(broker, epoch, at);
@@ -83,7 +84,7 @@ impl Sessions {
         timeout.checked_sub(now.since(contact)).filter(|left| !left.is_zero())
     }
 
-    /// The broker whose session has been over for longest, with its epoch and its last contact.
+    /// The broker whose session expired first, with its epoch and last contact time.
     pub(crate) fn expired(&self, now: Mono, timeout: Duration) -> Option<(BrokerId, BrokerEpoch, Mono)> {
         self.by_broker
             .iter()

@@ -1,4 +1,4 @@
-//! Topics come to be (Kafka semantics 6.8). Texts and codes are those that Kafka 4.4 gave the oracle's probe.
+//! CreateTopics. Error codes and messages match Kafka 4.4.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use minikafka_metadata::{ConfigResource, PartitionState, Record};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition, Uuid};
 
-use crate::answer::{Answer, CreatedTopic, NewTopicFacts, Refusal};
 use crate::command::{Assignment, CreateTopics, NewTopic, Overrides};
 use crate::draft::Draft;
 use crate::event::ControlEvent;
 use crate::placement::{Candidate, place};
+use crate::response::{CreatedTopic, NewTopicMetadata, Refusal, Response};
 use crate::topic_name::{METADATA_TOPIC, check_topic_name, collision_key};
 
 /// Partitions that one request may create.
@@ -21,7 +21,7 @@ pub(crate) fn too_many_partitions() -> Refusal {
 }
 
 impl Draft<'_> {
-    pub(crate) fn create_topics(&mut self, it: CreateTopics) -> Answer {
+    pub(crate) fn create_topics(&mut self, it: CreateTopics) -> Response {
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
         for topic in &it.topics {
             *count.entry(&topic.name).or_default() += 1;
@@ -42,9 +42,10 @@ impl Draft<'_> {
         if asked > MAX_PARTITIONS_PER_REQUEST {
             let all = once.into_iter();
             results.extend(all.map(|t| CreatedTopic { name: t.name, outcome: Err(too_many_partitions()) }));
-            return Answer::CreatedTopics(results);
+            return Response::CreatedTopics(results);
         }
-        // Names are judged against what existed before the request: two colliding names in one request are both created.
+        // Names are checked only against existing topics, so two colliding names in one request are both
+        // created.
         let verdicts: Vec<Result<(), Refusal>> =
             once.iter().map(|topic| self.check_name(&topic.name)).collect();
         for (topic, verdict) in once.into_iter().zip(verdicts) {
@@ -52,7 +53,7 @@ impl Draft<'_> {
             let outcome = verdict.and_then(|()| self.create_topic(topic, it.validate_only));
             results.push(CreatedTopic { name, outcome });
         }
-        Answer::CreatedTopics(results)
+        Response::CreatedTopics(results)
     }
 
     fn partitions_asked(&self, topic: &NewTopic) -> usize {
@@ -87,7 +88,7 @@ impl Draft<'_> {
         }
     }
 
-    fn create_topic(&mut self, topic: NewTopic, validate_only: bool) -> Result<NewTopicFacts, Refusal> {
+    fn create_topic(&mut self, topic: NewTopic, validate_only: bool) -> Result<NewTopicMetadata, Refusal> {
         let configs = self.check_topic_configs(&topic.configs)?;
         let partitions =
             if topic.assignments.is_empty() { self.placed(&topic)? } else { self.assigned(&topic)? };
@@ -95,7 +96,7 @@ impl Draft<'_> {
         let id = self.new_topic_id();
         let none = Arc::new(Overrides::new());
         let cluster = self.image.configs(ConfigResource::ClusterDefault).unwrap_or(&none);
-        let facts = NewTopicFacts {
+        let facts = NewTopicMetadata {
             id,
             partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
             replication_factor: i32::try_from(replication_factor).unwrap_or(i32::MAX),
@@ -129,7 +130,7 @@ impl Draft<'_> {
                 format!("Null value not supported for topic configs: {}", nulls.join(",")),
             ));
         }
-        // What is said of a key last counts.
+        // The last value of a repeated key wins.
         let overrides: Overrides =
             configs.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())).collect();
         for (key, _) in configs {
@@ -144,7 +145,7 @@ impl Draft<'_> {
     /// Kafka never hands out the reserved ids, nor one whose text starts with a dash.
     fn new_topic_id(&mut self) -> TopicId {
         loop {
-            if let Some(uuid) = Uuid::from_random(self.dice.wide())
+            if let Some(uuid) = Uuid::from_random(self.rng.wide())
                 && self.image.topic(TopicId(uuid)).is_none()
             {
                 return TopicId(uuid);
@@ -170,7 +171,7 @@ impl Draft<'_> {
         self.place_partitions(count, replicas)
     }
 
-    /// New partitions where the placement puts them.
+    /// Creates partitions with automatically placed replicas.
     pub(crate) fn place_partitions(
         &mut self,
         count: usize,
@@ -189,8 +190,8 @@ impl Draft<'_> {
                 format!("Unable to replicate the partition {replicas} time(s): {text}"),
             )
         };
-        let placed = place(&candidates, count, replicas, &mut self.dice)
-            .map_err(|error| refused(error.to_string()))?;
+        let placed =
+            place(&candidates, count, replicas, &mut self.rng).map_err(|error| refused(error.to_string()))?;
         Ok(placed.into_iter().map(|brokers| self.new_partition(brokers)).collect())
     }
 
@@ -232,7 +233,7 @@ impl Draft<'_> {
         Ok(partitions.into_values().collect())
     }
 
-    /// A new partition whose replicas a user gave.
+    /// Creates a partition from a manual assignment.
     pub(crate) fn assigned_partition(
         &self,
         partition: PartitionIndex,
@@ -245,14 +246,15 @@ impl Draft<'_> {
             return Err(Refusal::new(
                 ErrorCode::InvalidReplicaAssignment,
                 format!(
-                    "All brokers specified in the manual partition assignment for partition {partition} are fenced or in controlled shutdown."
+                    "All brokers specified in the manual partition assignment for partition {partition} are \
+                     fenced or in controlled shutdown."
                 ),
             ));
         }
         Ok(state)
     }
 
-    /// Whether a replica list given by a user makes sense.
+    /// Validates a manual replica assignment.
     pub(crate) fn check_assignment(
         &self,
         brokers: &[BrokerId],
@@ -277,7 +279,8 @@ impl Draft<'_> {
         }
         match replication_factor {
             Some(others) if others != brokers.len() => wrong(format!(
-                "a partition with {} replica(s), but this is not consistent with previous partitions, which have {others} replica(s).",
+                "a partition with {} replica(s), but this is not consistent with previous partitions, which \
+                 have {others} replica(s).",
                 brokers.len()
             )),
             _ => Ok(()),

@@ -1,4 +1,4 @@
-//! Topics go (Kafka semantics 6.8).
+//! DeleteTopics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,22 +6,22 @@ use std::sync::Arc;
 use minikafka_metadata::Record;
 use minikafka_model::{ErrorCode, TopicId};
 
-use crate::answer::{Answer, DeletedTopic, Refusal};
 use crate::command::{DeleteTopics, TopicSelector};
 use crate::draft::Draft;
 use crate::event::ControlEvent;
+use crate::response::{DeletedTopic, Refusal, Response};
 
 impl Draft<'_> {
-    pub(crate) fn delete_topics(&mut self, it: &DeleteTopics) -> Answer {
+    pub(crate) fn delete_topics(&mut self, it: &DeleteTopics) -> Response {
         if !self.config.delete_topic_enable {
-            return Answer::Refused(Refusal::new(
+            return Response::Refused(Refusal::new(
                 ErrorCode::TopicDeletionDisabled,
                 "Topic deletion is disabled.",
             ));
         }
         let mut by_name: BTreeMap<&str, usize> = BTreeMap::new();
         let mut by_id: BTreeMap<TopicId, usize> = BTreeMap::new();
-        // Only what is named in one way counts.
+        // Count only entries that give either a name or an id.
         for topic in &it.topics {
             match (&topic.name, topic.id) {
                 (Some(name), None) => *by_name.entry(name).or_default() += 1,
@@ -36,7 +36,7 @@ impl Draft<'_> {
                 (None, Some(id)) => by_id[&id] > 1,
                 (Some(_), Some(_)) | (None, None) => false,
             };
-            // What is named twice is answered once.
+            // A duplicate gets a single result.
             if twice && results.iter().any(|done| done.name == topic.name && done.id == topic.id) {
                 continue;
             }
@@ -52,7 +52,7 @@ impl Draft<'_> {
                 }
             });
         }
-        Answer::DeletedTopics(results)
+        Response::DeletedTopics(results)
     }
 
     fn find(&self, topic: &TopicSelector) -> Result<(TopicId, Arc<str>), Refusal> {

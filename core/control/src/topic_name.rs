@@ -1,14 +1,14 @@
-//! Which names a topic may have, in Kafka's words (Kafka semantics 6.8).
+//! Topic name validation, with Kafka's error messages.
 
 /// The longest name of a topic.
 pub const MAX_TOPIC_NAME: usize = 249;
 /// Kafka's topic of the metadata quorum: no user creates it.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Whether a topic may have this name.
+/// Validates a topic name.
 ///
 /// # Errors
-/// What is wrong with it, as Kafka says it.
+/// Kafka's message for the invalid name.
 pub fn check_topic_name(name: &str) -> Result<(), String> {
     let problem = if name.is_empty() {
         "the empty string is not allowed".to_owned()
@@ -24,8 +24,8 @@ pub fn check_topic_name(name: &str) -> Result<(), String> {
     Err(format!("Topic name is invalid: {problem}"))
 }
 
-/// Names that differ only in `.` and `_` would share the names of their metrics: what they have in common. None for a name that has
-/// neither.
+/// A key shared by names that differ only in `.` and `_`, whose metric names would collide. `None` if the
+/// name contains neither character.
 pub(crate) fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

@@ -1,12 +1,12 @@
-//! Random lives of a cluster: after every decision the image keeps its invariants (M1 to M3: `World::command` looks), a controller
-//! that takes over sees the same, and nothing that was decided is undone.
+//! Property tests over random command sequences. After every decision invariants M1 to M3 hold (see
+//! `World::command`), a controller that takes over sees the same state, and no decision is undone.
 
 mod world;
 
 use minikafka_control::{
-    AlterPartition, Answer, Command, Control, CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders,
+    AlterPartition, Command, Control, CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders,
     ElectionKind, Faults, FeatureUpdate, IsrMember, NewIsr, NewPartitions, NewTopic, PartitionName,
-    ReassignPartitions, Reassignment, TopicSelector, UpdateFeatures, UpgradeType,
+    ReassignPartitions, Reassignment, Response, TopicSelector, UpdateFeatures, UpgradeType,
 };
 use minikafka_metadata::{
     ConfigResource, Delta, Image, METADATA_VERSION, Record, decode_snapshot, encode_snapshot,
@@ -38,14 +38,19 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let broker = || 1..=BROKERS;
     prop_oneof![
-        3 => (broker(), any::<bool>(), any::<bool>()).prop_map(|(broker, new, clean)| Step::Register { broker, new, clean }),
-        6 => (broker(), prop::bool::weighted(0.15), prop::bool::weighted(0.15)).prop_map(|(broker, fence, shut_down)| Step::Beat { broker, fence, shut_down }),
+        3 => (broker(), any::<bool>(), any::<bool>())
+            .prop_map(|(broker, new, clean)| Step::Register { broker, new, clean }),
+        6 => (broker(), prop::bool::weighted(0.15), prop::bool::weighted(0.15))
+            .prop_map(|(broker, fence, shut_down)| Step::Beat { broker, fence, shut_down }),
         2 => (0u64..12_000).prop_map(|millis| Step::Wait { millis }),
-        2 => (0u8..4, 1..4i32, 1..=BROKERS).prop_map(|(name, partitions, replicas)| Step::Create { name, partitions, replicas }),
+        2 => (0u8..4, 1..4i32, 1..=BROKERS)
+            .prop_map(|(name, partitions, replicas)| Step::Create { name, partitions, replicas }),
         1 => (0u8..4).prop_map(|name| Step::Delete { name }),
-        8 => (any::<u32>(), any::<u8>(), 0u8..12, prop::bool::weighted(0.1)).prop_map(|(pick, members, old, recovering)| Step::Isr { pick, members, old, recovering }),
+        8 => (any::<u32>(), any::<u8>(), 0u8..12, prop::bool::weighted(0.1))
+            .prop_map(|(pick, members, old, recovering)| Step::Isr { pick, members, old, recovering }),
         2 => (any::<u32>(), any::<bool>()).prop_map(|(pick, unclean)| Step::Elect { pick, unclean }),
-        2 => (any::<u32>(), broker(), broker(), prop::bool::weighted(0.3)).prop_map(|(pick, first, replicas, cancel)| Step::Reassign { pick, first, replicas, cancel }),
+        2 => (any::<u32>(), broker(), broker(), prop::bool::weighted(0.3))
+            .prop_map(|(pick, first, replicas, cancel)| Step::Reassign { pick, first, replicas, cancel }),
         1 => (0u8..4, 1..6i32).prop_map(|(name, count)| Step::More { name, count }),
         1 => (0u8..4, any::<bool>()).prop_map(|(name, on)| Step::Unclean { name, on }),
         1 => (0u8..4, 1u8..4).prop_map(|(name, to)| Step::MinIsr { name, to }),
@@ -141,7 +146,7 @@ fn set(topic: &str, key: &str, value: String) -> Command {
     })
 }
 
-/// What a leader could propose: any members of the replicas and perhaps a stranger, on epochs that are mostly right.
+/// A random ISR proposal: some replicas and sometimes a non-replica, usually with the correct epochs.
 fn proposal(world: &World, which: u32, members: u8, old: u8, recovering: bool) -> Option<Command> {
     let (at, _) = pick(world, which)?;
     let state = world.image.partition(at)?;
@@ -163,8 +168,8 @@ fn proposal(world: &World, which: u32, members: u8, old: u8, recovering: bool) -
 }
 
 /// M3: an accepted ISR was built on the very epochs that were committed, and all of its members are alive.
-fn check_accepted(world: &World, step: &Step, before: &Image, answer: &Answer) {
-    let (Answer::AlteredPartitions(results), Step::Isr { old, .. }) = (answer, step) else { return };
+fn check_accepted(world: &World, step: &Step, before: &Image, answer: &Response) {
+    let (Response::AlteredPartitions(results), Step::Isr { old, .. }) = (answer, step) else { return };
     for result in results {
         let Ok(outcome) = &result.outcome else { continue };
         assert!(!matches!(old, 1..=4), "accepted on epochs {old} that were not the committed ones");
@@ -199,7 +204,7 @@ proptest! {
                     if let Some(command) = command(&mut world, step) {
                         let decision = world.command(command);
                         check_accepted(&world, step, &before, &decision.answer);
-                        if let Answer::Refused(refusal) = &decision.answer {
+                        if let Response::Refused(refusal) = &decision.answer {
                             prop_assert!(decision.records.is_empty(), "refused with {refusal:?}, and yet decided");
                         }
                         let epochs = decision.records.iter().filter_map(|record| match record {
@@ -216,14 +221,14 @@ proptest! {
         // A new broker that is given a snapshot sees what the log says.
         let read = decode_snapshot(&encode_snapshot(&world.image)).unwrap();
         prop_assert!(Delta::between(&read, &world.image).is_empty());
-        // The cluster heals: with every broker back, every partition that a replica holds whole has a leader.
+        // With all brokers back, every partition that has a complete replica gets a leader.
         for broker in 1..=BROKERS {
             world.now = Mono(world.now.0 + 30_000_000);
             world.tick();
             let mut it = world.registration(BrokerId(broker), true);
             it.previous_epoch = world.image.broker(BrokerId(broker)).map(|known| known.epoch);
             let registered = world.command(Command::RegisterBroker(it));
-            prop_assert!(matches!(registered.answer, Answer::Registered(_)), "{:?}", registered.answer);
+            prop_assert!(matches!(registered.answer, Response::Registered(_)), "{:?}", registered.answer);
         }
         for broker in 1..=BROKERS {
             let beat = world.beat(BrokerId(broker));
@@ -236,14 +241,14 @@ proptest! {
     }
 
     #[test]
-    fn who_is_not_active_decides_nothing(seed: u8) {
+    fn an_inactive_controller_rejects_commands(seed: u8) {
         let mut world = World::new(Faults::default());
         world.control.deactivate();
         let at = world.moment();
         let beat = world.beat(BrokerId(i32::from(seed)));
         let decision = world.control.handle(&at, Command::Heartbeat(beat));
         prop_assert!(decision.records.is_empty());
-        prop_assert!(matches!(decision.answer, Answer::Refused(refusal) if refusal.code == ErrorCode::NotController));
+        prop_assert!(matches!(decision.answer, Response::Refused(refusal) if refusal.code == ErrorCode::NotController));
         prop_assert!(world.control.tick(&at).is_none());
     }
 }
@@ -256,7 +261,7 @@ fn a_command_after_its_deadline_decides_nothing() {
     let command = Command::DeleteTopics(DeleteTopics { topics: Vec::new() });
     let decision = world.control.handle(&at, command);
     assert!(
-        matches!(decision.answer, Answer::Refused(refusal) if refusal.code == ErrorCode::RequestTimedOut)
+        matches!(decision.answer, Response::Refused(refusal) if refusal.code == ErrorCode::RequestTimedOut)
     );
 }
 
@@ -289,7 +294,7 @@ fn contact_outside_the_queue_keeps_a_session_alive() {
     world.command(Command::Heartbeat(beat));
     world.now = Mono(8_000_000);
     world.control.contact(world.now, BrokerId(1), world.epoch(BrokerId(1)));
-    // A heartbeat of another life counts for nothing.
+    // A heartbeat from another incarnation is ignored.
     world.control.contact(Mono(60_000_000), BrokerId(1), minikafka_model::BrokerEpoch(99));
     world.now = Mono(16_900_000);
     assert!(world.tick().is_empty(), "heard of 8.9 seconds ago");
@@ -298,7 +303,7 @@ fn contact_outside_the_queue_keeps_a_session_alive() {
     assert_eq!(fenced, [BrokerId(1)]);
 }
 
-/// Kafka semantics 6.3: fenced between 9.0 and about 10.1 seconds after the last contact, whatever the moment.
+/// As in Kafka, a broker is fenced between 9.0 and about 10.1 seconds after its last heartbeat.
 #[test]
 fn fencing_comes_within_an_eighth_of_the_session() {
     for offset in 0..20u64 {

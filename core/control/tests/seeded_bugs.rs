@@ -1,4 +1,4 @@
-//! The tests of the tests: with each guard taken out in turn, at least one transcript tells another story.
+//! Checks that every seeded bug changes at least one transcript.
 
 mod world;
 
@@ -25,13 +25,13 @@ const STORIES: &[(&str, &str)] = &stories! {
 };
 
 #[test]
-fn without_a_guard_a_story_changes() {
+fn every_seeded_bug_changes_a_transcript() {
     let mut missed = Vec::new();
     for bug in SeededBug::ALL {
         let changed: Vec<&str> = STORIES
             .iter()
             .filter(|(_, told)| {
-                // A broken invariant is as good as another story.
+                // An invariant violation also counts as detection.
                 std::panic::catch_unwind(|| world::run_with(told, *bug)).map_or(true, |now| now != *told)
             })
             .map(|(file, _)| *file)

@@ -1,5 +1,4 @@
-//! Narrated transcripts: `tests/data/*.txt`, each a story of a controller and its brokers, step by step. Indented lines are what happened;
-//! the test runs the commands and compares.
+//! Runs the commands in `tests/data/*.txt` and compares the output with the indented lines.
 
 mod world;
 
@@ -8,8 +7,8 @@ macro_rules! transcripts {
         #[test]
         fn $name() {
             let told = include_str!(concat!("data/", $file));
-            let happened = world::run(told);
-            assert!(told == happened, "{} tells another story. What happened:\n{happened}", $file);
+            let actual = world::run(told);
+            assert!(told == actual, "{} does not match. Actual transcript:\n{actual}", $file);
         }
     )* };
 }

@@ -1,4 +1,4 @@
-//! A controller under test: a log that commits at once, a clock, and brokers that live as the story says.
+//! The controller test harness: a log that commits immediately, a clock and scripted brokers.
 #![allow(dead_code, missing_docs, unreachable_pub, reason = "each test uses its part")]
 
 mod rules;
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minikafka_control::{
-    Answer, Background, BrokerIdentity, Command, Control, ControlConfig, Decision, Faults, Heartbeat, Moment,
-    RegisterBroker, bootstrap_records,
+    Background, BrokerIdentity, Command, Control, ControlConfig, Decision, DecisionContext, Faults,
+    Heartbeat, RegisterBroker, Response, bootstrap_records,
 };
 use minikafka_metadata::{Image, Listener, Position, Record, decode_records, encode_records};
 use minikafka_model::{
@@ -19,15 +19,15 @@ use minikafka_model::{
 
 pub use rules::TestRules;
 
-/// Runs a story and gives it back with what happened.
-pub fn run(story: &str) -> String {
-    script::run(story, Faults::default())
+/// Runs a transcript and returns it with the actual output.
+pub fn run(transcript: &str) -> String {
+    script::run(transcript, Faults::default())
 }
 
-/// Runs a story with a fault planted.
+/// Runs a transcript with a seeded bug enabled.
 #[cfg(feature = "seeded-bugs")]
-pub fn run_with(story: &str, bug: minikafka_control::SeededBug) -> String {
-    script::run(story, Faults::plant(bug))
+pub fn run_with(transcript: &str, bug: minikafka_control::SeededBug) -> String {
+    script::run(transcript, Faults::plant(bug))
 }
 
 pub fn config(faults: Faults) -> ControlConfig {
@@ -79,10 +79,10 @@ impl World {
         self.control.activate(self.now, self.image.clone());
     }
 
-    pub fn moment(&mut self) -> Moment {
+    pub fn moment(&mut self) -> DecisionContext {
         self.seed += 1;
         let offset = self.image.offset().map_or(MetadataOffset(1), |at| at.next());
-        Moment {
+        DecisionContext {
             now: Now { mono: self.now, wall: WallMs(self.now.0 as i64 / 1000) },
             next: Position { offset, term: self.term },
             seed: self.seed,
@@ -97,20 +97,20 @@ impl World {
         decision
     }
 
-    /// What the controller does by itself, until there is nothing left to do.
+    /// Runs periodic tasks until none is due.
     pub fn tick(&mut self) -> Vec<(Decision, i64)> {
         let mut decisions = Vec::new();
         loop {
             let at = self.moment();
             let Some(decision) = self.control.tick(&at) else { return decisions };
-            assert!(matches!(decision.answer, Answer::Background(_)));
+            assert!(matches!(decision.answer, Response::Background(_)));
             self.commit(&at, &decision.records);
             decisions.push((decision, self.offset()));
             assert!(decisions.len() < 1000, "the controller finds no end");
         }
     }
 
-    fn commit(&mut self, at: &Moment, records: &[Record]) {
+    fn commit(&mut self, at: &DecisionContext, records: &[Record]) {
         if records.is_empty() {
             return;
         }
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Time passes; the brokers that are alive are heard of, and the controller does what is due.
+    /// Advances the clock, with heartbeats from live brokers and the controller's periodic tasks.
     pub fn wait(&mut self, millis: u64) -> Vec<(Decision, i64)> {
         let end = Mono(self.now.0 + millis * 1000);
         let mut decisions = Vec::new();
@@ -201,7 +201,7 @@ impl World {
 /// Whether a decision fenced somebody.
 pub fn fenced(decision: &Decision) -> Option<BrokerId> {
     match decision.answer {
-        Answer::Background(Background::Fenced(broker)) => Some(broker),
+        Response::Background(Background::Fenced(broker)) => Some(broker),
         _ => None,
     }
 }

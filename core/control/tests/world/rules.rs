@@ -1,4 +1,4 @@
-//! A few configuration keys, with Kafka's words for what is wrong.
+//! A few configuration keys, with Kafka's error messages.
 
 use std::collections::BTreeMap;
 

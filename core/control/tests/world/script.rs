@@ -1,14 +1,14 @@
-//! The language of the stories. A line that starts with `#` is narration, one that is indented is what happened, the others are
-//! commands: a word, then arguments, some of them `name=value`.
+//! The transcript syntax. `#` starts a comment and indented lines are expected output. Other lines are
+//! commands: a word followed by positional or `name=value` arguments.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use minikafka_control::{
-    AlterConfigs, AlterPartition, Answer, Assignment, Command, ConfigOp, CreatePartitions, CreateTopics,
-    Decision, DeleteTopics, ElectLeaders, ElectionKind, Faults, FeatureUpdate, IncrementalAlterConfigs,
-    IsrMember, NamedResource, NewIsr, NewPartitions, NewTopic, PartitionName, ReassignPartitions,
-    Reassignment, Refusal, TopicSelector, UpdateFeatures, UpgradeType,
+    AlterConfigs, AlterPartition, Assignment, Command, ConfigOp, CreatePartitions, CreateTopics, Decision,
+    DeleteTopics, ElectLeaders, ElectionKind, Faults, FeatureUpdate, IncrementalAlterConfigs, IsrMember,
+    NamedResource, NewIsr, NewPartitions, NewTopic, PartitionName, ReassignPartitions, Reassignment, Refusal,
+    Response, TopicSelector, UpdateFeatures, UpgradeType,
 };
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{
@@ -60,16 +60,16 @@ fn brokers(list: &str) -> Vec<BrokerId> {
     list.split(',').filter(|id| !id.is_empty()).map(|id| BrokerId(number(id))).collect()
 }
 
-pub(super) fn run(story: &str, faults: Faults) -> String {
+pub(super) fn run(transcript: &str, faults: Faults) -> String {
     let mut world = World::new(faults);
     let mut told = String::new();
-    for line in story.lines().filter(|line| !line.starts_with(' ')) {
+    for line in transcript.lines().filter(|line| !line.starts_with(' ')) {
         told.push_str(line);
         told.push('\n');
         if !line.is_empty() && !line.starts_with('#') {
             let line = Line::parse(line);
-            for happened in world.perform(&line) {
-                writeln!(told, "    {happened}").expect("writing to memory");
+            for actual in world.perform(&line) {
+                writeln!(told, "    {actual}").expect("writing to memory");
             }
         }
     }
@@ -381,12 +381,12 @@ fn outcome(what: &str, outcome: &Result<(), Refusal>) -> String {
     }
 }
 
-fn answer(answer: &Answer) -> Vec<String> {
+fn answer(answer: &Response) -> Vec<String> {
     let named = |at: &PartitionName| format!("{}-{}", at.topic, at.partition);
     match answer {
-        Answer::Refused(refusal) => vec![refused(refusal)],
-        Answer::Registered(epoch) => vec![format!("broker epoch {epoch}")],
-        Answer::Heartbeat(reply) => {
+        Response::Refused(refusal) => vec![refused(refusal)],
+        Response::Registered(epoch) => vec![format!("broker epoch {epoch}")],
+        Response::Heartbeat(reply) => {
             let yes = |flag, text: &'static str| if flag { text } else { "" };
             vec![format!(
                 "{}{}{}",
@@ -395,7 +395,7 @@ fn answer(answer: &Answer) -> Vec<String> {
                 yes(reply.should_shut_down, ", may shut down")
             )]
         }
-        Answer::AlteredPartitions(results) => results
+        Response::AlteredPartitions(results) => results
             .iter()
             .map(|result| match &result.outcome {
                 Ok(now) => {
@@ -404,8 +404,8 @@ fn answer(answer: &Answer) -> Vec<String> {
                 Err(code) => code.to_string(),
             })
             .collect(),
-        Answer::ProducerIds { first, count } => vec![format!("{count} ids from {first}")],
-        Answer::CreatedTopics(results) => results
+        Response::ProducerIds { first, count } => vec![format!("{count} ids from {first}")],
+        Response::CreatedTopics(results) => results
             .iter()
             .map(|result| match &result.outcome {
                 Ok(facts) => format!(
@@ -418,24 +418,26 @@ fn answer(answer: &Answer) -> Vec<String> {
                 Err(refusal) => format!("{}: {}", result.name, refused(refusal)),
             })
             .collect(),
-        Answer::DeletedTopics(results) => {
+        Response::DeletedTopics(results) => {
             results.iter().map(|r| outcome(r.name.as_deref().unwrap_or("-"), &r.outcome)).collect()
         }
-        Answer::CreatedPartitions(results) => results.iter().map(|r| outcome(&r.name, &r.outcome)).collect(),
-        Answer::Elected(results) => results.iter().map(|r| outcome(&named(&r.at), &r.outcome)).collect(),
-        Answer::Reassigned(results) => results.iter().map(|r| outcome(&named(&r.at), &r.outcome)).collect(),
-        Answer::Reassignments(all) => all
+        Response::CreatedPartitions(results) => {
+            results.iter().map(|r| outcome(&r.name, &r.outcome)).collect()
+        }
+        Response::Elected(results) => results.iter().map(|r| outcome(&named(&r.at), &r.outcome)).collect(),
+        Response::Reassigned(results) => results.iter().map(|r| outcome(&named(&r.at), &r.outcome)).collect(),
+        Response::Reassignments(all) => all
             .iter()
             .map(|it| {
                 let (adding, removing) = (list(&it.adding), list(&it.removing));
                 format!("{}-{}: adding {adding} removing {removing}", it.topic, it.partition)
             })
             .collect(),
-        Answer::AlteredConfigs(results) => results.iter().map(|r| outcome("configs", &r.outcome)).collect(),
-        Answer::Unregistered => vec!["unregistered".to_owned()],
-        Answer::UpdatedFeatures(results) => {
+        Response::AlteredConfigs(results) => results.iter().map(|r| outcome("configs", &r.outcome)).collect(),
+        Response::Unregistered => vec!["unregistered".to_owned()],
+        Response::UpdatedFeatures(results) => {
             results.iter().map(|it| format!("{} is at {}", it.name, it.level)).collect()
         }
-        Answer::Background(_) => Vec::new(),
+        Response::Background(_) => Vec::new(),
     }
 }

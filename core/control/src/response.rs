@@ -1,4 +1,4 @@
-//! What the active controller answers.
+//! Responses of the active controller.
 
 use minikafka_metadata::Recovery;
 use minikafka_model::{
@@ -12,65 +12,65 @@ use crate::config::ConfigEntry;
 /// Kafka's error with its message, as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The code.
+    /// The error code.
     pub code: ErrorCode,
-    /// The text; none where Kafka has none.
+    /// The error message, if Kafka sends one.
     pub message: Option<String>,
 }
 
 impl Refusal {
-    /// With a message.
+    /// Creates an error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
         Refusal { code, message: Some(message.into()) }
     }
 
-    /// Without one.
+    /// Creates an error without a message.
     pub fn bare(code: ErrorCode) -> Refusal {
         Refusal { code, message: None }
     }
 }
 
-/// The answer to a command. It is given when the decision's records are committed.
+/// The response to a command, sent once the decision's records are committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
-    /// The command as a whole was refused; nothing was decided.
+pub enum Response {
+    /// The entire command was rejected and nothing changed.
     Refused(Refusal),
-    /// To a registration: the broker epoch.
+    /// The broker epoch assigned to a registration.
     Registered(BrokerEpoch),
-    /// To a heartbeat.
+    /// The response to a heartbeat.
     Heartbeat(HeartbeatReply),
-    /// To ISR proposals, in their order.
+    /// AlterPartition results, in request order.
     AlteredPartitions(Vec<AlteredPartition>),
-    /// To the wish for producer ids: the first id and how many.
+    /// An allocated block of producer ids.
     ProducerIds {
-        /// The first.
+        /// The first id of the block.
         first: ProducerId,
-        /// How many.
+        /// The number of ids.
         count: u32,
     },
-    /// To topic creation: one for each name asked for.
+    /// CreateTopics results, one per requested name.
     CreatedTopics(Vec<CreatedTopic>),
-    /// To topic deletion.
+    /// DeleteTopics results.
     DeletedTopics(Vec<DeletedTopic>),
-    /// To the wish for more partitions.
+    /// CreatePartitions results.
     CreatedPartitions(Vec<TopicResult>),
-    /// To elections.
+    /// ElectLeaders results.
     Elected(Vec<ElectedPartition>),
-    /// To reassignments.
+    /// AlterPartitionReassignments results.
     Reassigned(Vec<ReassignedPartition>),
-    /// The reassignments under way.
+    /// The ongoing reassignments.
     Reassignments(Vec<OngoingReassignment>),
-    /// To changes of configuration.
+    /// AlterConfigs or IncrementalAlterConfigs results.
     AlteredConfigs(Vec<ResourceResult>),
     /// A broker was removed.
     Unregistered,
-    /// To feature updates: all succeeded, or the whole was [`Answer::Refused`].
+    /// UpdateFeatures results. If any update fails, the response is [`Response::Refused`] instead.
     UpdatedFeatures(Vec<FeatureResult>),
-    /// The controller acted by itself.
+    /// A periodic task ran.
     Background(Background),
 }
 
-/// What the controller did by itself.
+/// The periodic task that produced a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Background {
     /// Wrote the feature levels of a new cluster.
@@ -83,14 +83,14 @@ pub enum Background {
     PreferredElections,
 }
 
-/// To a heartbeat (Kafka semantics 6.3).
+/// The response to a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeartbeatReply {
     /// The broker has applied its own registration.
     pub caught_up: bool,
     /// It is fenced.
     pub fenced: bool,
-    /// It may end.
+    /// The broker may shut down.
     pub should_shut_down: bool,
 }
 
@@ -109,29 +109,29 @@ pub struct PartitionOutcome {
     pub recovery: Recovery,
 }
 
-/// To one proposal.
+/// The result of one ISR proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlteredPartition {
     /// The partition.
     pub at: TopicPartition,
-    /// Its state, or why the proposal was not taken. `NEW_LEADER_ELECTED` means that it was taken and completed a reassignment that moved the
-    /// leadership.
+    /// The new state or an error. `NEW_LEADER_ELECTED` means that the proposal was accepted and completed a
+    /// reassignment that changed the leader.
     pub outcome: Result<PartitionOutcome, ErrorCode>,
 }
 
 /// A topic as created, or as it would have been.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// What came of it.
-    pub outcome: Result<NewTopicFacts, Refusal>,
+    /// The topic's metadata, or an error.
+    pub outcome: Result<NewTopicMetadata, Refusal>,
 }
 
-/// What the answer says of a created topic.
+/// The metadata returned for a created topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewTopicFacts {
-    /// Its id.
+pub struct NewTopicMetadata {
+    /// The id.
     pub id: TopicId,
     /// Its number of partitions.
     pub partitions: i32,
@@ -148,16 +148,16 @@ pub struct DeletedTopic {
     pub name: Option<String>,
     /// Its id, where known.
     pub id: Option<TopicId>,
-    /// What came of it.
+    /// Success or an error.
     pub outcome: Result<(), Refusal>,
 }
 
 /// A result for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicResult {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// What came of it.
+    /// Success or an error.
     pub outcome: Result<(), Refusal>,
 }
 
@@ -166,7 +166,7 @@ pub struct TopicResult {
 pub struct ElectedPartition {
     /// The partition.
     pub at: PartitionName,
-    /// What came of it.
+    /// Success or an error.
     pub outcome: Result<(), Refusal>,
 }
 
@@ -175,11 +175,11 @@ pub struct ElectedPartition {
 pub struct ReassignedPartition {
     /// The partition.
     pub at: PartitionName,
-    /// What came of it.
+    /// Success or an error.
     pub outcome: Result<(), Refusal>,
 }
 
-/// A reassignment under way.
+/// An ongoing reassignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OngoingReassignment {
     /// The topic's name.
@@ -199,7 +199,7 @@ pub struct OngoingReassignment {
 pub struct ResourceResult {
     /// The resource.
     pub resource: NamedResource,
-    /// What came of it.
+    /// Success or an error.
     pub outcome: Result<(), Refusal>,
 }
 
