@@ -3,7 +3,9 @@
 
 use minikafka_model::ErrorCode;
 use minikafka_model::batch::BatchRefusal;
-use minikafka_replication::{Deletion, EpochEndAnswer, NotServed, OffsetAnswer, ProduceDone, ProduceRefusal};
+use minikafka_replication::{
+    Deletion, EpochEndResult, ListOffsetsResult, NotServed, ProduceDone, ProduceRefusal,
+};
 
 /// A result that has a Kafka error code.
 pub(crate) trait HasErrorCode {
@@ -53,12 +55,14 @@ impl HasErrorCode for ProduceDone {
     }
 }
 
-impl HasErrorCode for OffsetAnswer {
+impl HasErrorCode for ListOffsetsResult {
     fn code(&self) -> ErrorCode {
         match self {
-            OffsetAnswer::At { .. } | OffsetAnswer::NotFound | OffsetAnswer::Lookup(_) => ErrorCode::None,
-            OffsetAnswer::NotAvailable => ErrorCode::OffsetNotAvailable,
-            OffsetAnswer::Refused(refused) => HasErrorCode::code(refused),
+            ListOffsetsResult::At { .. } | ListOffsetsResult::NotFound | ListOffsetsResult::Lookup(_) => {
+                ErrorCode::None
+            }
+            ListOffsetsResult::NotAvailable => ErrorCode::OffsetNotAvailable,
+            ListOffsetsResult::Refused(refused) => HasErrorCode::code(refused),
         }
     }
 }
@@ -74,11 +78,11 @@ impl HasErrorCode for Deletion {
     }
 }
 
-impl HasErrorCode for EpochEndAnswer {
+impl HasErrorCode for EpochEndResult {
     fn code(&self) -> ErrorCode {
         match self {
-            EpochEndAnswer::Found(_) | EpochEndAnswer::Unknown => ErrorCode::None,
-            EpochEndAnswer::Refused(refused) => HasErrorCode::code(refused),
+            EpochEndResult::Found(_) | EpochEndResult::Unknown => ErrorCode::None,
+            EpochEndResult::Refused(refused) => HasErrorCode::code(refused),
         }
     }
 }

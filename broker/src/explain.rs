@@ -16,8 +16,8 @@ use minikafka_node::Clock;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_asker, facts_answer, hear_steps, hear_witnesses, partition_facts, read_question, read_trace,
-    steps_answer,
+    Peer, check_caller, collect_reports, collect_trace, facts_answer, partition_facts, read_question,
+    read_trace, steps_answer,
 };
 use minikafka_replication::{ReplicaStatus, RoleName};
 use minikafka_storage::ProducerVerdict;
@@ -57,15 +57,15 @@ impl Explainer {
     /// Queries every node, including this one, and predicts the result of the write.
     pub(crate) async fn explain(self, question: Question) -> Value {
         let image = self.metadata.image();
-        let reports = hear_witnesses(self.peers(&image), image.cluster(), &question).await;
-        let explanation = minikafka_explain::judge(&question, &reports);
+        let reports = collect_reports(self.peers(&image), image.cluster(), &question).await;
+        let explanation = minikafka_explain::diagnose(&question, &reports);
         serde_json::to_value(explanation).unwrap_or_default()
     }
 
     /// Collects the steps of a traced write from all nodes.
     pub(crate) async fn trace(self, trace: TraceId) -> Value {
         let image = self.metadata.image();
-        let steps = hear_steps(self.peers(&image), image.cluster(), trace).await;
+        let steps = collect_trace(self.peers(&image), image.cluster(), trace).await;
         serde_json::to_value(steps).unwrap_or_default()
     }
 
@@ -213,7 +213,7 @@ fn refusal(producers: &minikafka_storage::ProducerStates, question: &Question) -
 impl Witness for Explainer {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
-        check_asker(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
+        check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let question = read_question(it)?;
         let facts = Facts { broker: Some(Explainer::facts(self, &question)), controller: None };
         Ok(Response::new(facts_answer(&facts)))
@@ -221,7 +221,7 @@ impl Witness for Explainer {
 
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {
         let it = request.get_ref();
-        check_asker(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
+        check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let steps = read_trace(it).map(|trace| self.diagnostics.tracer.steps(trace)).unwrap_or_default();
         Ok(Response::new(steps_answer(&steps)))
     }

@@ -8,7 +8,7 @@ use minikafka_model::config::Resolved;
 use minikafka_model::{BrokerId, ControllerId};
 use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
-use minikafka_replication::RecentBudget;
+use minikafka_replication::BatchCacheBudget;
 
 /// The longest that a controlled shutdown may take (a constant in Kafka too).
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -103,7 +103,7 @@ pub struct BrokerSettings {
     /// `replica.fetch.backoff.ms`.
     pub replica_fetch_backoff: Duration,
     /// The memory budget for recent batches that followers are about to fetch.
-    pub recent: RecentBudget,
+    pub recent: BatchCacheBudget,
     /// `replica.lag.time.max.ms`.
     pub replica_lag_time_max: Duration,
     /// `broker.heartbeat.interval.ms`.
@@ -190,7 +190,7 @@ impl BrokerSettings {
             replica_fetch_max_bytes: config.size("replica.fetch.max.bytes").max(1),
             replica_fetch_outstanding: config.size("minikafka.replica.fetch.max.outstanding"),
             replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
-            recent: RecentBudget::default(),
+            recent: BatchCacheBudget::default(),
             replica_lag_time_max: config.millis("replica.lag.time.max.ms"),
             heartbeat_interval: config.millis("broker.heartbeat.interval.ms"),
             session_timeout: config.millis("broker.session.timeout.ms"),

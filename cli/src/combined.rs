@@ -12,7 +12,8 @@ use minikafka_command::{Failure, Outcome};
 use minikafka_controller::{Controller, ControllerSettings};
 use minikafka_model::config::Resolved;
 use minikafka_node::{
-    DirLock, EventOrder, Faults, HttpThread, Inquired, Inquiry, ReadyFile, Scrape, Shutdown, Surface,
+    DiagnosticFuture, DiagnosticQuery, DirLock, EventOrder, Faults, HttpHandler, HttpThread, ReadyFile,
+    Scrape, Shutdown,
 };
 use serde_json::{Value, json};
 
@@ -96,7 +97,7 @@ struct Node {
 }
 
 impl Node {
-    fn surface(&self, order: EventOrder) -> Arc<dyn Surface> {
+    fn surface(&self, order: EventOrder) -> Arc<dyn HttpHandler> {
         Arc::new(CombinedHandler {
             broker: self.broker.surface(),
             controller: self.controller.surface(),
@@ -153,12 +154,12 @@ impl Node {
 
 /// Serves the broker's and the controller's diagnostics as those of one node.
 struct CombinedHandler {
-    broker: Arc<dyn Surface>,
-    controller: Arc<dyn Surface>,
+    broker: Arc<dyn HttpHandler>,
+    controller: Arc<dyn HttpHandler>,
     order: EventOrder,
 }
 
-impl Surface for CombinedHandler {
+impl HttpHandler for CombinedHandler {
     fn not_ready_because(&self) -> Vec<String> {
         let mut reasons = self.controller.not_ready_because();
         reasons.extend(self.broker.not_ready_because());
@@ -183,7 +184,7 @@ impl Surface for CombinedHandler {
         self.broker.config()
     }
 
-    fn ask(&self, inquiry: Inquiry, params: BTreeMap<String, String>) -> Inquired {
+    fn ask(&self, inquiry: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
         // Either role can query all nodes, but only the broker knows the inter-broker listener.
         self.broker.ask(inquiry, params)
     }

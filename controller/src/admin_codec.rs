@@ -1,10 +1,11 @@
 //! Converts admin commands and their results to and from protobuf.
 
 use minikafka_control::{
-    AlterConfigs, Answer, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions, CreateTopics,
-    CreatedTopic, DeleteTopics, DeletedTopic, ElectLeaders, ElectedPartition, ElectionKind, FeatureUpdate,
+    AlterConfigs, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions, CreateTopics, CreatedTopic,
+    DeleteTopics, DeletedTopic, ElectLeaders, ElectedPartition, ElectionKind, FeatureUpdate,
     IncrementalAlterConfigs, NamedResource, NewPartitions, NewTopic, OngoingReassignment, PartitionName,
-    ReassignPartitions, Reassignment, Refusal, TopicResult, TopicSelector, UpdateFeatures, UpgradeType,
+    ReassignPartitions, Reassignment, Refusal, Response, TopicResult, TopicSelector, UpdateFeatures,
+    UpgradeType,
 };
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster as wire;
@@ -35,39 +36,39 @@ pub(crate) fn command(it: admin_request::Command) -> Result<Option<Command>, Bad
 }
 
 /// The answer in its envelope, or back where it answers no client.
-pub(crate) fn answer(it: Answer) -> Result<admin_response::Answer, Answer> {
+pub(crate) fn answer(it: Response) -> Result<admin_response::Answer, Response> {
     use admin_response::Answer as Told;
     let outcomes = |outcomes: Vec<wire::Outcome>| Told::Outcomes(wire::Outcomes { outcomes });
     Ok(match it {
-        Answer::CreatedTopics(topics) => {
+        Response::CreatedTopics(topics) => {
             Told::CreatedTopics(wire::CreatedTopics { topics: topics.into_iter().map(created).collect() })
         }
-        Answer::DeletedTopics(topics) => {
+        Response::DeletedTopics(topics) => {
             Told::DeletedTopics(wire::DeletedTopics { topics: topics.into_iter().map(deleted).collect() })
         }
-        Answer::CreatedPartitions(topics) => {
+        Response::CreatedPartitions(topics) => {
             Told::TopicOutcomes(wire::TopicOutcomes { topics: topics.into_iter().map(grown).collect() })
         }
-        Answer::Elected(partitions) => Told::PartitionOutcomes(wire::PartitionOutcomes {
+        Response::Elected(partitions) => Told::PartitionOutcomes(wire::PartitionOutcomes {
             partitions: partitions.into_iter().map(elected).collect(),
         }),
-        Answer::Reassigned(partitions) => {
+        Response::Reassigned(partitions) => {
             outcomes(partitions.into_iter().map(|it| outcome(it.outcome)).collect())
         }
-        Answer::Reassignments(partitions) => {
+        Response::Reassignments(partitions) => {
             let partitions = partitions.into_iter().map(ongoing).collect();
             Told::Reassignments(wire::Reassignments { partitions })
         }
-        Answer::AlteredConfigs(resources) => {
+        Response::AlteredConfigs(resources) => {
             outcomes(resources.into_iter().map(|it| outcome(it.outcome)).collect())
         }
-        Answer::Unregistered | Answer::UpdatedFeatures(_) => outcomes(Vec::new()),
-        other @ (Answer::Refused(_)
-        | Answer::Registered(_)
-        | Answer::Heartbeat(_)
-        | Answer::AlteredPartitions(_)
-        | Answer::ProducerIds { .. }
-        | Answer::Background(_)) => return Err(other),
+        Response::Unregistered | Response::UpdatedFeatures(_) => outcomes(Vec::new()),
+        other @ (Response::Refused(_)
+        | Response::Registered(_)
+        | Response::Heartbeat(_)
+        | Response::AlteredPartitions(_)
+        | Response::ProducerIds { .. }
+        | Response::Background(_)) => return Err(other),
     })
 }
 

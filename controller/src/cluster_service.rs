@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_control::{Answer, Command};
+use minikafka_control::{Command, Response as ControlResponse};
 use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Term, WallMs};
 use minikafka_node::{Direction, FaultKind, Shutdown};
 use minikafka_proto::cluster as wire;
@@ -102,7 +102,7 @@ impl ClusterService {
     }
 
     /// Lets the engine answer a command.
-    async fn ask(&self, command: Command, wait: Duration) -> Result<Answer, Refused> {
+    async fn ask(&self, command: Command, wait: Duration) -> Result<ControlResponse, Refused> {
         let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
         let (reply, answered) = oneshot::channel();
         let work = Work::Command(minikafka_quorum::Request { command, deadline, reply });
@@ -111,7 +111,7 @@ impl ClusterService {
             return Err(self.status(ErrorCode::RequestTimedOut, text));
         }
         match answered.await {
-            Ok(Ok(Answer::Refused(refusal))) => {
+            Ok(Ok(ControlResponse::Refused(refusal))) => {
                 Err(self.status(refusal.code, refusal.message.unwrap_or_default()))
             }
             Ok(Ok(answer)) => Ok(answer),
@@ -153,7 +153,7 @@ impl ClusterService {
         let wait = wait_of(it.timeout_ms);
         let command = codec::register_broker(caller.broker, &self.shared.cluster, it);
         match self.ask(Command::RegisterBroker(command.map_err(|bad| self.bad(&bad))?), wait).await? {
-            Answer::Registered(epoch) => Ok(epoch.0),
+            ControlResponse::Registered(epoch) => Ok(epoch.0),
             other => Err(self.unexpected(&other)),
         }
     }
@@ -165,7 +165,7 @@ impl ClusterService {
     ) -> Result<wire::HeartbeatResponse, Refused> {
         let command = codec::heartbeat(caller?.broker, it).map_err(|bad| self.bad(&bad))?;
         match self.ask(Command::Heartbeat(command), DEFAULT_WAIT).await? {
-            Answer::Heartbeat(reply) => Ok(wire::HeartbeatResponse {
+            ControlResponse::Heartbeat(reply) => Ok(wire::HeartbeatResponse {
                 status: self.fine(),
                 is_caught_up: reply.caught_up,
                 is_fenced: reply.fenced,
@@ -182,7 +182,9 @@ impl ClusterService {
     ) -> Result<Vec<wire::AlterPartitionResult>, Refused> {
         let command = codec::alter_partition(caller?.broker, it).map_err(|bad| self.bad(&bad))?;
         match self.ask(Command::AlterPartition(command), DEFAULT_WAIT).await? {
-            Answer::AlteredPartitions(results) => Ok(results.into_iter().map(codec::altered).collect()),
+            ControlResponse::AlteredPartitions(results) => {
+                Ok(results.into_iter().map(codec::altered).collect())
+            }
             other => Err(self.unexpected(&other)),
         }
     }
@@ -192,7 +194,9 @@ impl ClusterService {
         let epoch = BrokerEpoch(it.broker_epoch);
         let from = minikafka_control::BrokerIdentity { broker: caller.broker, epoch };
         match self.ask(Command::AllocateProducerIds(from), DEFAULT_WAIT).await? {
-            Answer::ProducerIds { first, count } => Ok((first.0, i32::try_from(count).unwrap_or(i32::MAX))),
+            ControlResponse::ProducerIds { first, count } => {
+                Ok((first.0, i32::try_from(count).unwrap_or(i32::MAX)))
+            }
             other => Err(self.unexpected(&other)),
         }
     }
@@ -201,7 +205,7 @@ impl ClusterService {
         self.welcome(it.caller.as_ref())?;
         let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
         let Some(command) = admin_codec::command(command).map_err(|bad| self.bad(&bad))? else {
-            return self.quorum().map(admin_response::Answer::QuorumState);
+            return self.quorum().map(admin_response::ControlResponse::QuorumState);
         };
         let answer = self.ask(command, wait_of(it.timeout_ms)).await?;
         // A client that has created a topic may query any broker for it next.

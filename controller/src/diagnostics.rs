@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use minikafka_explain::{BrokerLife, ControllerFacts, Facts, Node, Question, Step, What};
+use minikafka_explain::{BrokerLiveness, ControllerFacts, Facts, Node, Question, Step, StepKind};
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::TraceId;
-use minikafka_node::Told;
+use minikafka_node::RecordedEvent;
 use minikafka_node::net::host_port;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
@@ -69,13 +69,14 @@ impl ControllerDiagnostics {
                     .is_some_and(|(topic, index)| **topic == *it.topic && index.0 == it.partition),
                 ControllerEvent::Quorum(_) => false,
             });
-            let meant = |told: &Told<ControllerEvent>| (it.from_ms..=it.to_ms).contains(&told.time_ms);
-            let step = |told: Told<ControllerEvent>| Step {
+            let meant =
+                |told: &RecordedEvent<ControllerEvent>| (it.from_ms..=it.to_ms).contains(&told.time_ms);
+            let step = |told: RecordedEvent<ControllerEvent>| Step {
                 time_us: told.time_ms * 1000,
                 node: format!("controller {}", self.shared.id),
                 topic: it.topic.clone(),
                 partition: it.partition,
-                what: What::Decided { text: told.text },
+                what: StepKind::Decided { text: told.text },
             };
             told.into_iter().filter(meant).map(step).collect::<Vec<_>>()
         };
@@ -86,7 +87,7 @@ impl ControllerDiagnostics {
         let (picture, now) = (self.shared.picture.load(), self.shared.clock.mono());
         let contacts = self.shared.contacts.lock();
         let ms = |span: std::time::Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        let life = |broker: &Arc<BrokerRegistration>| BrokerLife {
+        let life = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
             id: broker.id,
             fenced: broker.fenced,
             heard_ms_ago: contacts

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use minikafka_explain::Question;
 use minikafka_model::TraceId;
-use minikafka_node::{Inquired, Inquiry, Scrape, Surface};
+use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use minikafka_raft::VoterStatus;
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ fn waiting_for(picture: &Picture) -> Option<String> {
     picture.blocked.clone().or_else(|| picture.quorum.waiting.as_ref().map(ToString::to_string))
 }
 
-impl Surface for ControllerHttpHandler {
+impl HttpHandler for ControllerHttpHandler {
     fn not_ready_because(&self) -> Vec<String> {
         let id = self.shared.id;
         if let Some(why) = self.shared.failed.borrow().clone() {
@@ -68,13 +68,13 @@ impl Surface for ControllerHttpHandler {
         json!({ "config": self.given })
     }
 
-    fn ask(&self, inquiry: Inquiry, words: BTreeMap<String, String>) -> Inquired {
+    fn ask(&self, inquiry: DiagnosticQuery, words: BTreeMap<String, String>) -> DiagnosticFuture {
         match inquiry {
-            Inquiry::Explain => {
+            DiagnosticQuery::Explain => {
                 let diagnostics = self.diagnostics.clone();
                 Box::pin(async move { Ok(diagnostics.explain(Question::from_words(&words)?).await) })
             }
-            Inquiry::Trace => {
+            DiagnosticQuery::Trace => {
                 let diagnostics = self.diagnostics.clone();
                 let id = words.get("id").map_or("", String::as_str).parse::<TraceId>();
                 Box::pin(async move { Ok(diagnostics.trace(id.map_err(|error| error.to_string())?).await) })

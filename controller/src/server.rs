@@ -15,8 +15,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
 use minikafka_node::{
-    Clock, DirLock, EventRing, Faults, HttpStartError, HttpThread, OsDisk, PanicScope, ReadyFile, Shutdown,
-    Surface, block_on_thread, net, platform, spawn_named,
+    Clock, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, OsDisk, PanicScope,
+    ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
 };
 use minikafka_proto::cluster::cluster_server::ClusterServer;
 use minikafka_proto::raft::raft_server::RaftServer;
@@ -153,8 +153,8 @@ impl Controller {
     }
 
     /// The HTTP handler, for a process that serves HTTP for several roles.
-    pub fn surface(&self) -> Arc<dyn Surface> {
-        Arc::clone(&self.handler) as Arc<dyn Surface>
+    pub fn surface(&self) -> Arc<dyn HttpHandler> {
+        Arc::clone(&self.handler) as Arc<dyn HttpHandler>
     }
 
     /// Its faults of the lab.
@@ -418,7 +418,7 @@ fn start_http(
 ) -> Result<Option<HttpThread>, StartError> {
     let Some(address) = &settings.http else { return Ok(None) };
     let faults = settings.faults.then(|| Arc::clone(&shared.faults));
-    let handler = Arc::clone(handler) as Arc<dyn Surface>;
+    let handler = Arc::clone(handler) as Arc<dyn HttpHandler>;
     Ok(Some(HttpThread::start(address, handler, faults, stop.clone())?))
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_control::{Answer, Command, ControlConfig};
+use minikafka_control::{Command, ControlConfig, Response};
 use minikafka_model::{ControllerId, Mono};
 use minikafka_quorum::{self as quorum, Cursor, Engine, EngineConfig, Next, Output, QuorumError, Request};
 use minikafka_raft::Limits;
@@ -90,7 +90,7 @@ impl Controller {
                 Output::Send { to, message } => cx.send(Node::Controller(to), Message::Raft(message)),
                 Output::Reply { to: (to, call), outcome } => {
                     let result = match outcome {
-                        Ok(Answer::Refused(refusal)) => Err(refusal.code),
+                        Ok(Response::Refused(refusal)) => Err(refusal.code),
                         other => other.map_err(|error| error.code),
                     };
                     cx.send(to, Message::Response { call, result: Box::new(result) });

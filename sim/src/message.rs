@@ -11,7 +11,7 @@ use minikafka_model::{
     WallMs,
 };
 use minikafka_quorum::{FeedEntry, FeedSnapshot};
-use minikafka_replication::{Acks, FetchedAnswer, LeaderBounds, SessionRequest, StreamId};
+use minikafka_replication::{Acks, FetchResponse, LeaderBounds, SessionRequest, StreamId};
 
 use crate::records::Record;
 
@@ -50,7 +50,7 @@ pub(crate) struct FetchedPartition {
     pub(crate) generation: u64,
     /// The epoch of the request. Only the checker uses it.
     pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) response: FetchedAnswer,
+    pub(crate) response: FetchResponse,
 }
 
 #[derive(Debug, Clone)]
@@ -80,7 +80,7 @@ pub(crate) enum Message {
     },
     Response {
         call: u64,
-        result: Box<Result<minikafka_control::Answer, ErrorCode>>,
+        result: Box<Result<minikafka_control::Response, ErrorCode>>,
     },
     FollowMetadata {
         stream: StreamId,

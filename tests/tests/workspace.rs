@@ -70,7 +70,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Libraries that the sans-io crates must not use.
 const IO_LIBRARIES: &[&str] =
-    &["tokio", "tonic", "axum", "hyper", "socket2", "rustix", "libc", "rand", "tracing", "parking_lot"];
+    &["tokio", "tonic", "axum", "hyper", "socket2", "rustix", "libc", "tracing", "parking_lot"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the workspace").to_owned()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, PartitionEpoch, TopicPartition};
 use minikafka_node::{Clock, FaultKind};
 use minikafka_proto::cluster::{AlterPartitionItem, AlterPartitionRequest, AlterPartitionResult, IsrMember};
-use minikafka_replication::{IsrAnswer, IsrProposal};
+use minikafka_replication::{IsrProposal, IsrResponse};
 use tokio::time::{Instant, sleep};
 
 use super::controllers::{Client, Controllers, response_error, with_deadline};
@@ -89,8 +89,8 @@ fn complete_all(
     for (at, proposal) in batch {
         let topic = at.topic.0.to_bytes();
         let result = results.iter().find(|it| it.partition == at.partition.0 && *it.topic_id == topic);
-        let response = result.map_or(IsrAnswer::TryAgain, isr_result);
-        retry |= response == IsrAnswer::TryAgain;
+        let response = result.map_or(IsrResponse::TryAgain, isr_result);
+        retry |= response == IsrResponse::TryAgain;
         if let Some(hosted) = replicas.get(at) {
             replicas
                 .with_replica(&hosted, |replica, out| replica.isr_answered(now, &proposal, response, out));
@@ -100,14 +100,14 @@ fn complete_all(
 }
 
 /// Converts the controller's result into an input for the leader.
-fn isr_result(result: &AlterPartitionResult) -> IsrAnswer {
+fn isr_result(result: &AlterPartitionResult) -> IsrResponse {
     let code = i16::try_from(result.error_code).ok().and_then(ErrorCode::from_code);
     match code.unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => IsrAnswer::Accepted {
+        ErrorCode::None => IsrResponse::Accepted {
             isr: result.isr.iter().map(|id| BrokerId(*id)).collect(),
             leader_epoch: LeaderEpoch(result.leader_epoch),
             partition_epoch: PartitionEpoch(result.partition_epoch),
         },
-        code => IsrAnswer::of_code(code),
+        code => IsrResponse::of_code(code),
     }
 }

@@ -10,7 +10,8 @@ use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, Incarnation
 use minikafka_node::{Clock, FaultKind};
 use minikafka_proto::cluster::{HeartbeatRequest, Listener, RegisterBrokerRequest};
 use minikafka_replication::{
-    BrokerLifecycle, Heartbeat, HeartbeatAnswer, LifecycleConfig, LifecycleEffect, OwnRegistration, ShutDown,
+    BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
+    ShutDown,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
@@ -233,7 +234,7 @@ impl LifecycleManager {
             self.controllers.call(Some(FaultKind::Heartbeats), Instant::now() + within, call).await;
         let response = match response {
             Ok(response) => match response_error(response.status.as_ref()) {
-                None => Ok(HeartbeatAnswer {
+                None => Ok(HeartbeatResponse {
                     caught_up: response.is_caught_up,
                     fenced: response.is_fenced,
                     should_shut_down: response.should_shut_down,

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use minikafka_explain::{Step, What};
+use minikafka_explain::{Step, StepKind};
 use minikafka_model::{BrokerId, ErrorCode, Mono, Offset, Ticket, TopicPartition, TraceId};
 use minikafka_node::Clock;
 use minikafka_proto::replica::TracedBatch;
@@ -96,7 +96,7 @@ impl Tracer {
         steps.drain(..surplus);
     }
 
-    fn step(&self, hosted: &Partition, what: What) -> Step {
+    fn step(&self, hosted: &Partition, what: StepKind) -> Step {
         Step {
             time_us: self.clock.wall_us(),
             node: format!("broker {}", self.id),
@@ -107,7 +107,7 @@ impl Tracer {
     }
 
     /// Records a step, whether or not its batch is being tracked.
-    pub(crate) fn record(&self, hosted: &Partition, trace: TraceId, what: What) {
+    pub(crate) fn record(&self, hosted: &Partition, trace: TraceId, what: StepKind) {
         let step = self.step(hosted, what);
         self.inner.lock().steps.push_back((trace, step));
     }
@@ -125,7 +125,7 @@ impl Tracer {
             Produced::Waiting(written) => (*written, true),
             Produced::Refused(refusal) => {
                 let error = refusal.code().name().to_owned();
-                self.record(hosted, trace, What::Refused { error, why: refusal.to_string() });
+                self.record(hosted, trace, StepKind::Refused { error, why: refusal.to_string() });
                 return;
             }
         };
@@ -142,7 +142,7 @@ impl Tracer {
             wanted: isr.iter().copied().filter(|id| *id != self.id).collect(),
             committed: false,
         };
-        let appended = What::Appended {
+        let appended = StepKind::Appended {
             base_offset: written.base_offset,
             last_offset: written.last_offset,
             duplicate: written.duplicate,
@@ -150,7 +150,7 @@ impl Tracer {
         };
         self.record(hosted, trace, appended);
         if !waits {
-            self.record(hosted, trace, What::Answered { error: None });
+            self.record(hosted, trace, StepKind::Answered { error: None });
         }
         let mut inner = self.inner.lock();
         if inner.batches.len() == MAX_BATCHES {
@@ -171,7 +171,7 @@ impl Tracer {
                 return Vec::new();
             }
             batch.committed = true;
-            vec![(batch.trace, self.step(hosted, What::Committed { high_watermark }))]
+            vec![(batch.trace, self.step(hosted, StepKind::Committed { high_watermark }))]
         });
     }
 
@@ -185,7 +185,10 @@ impl Tracer {
     ) {
         self.visit(hosted.at, self.clock.mono(), |batch| {
             if log_end > batch.last && batch.acknowledged.insert(follower) {
-                vec![(batch.trace, Step { time_us, ..self.step(hosted, What::AcknowledgedBy { follower }) })]
+                vec![(
+                    batch.trace,
+                    Step { time_us, ..self.step(hosted, StepKind::AcknowledgedBy { follower }) },
+                )]
             } else {
                 Vec::new()
             }
@@ -210,7 +213,7 @@ impl Tracer {
                 last_offset: batch.last.0,
             });
             if batch.sent.insert(follower) {
-                vec![(batch.trace, self.step(hosted, What::FetchedBy { follower, position }))]
+                vec![(batch.trace, self.step(hosted, StepKind::FetchedBy { follower, position }))]
             } else {
                 Vec::new()
             }
@@ -223,7 +226,7 @@ impl Tracer {
         let Some(bounds) = hosted.lock().replica.bounds() else { return };
         for batch in traced.iter().filter(|batch| bounds.log_end.0 > batch.last_offset) {
             if let Some(id) = batch.trace_id.first_chunk() {
-                let what = What::Replicated { follower: self.id, log_end: bounds.log_end };
+                let what = StepKind::Replicated { follower: self.id, log_end: bounds.log_end };
                 self.record(hosted, TraceId(u128::from_be_bytes(*id)), what);
             }
         }
@@ -237,7 +240,7 @@ impl Tracer {
             }
             batch.ticket = None;
             let error = (code != ErrorCode::None).then(|| code.name().to_owned());
-            vec![(batch.trace, self.step(hosted, What::Answered { error }))]
+            vec![(batch.trace, self.step(hosted, StepKind::Answered { error }))]
         });
     }
 }

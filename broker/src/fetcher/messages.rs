@@ -3,7 +3,7 @@
 use minikafka_model::{ErrorCode, Offset, TopicPartition};
 use minikafka_proto::replica::{FetchPartition, FetchRequest, PartitionData, PartitionKey};
 use minikafka_proto::{Malformed, PartitionAsk};
-use minikafka_replication::{Ask, Divergence, FetchedAnswer, SessionRequest};
+use minikafka_replication::{Divergence, FetchResponse, FetchState, SessionRequest};
 
 pub(super) fn message(request: &SessionRequest) -> FetchRequest {
     let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
@@ -20,7 +20,7 @@ pub(super) fn message(request: &SessionRequest) -> FetchRequest {
     }
 }
 
-fn wanted(partition: TopicPartition, ask: &Ask) -> FetchPartition {
+fn wanted(partition: TopicPartition, ask: &FetchState) -> FetchPartition {
     FetchPartition::from(&PartitionAsk {
         partition,
         leader_epoch: ask.leader_epoch,
@@ -31,15 +31,15 @@ fn wanted(partition: TopicPartition, ask: &Ask) -> FetchPartition {
     })
 }
 
-pub(super) fn decode_partition(data: PartitionData) -> Result<FetchedAnswer, Malformed> {
+pub(super) fn decode_partition(data: PartitionData) -> Result<FetchResponse, Malformed> {
     if data.error_code != 0 {
         let code = i16::try_from(data.error_code).ok().and_then(ErrorCode::from_code);
-        return Ok(FetchedAnswer::Error(code.unwrap_or(ErrorCode::UnknownServerError)));
+        return Ok(FetchResponse::Error(code.unwrap_or(ErrorCode::UnknownServerError)));
     }
     if let Some((epoch, end_offset)) = data.divergence()? {
-        return Ok(FetchedAnswer::Diverging(Divergence { epoch, end_offset }));
+        return Ok(FetchResponse::Diverging(Divergence { epoch, end_offset }));
     }
-    Ok(FetchedAnswer::Data {
+    Ok(FetchResponse::Data {
         high_watermark: Offset(data.high_watermark),
         log_start: Offset(data.log_start_offset),
         records: data.batches,

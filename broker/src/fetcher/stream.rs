@@ -14,7 +14,7 @@ use minikafka_proto::replica::{
     FetchRequest, FetchResponse, Hello, PartitionData, PartitionKey, ReplicaOffsetsRequest,
 };
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
-use minikafka_replication::{Ask, FetchLimits, Fetched, FollowerSession, LeaderBounds, Next};
+use minikafka_replication::{FetchLimits, FetchState, Fetched, FollowerSession, LeaderBounds, Next};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -303,7 +303,7 @@ impl LeaderStream {
 }
 
 /// Returns the replica's fetch position in a new generation, if it still follows this fetcher's source.
-fn fetch_position(fetcher: &Fetcher, at: TopicPartition) -> Option<Ask> {
+fn fetch_position(fetcher: &Fetcher, at: TopicPartition) -> Option<FetchState> {
     let hosted = fetcher.context.replicas.get(at)?;
     let ask = hosted.lock().replica.ask()?;
     (ask.leader == fetcher.source).then_some(ask)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use minikafka_explain::Question;
 use minikafka_model::TraceId;
-use minikafka_node::{Inquired, Inquiry, Scrape, Surface};
+use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -32,7 +32,7 @@ pub(crate) struct BrokerHttp {
     pub(crate) stopping: minikafka_node::Shutdown,
 }
 
-impl Surface for BrokerHttp {
+impl HttpHandler for BrokerHttp {
     fn not_ready_because(&self) -> Vec<String> {
         let mut reasons = Vec::new();
         if self.stopping.requested() {
@@ -75,13 +75,13 @@ impl Surface for BrokerHttp {
         serde_json::to_value(ConfigResponse { config: entries.collect() }).unwrap_or_default()
     }
 
-    fn ask(&self, inquiry: Inquiry, query: BTreeMap<String, String>) -> Inquired {
+    fn ask(&self, inquiry: DiagnosticQuery, query: BTreeMap<String, String>) -> DiagnosticFuture {
         match inquiry {
-            Inquiry::Explain => {
+            DiagnosticQuery::Explain => {
                 let explainer = self.explainer.clone();
                 Box::pin(async move { Ok(explainer.explain(Question::from_words(&query)?).await) })
             }
-            Inquiry::Trace => {
+            DiagnosticQuery::Trace => {
                 let explainer = self.explainer.clone();
                 let id = query.get("id").map_or("", String::as_str).parse::<TraceId>();
                 Box::pin(async move { Ok(explainer.trace(id.map_err(|error| error.to_string())?).await) })

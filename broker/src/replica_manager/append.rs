@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_explain::What;
+use minikafka_explain::StepKind;
 use minikafka_model::batch::{Batch, BatchRefusal, CheckRules, Checked, Received};
 use minikafka_model::{ErrorCode, TopicPartition, WallMs};
 use minikafka_replication::{Acks, Produce, ProduceDone, ProduceRefusal, Produced, Written};
@@ -69,7 +69,11 @@ impl ReplicaManager {
         let trace = batch.as_ref().ok().and_then(Batch::trace);
         let size = batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
         if let Some(trace) = trace {
-            self.diagnostics.tracer.record(&hosted, trace, What::Received { bytes: size.1, records: size.0 });
+            self.diagnostics.tracer.record(
+                &hosted,
+                trace,
+                StepKind::Received { bytes: size.1, records: size.0 },
+            );
         }
         let produce = Produce { batch, acks, ticket, deadline: now.mono.after(timeout) };
         let (produced, effects) = self.input(&hosted, |replica, out| replica.produce(now, produce, out));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
-use minikafka_replication::{Bounds, ConsumerAnswer, ConsumerAsk, Divergence, NotServed};
+use minikafka_replication::{Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, NotServed};
 use minikafka_storage::LogError;
 use tokio::sync::Notify;
 
@@ -16,7 +16,7 @@ use crate::partition::Partition;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadRequest {
     pub(crate) at: TopicPartition,
-    pub(crate) params: ConsumerAsk,
+    pub(crate) params: ConsumerFetch,
 }
 
 /// The result of reading one partition.
@@ -53,19 +53,19 @@ impl ReplicaManager {
         result
     }
 
-    fn execute_read(&self, hosted: &Arc<Partition>, result: ConsumerAnswer) -> ReadResult {
+    fn execute_read(&self, hosted: &Arc<Partition>, result: ConsumerFetchResult) -> ReadResult {
         match result {
-            ConsumerAnswer::Read { plan, bounds } => match plan.run() {
+            ConsumerFetchResult::Read { plan, bounds } => match plan.run() {
                 Ok(read) => ReadResult::Records { records: read.batches, bounds },
                 Err(error) => {
                     self.read_failed(hosted, &error);
                     ReadResult::Refused(NotServed::Offline)
                 }
             },
-            ConsumerAnswer::Empty { bounds } => ReadResult::Records { records: Vec::new(), bounds },
-            ConsumerAnswer::Diverging(divergence, bounds) => ReadResult::Diverging(divergence, bounds),
-            ConsumerAnswer::OutOfRange(_) => ReadResult::OutOfRange,
-            ConsumerAnswer::Refused(refused) => ReadResult::Refused(refused),
+            ConsumerFetchResult::Empty { bounds } => ReadResult::Records { records: Vec::new(), bounds },
+            ConsumerFetchResult::Diverging(divergence, bounds) => ReadResult::Diverging(divergence, bounds),
+            ConsumerFetchResult::OutOfRange(_) => ReadResult::OutOfRange,
+            ConsumerFetchResult::Refused(refused) => ReadResult::Refused(refused),
         }
     }
 

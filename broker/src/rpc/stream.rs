@@ -8,8 +8,8 @@ use minikafka_node::{Clock, Direction, FaultKind, Faults};
 use minikafka_proto::replica::{Diverging, FetchRequest, FetchResponse, PartitionData};
 use minikafka_proto::{Malformed, PartitionAsk, PeerBroker};
 use minikafka_replication::{
-    Ask, Bounds, FollowerAnswer, FollowerAsk, LeaderSession, NotServed, Served, SessionError, SessionRequest,
-    StreamId,
+    Bounds, FetchState, FollowerFetch, FollowerFetchResult, LeaderSession, NotServed, Served, SessionError,
+    SessionRequest, StreamId,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -134,7 +134,7 @@ impl FollowerStream {
             .iter()
             .map(|wanted| {
                 let ask = PartitionAsk::try_from(wanted)?;
-                let position = Ask {
+                let position = FetchState {
                     leader,
                     leader_epoch: ask.leader_epoch,
                     position: ask.position,
@@ -189,14 +189,14 @@ impl FollowerStream {
         &self,
         now: Mono,
         at: TopicPartition,
-        ask: &FollowerAsk,
+        ask: &FollowerFetch,
         generation: u64,
     ) -> (Served, Option<PartitionData>) {
         let about = || PartitionData::about(at, generation);
         let refused = |refused: NotServed| {
             let code = i32::from(HasErrorCode::code(&refused).code());
             let data = PartitionData { error_code: code, ..about() };
-            (Served::other(&FollowerAnswer::Refused(refused)), Some(data))
+            (Served::other(&FollowerFetchResult::Refused(refused)), Some(data))
         };
         let Some(hosted) = self.context.replicas.get(at) else { return refused(NotServed::NotLeader) };
         // Take the timestamp first, so that a trace shows the acknowledgement before the commit it causes.
@@ -204,7 +204,8 @@ impl FollowerStream {
         let acknowledged = acknowledged.map(|log_end| (log_end, self.context.clock.wall_us()));
         let result =
             self.context.replicas.with_replica(&hosted, |replica, out| replica.follower_fetch(now, ask, out));
-        if let (Some((log_end, at_us)), false) = (acknowledged, matches!(result, FollowerAnswer::Refused(_)))
+        if let (Some((log_end, at_us)), false) =
+            (acknowledged, matches!(result, FollowerFetchResult::Refused(_)))
         {
             self.context.diagnostics.tracer.record_acknowledgement(&hosted, ask.broker, log_end, at_us);
         }
@@ -217,7 +218,7 @@ impl FollowerStream {
         };
         let served = Served::other(&result);
         match result {
-            FollowerAnswer::Read { plan, bounds } => match plan.run() {
+            FollowerFetchResult::Read { plan, bounds } => match plan.run() {
                 Ok(read) => {
                     let served = Served::read(&read, bounds);
                     let bytes: usize = read.batches.iter().map(bytes::Bytes::len).sum();
@@ -237,18 +238,18 @@ impl FollowerStream {
                     refused(NotServed::Offline)
                 }
             },
-            FollowerAnswer::News { bounds } => (served, Some(marked(bounds))),
-            FollowerAnswer::Diverging(divergence) => {
+            FollowerFetchResult::News { bounds } => (served, Some(marked(bounds))),
+            FollowerFetchResult::Diverging(divergence) => {
                 let diverging =
                     Diverging { epoch: Some(divergence.epoch.0), end_offset: divergence.end_offset.0 };
                 (served, Some(PartitionData { diverging: Some(diverging), ..about() }))
             }
-            FollowerAnswer::OutOfRange => {
+            FollowerFetchResult::OutOfRange => {
                 let code = minikafka_model::ErrorCode::OffsetOutOfRange.code();
                 (served, Some(PartitionData { error_code: i32::from(code), ..about() }))
             }
-            FollowerAnswer::Refused(not_served) => refused(not_served),
-            FollowerAnswer::Later | FollowerAnswer::Parked { .. } => (served, None),
+            FollowerFetchResult::Refused(not_served) => refused(not_served),
+            FollowerFetchResult::Later | FollowerFetchResult::Parked { .. } => (served, None),
         }
     }
 }

@@ -13,7 +13,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use minikafka_node::{
-    Clock, DirLock, Faults, HttpThread, PanicScope, ReadyFile, Shutdown, Surface, block_on_thread, platform,
+    Clock, DirLock, Faults, HttpHandler, HttpThread, PanicScope, ReadyFile, Shutdown, block_on_thread,
+    platform,
 };
 use minikafka_replication::ShutDown;
 use tokio::sync::watch;
@@ -151,8 +152,8 @@ impl Broker {
     }
 
     /// Returns the HTTP handler, for a process that serves several roles from one HTTP server.
-    pub fn surface(&self) -> Arc<dyn Surface> {
-        Arc::clone(&self.http_handler) as Arc<dyn Surface>
+    pub fn surface(&self) -> Arc<dyn HttpHandler> {
+        Arc::clone(&self.http_handler) as Arc<dyn HttpHandler>
     }
 
     /// Returns the fault injection table.

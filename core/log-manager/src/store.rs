@@ -10,7 +10,7 @@ use minikafka_model::{
 use minikafka_replication::Severity;
 use minikafka_storage::{
     Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, Log, LogConfig,
-    LogDirectory, LogError, META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionFolder,
+    LogDirectory, LogError, META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionDir,
     RECOVERY_POINT_CHECKPOINT, Reach,
 };
 
@@ -34,7 +34,7 @@ pub struct DirectoryIdentity {
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) clean: bool,
-    pub(crate) partitions: BTreeMap<CheckpointName, PartitionFolder>,
+    pub(crate) partitions: BTreeMap<CheckpointName, PartitionDir>,
     pub(crate) deleted: Vec<PathBuf>,
     pub(crate) damaged: Vec<DamagedCopy>,
     pub(crate) events: Vec<LogEvent>,
@@ -44,7 +44,7 @@ pub(crate) struct Inventory {
 #[derive(Debug, Clone)]
 pub(crate) enum Source {
     New,
-    Existing(PartitionFolder),
+    Existing(PartitionDir),
     /// The broker had this log, but its directory is gone.
     Missing,
 }
@@ -159,7 +159,7 @@ impl Store {
     }
 
     /// Whether a directory holds this topic rather than a deleted one of the same name.
-    pub(crate) fn holds(&self, folder: &PartitionFolder, topic: TopicId) -> bool {
+    pub(crate) fn holds(&self, folder: &PartitionDir, topic: TopicId) -> bool {
         match folder.topic_id {
             // One damaged base64 digit changes at most six bits; two random ids differ in about sixty.
             Some(found) => (found.0.0 ^ topic.0.0).count_ones() <= 6,
@@ -191,7 +191,7 @@ impl Store {
                 let reason = format!("{} is missing", path.display());
                 let (topic, partition) = (topic.to_owned(), at.partition);
                 return self.salvage(
-                    &PartitionFolder { topic, partition, path, topic_id: None },
+                    &PartitionDir { topic, partition, path, topic_id: None },
                     config,
                     now,
                     reason,
@@ -236,7 +236,7 @@ impl Store {
 
     fn salvage(
         &self,
-        folder: &PartitionFolder,
+        folder: &PartitionDir,
         config: &LogConfig,
         now: WallMs,
         reason: String,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_control::{Answer, Command, Control, HeartbeatReply};
+use minikafka_control::{Command, Control, HeartbeatReply, Response};
 use minikafka_metadata::{Delta, Image, Position, encode_snapshot};
 use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Now, Ticket,
@@ -485,7 +485,7 @@ impl<R> Engine<R> {
             _ if self.is_detached() => ErrorCode::NotController,
             Command::Heartbeat(heartbeat) => match self.image().broker(heartbeat.from.broker) {
                 Some(broker) if self.is_active() && broker.epoch == heartbeat.from.epoch => {
-                    return Ok(Answer::Heartbeat(HeartbeatReply {
+                    return Ok(Response::Heartbeat(HeartbeatReply {
                         caught_up: heartbeat.metadata_offset >= Some(broker.registered_at()),
                         fenced: broker.fenced,
                         should_shut_down: false,

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use minikafka_control::{Answer, Command, Control, ControlEvent, Decision, Moment};
+use minikafka_control::{Command, Control, ControlEvent, Decision, DecisionContext, Response};
 use minikafka_metadata::{Image, Position, encode_records};
 use minikafka_model::{ErrorCode, MetadataOffset, Mono, Now, Term};
 use rand::RngExt;
@@ -43,7 +43,7 @@ impl CommandError {
 }
 
 /// The response to a command.
-pub type Outcome = Result<Answer, CommandError>;
+pub type Outcome = Result<Response, CommandError>;
 
 /// A command and its caller.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ struct Pending<R> {
     /// The response is released when the entries before this offset are committed.
     end: MetadataOffset,
     deadline: Mono,
-    answer: Answer,
+    answer: Response,
     reply: R,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    fn add(&mut self, decision: Decision) -> Answer {
+    fn add(&mut self, decision: Decision) -> Response {
         if !decision.records.is_empty() {
             let entry = encode_records(&decision.records);
             self.bytes += entry.len();
@@ -193,7 +193,7 @@ impl<R> EventQueue<R> {
         rng: &mut StdRng,
     ) -> Batch {
         let mut batch = Batch { entries: Vec::new(), events: Vec::new(), bytes: 0, next };
-        let mut moment = |next, deadline| Moment { now, next, seed: rng.random(), deadline };
+        let mut moment = |next, deadline| DecisionContext { now, next, seed: rng.random(), deadline };
         for _ in 0..MAX_BACKGROUND {
             let Some(decision) = self.control.tick(&moment(batch.next, None)) else { break };
             batch.add(decision);

@@ -5,13 +5,13 @@ use std::error::Error;
 use std::time::Duration;
 
 use minikafka_control::{
-    AlterPartition, Answer, BrokerIdentity, Command, Heartbeat, IsrMember, NewIsr, RegisterBroker,
+    AlterPartition, BrokerIdentity, Command, Heartbeat, IsrMember, NewIsr, RegisterBroker, Response,
 };
 use minikafka_log_manager::{RegisteredImage, Runtime};
 use minikafka_metadata::{Delta, Listener, decode_records, decode_snapshot};
 use minikafka_model::{BrokerEpoch, ControllerId, ErrorCode, IncarnationId, Mono, TopicPartition, Uuid};
 use minikafka_replication::{
-    BrokerLifecycle, HeartbeatAnswer, IsrAnswer, IsrProposal, LifecycleEffect, OwnRegistration, StreamId,
+    BrokerLifecycle, HeartbeatResponse, IsrProposal, IsrResponse, LifecycleEffect, OwnRegistration, StreamId,
 };
 
 use super::Broker;
@@ -89,7 +89,7 @@ impl Broker {
     }
 
     /// `Err(None)` is a timeout.
-    pub(super) fn complete_call(&mut self, id: u64, result: Result<Answer, Option<ErrorCode>>) {
+    pub(super) fn complete_call(&mut self, id: u64, result: Result<Response, Option<ErrorCode>>) {
         let Some((controller, call)) = self.link.calls.remove(&id) else { return };
         if matches!(result, Err(None | Some(ErrorCode::NotController))) {
             self.link.avoid(controller);
@@ -97,14 +97,14 @@ impl Broker {
         match call {
             Call::Register { attempt } => {
                 let result = result.map(|response| match response {
-                    Answer::Registered(epoch) => epoch,
+                    Response::Registered(epoch) => epoch,
                     other => unreachable!("{other:?} for a registration"),
                 });
                 self.update_lifecycle(|it, now, out| it.registered(now, attempt, result, out));
             }
             Call::Heartbeat => {
                 let result = result.map(|response| match response {
-                    Answer::Heartbeat(it) => HeartbeatAnswer {
+                    Response::Heartbeat(it) => HeartbeatResponse {
                         caught_up: it.caught_up,
                         fenced: it.fenced,
                         should_shut_down: it.should_shut_down,
@@ -116,7 +116,7 @@ impl Broker {
             Call::AlterPartition(at, proposal) => {
                 let timed_out = matches!(result, Err(None));
                 let response = isr_response(result.ok());
-                if response == IsrAnswer::TryAgain && !timed_out {
+                if response == IsrResponse::TryAgain && !timed_out {
                     // The replica would retry at once, so the call is left to time out.
                     self.link.calls.insert(id, (controller, Call::AlterPartition(at, proposal)));
                 } else if let Some(handle) = self.rt.get(at) {
@@ -255,9 +255,9 @@ impl Broker {
     }
 }
 
-fn isr_response(response: Option<Answer>) -> IsrAnswer {
-    let Some(Answer::AlteredPartitions(mut items)) = response else { return IsrAnswer::TryAgain };
-    items.remove(0).outcome.map_or_else(IsrAnswer::of_code, |it| IsrAnswer::Accepted {
+fn isr_response(response: Option<Response>) -> IsrResponse {
+    let Some(Response::AlteredPartitions(mut items)) = response else { return IsrResponse::TryAgain };
+    items.remove(0).outcome.map_or_else(IsrResponse::of_code, |it| IsrResponse::Accepted {
         isr: it.isr.into_iter().collect(),
         leader_epoch: it.leader_epoch,
         partition_epoch: it.partition_epoch,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use minikafka_log_manager::Runtime;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use minikafka_replication::{
-    Bounds, Effect, FetchLimits, Fetched, FetchedAnswer, FollowerAnswer, FollowerAsk, FollowerSession,
+    Bounds, Effect, FetchLimits, FetchResponse, Fetched, FollowerFetch, FollowerFetchResult, FollowerSession,
     LeaderSession, Next, NotServed, Served, StreamId,
 };
 use minikafka_storage::EpochCheckpoint;
@@ -223,33 +223,33 @@ fn serve_partition(
     cx: &Context,
     rt: &SimRuntime,
     at: TopicPartition,
-    request: &FollowerAsk,
-) -> (Served, Option<FetchedAnswer>) {
+    request: &FollowerFetch,
+) -> (Served, Option<FetchResponse>) {
     let refuse = |reason: NotServed| {
-        (Served::other(&FollowerAnswer::Refused(reason)), Some(FetchedAnswer::Error(reason.code())))
+        (Served::other(&FollowerFetchResult::Refused(reason)), Some(FetchResponse::Error(reason.code())))
     };
     let data = |records, Bounds { high_watermark, log_start, .. }| {
-        Some(FetchedAnswer::Data { records, high_watermark, log_start })
+        Some(FetchResponse::Data { records, high_watermark, log_start })
     };
     let Some(handle) = rt.get(at) else { return refuse(NotServed::NotLeader) };
     let response = rt.update(&handle, |replica, out| replica.follower_fetch(cx.now(), request, out));
-    if !matches!(response, FollowerAnswer::Refused(_)) {
-        let FollowerAsk { broker: follower, broker_epoch, leader_epoch, .. } = *request;
+    if !matches!(response, FollowerFetchResult::Refused(_)) {
+        let FollowerFetch { broker: follower, broker_epoch, leader_epoch, .. } = *request;
         cx.observe(Observation::Follower(at, FollowerEvent::Served { follower, broker_epoch, leader_epoch }));
     }
     let served = Served::other(&response);
     match response {
-        FollowerAnswer::Read { plan, bounds } => match plan.run() {
+        FollowerFetchResult::Read { plan, bounds } => match plan.run() {
             Ok(read) => (Served::read(&read, bounds), data(read.batches, bounds)),
             Err(error) => {
                 rt.logs.replica_error(rt, &handle, &error);
                 refuse(NotServed::Offline)
             }
         },
-        FollowerAnswer::News { bounds } => (served, data(Vec::new(), bounds)),
-        FollowerAnswer::Diverging(divergence) => (served, Some(FetchedAnswer::Diverging(divergence))),
-        FollowerAnswer::OutOfRange => (served, Some(FetchedAnswer::Error(ErrorCode::OffsetOutOfRange))),
-        FollowerAnswer::Refused(reason) => refuse(reason),
-        FollowerAnswer::Later | FollowerAnswer::Parked { .. } => (served, None),
+        FollowerFetchResult::News { bounds } => (served, data(Vec::new(), bounds)),
+        FollowerFetchResult::Diverging(divergence) => (served, Some(FetchResponse::Diverging(divergence))),
+        FollowerFetchResult::OutOfRange => (served, Some(FetchResponse::Error(ErrorCode::OffsetOutOfRange))),
+        FollowerFetchResult::Refused(reason) => refuse(reason),
+        FollowerFetchResult::Later | FollowerFetchResult::Parked { .. } => (served, None),
     }
 }

@@ -5,7 +5,7 @@ use minikafka_log_manager::Runtime;
 use minikafka_model::batch::Batch;
 use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
 use minikafka_replication::{
-    ConsumerAnswer, ConsumerAsk, Produce, ProduceDone, ProduceRefusal, Produced, ReadLimit, StreamId,
+    ConsumerFetch, ConsumerFetchResult, Produce, ProduceDone, ProduceRefusal, Produced, ReadLimit, StreamId,
 };
 
 use super::Broker;
@@ -82,23 +82,23 @@ impl Broker {
         let Some(handle) = self.rt.get(at) else { return respond(ReadResult::Failed) };
         let limit = ReadLimit { max_bytes: 4000, at_least_one: true };
         let request =
-            ConsumerAsk { leader_epoch: None, position, last_epoch: None, follower_may_serve: true, limit };
+            ConsumerFetch { leader_epoch: None, position, last_epoch: None, follower_may_serve: true, limit };
         let response = handle.replica.borrow().consumer_fetch(&request);
         match response {
-            ConsumerAnswer::Read { plan, .. } => respond(match plan.run() {
+            ConsumerFetchResult::Read { plan, .. } => respond(match plan.run() {
                 Ok(read) => ReadResult::Records(read.batches.into_iter().flat_map(records::decode).collect()),
                 Err(error) => {
                     self.rt.logs.replica_error(&self.rt, &handle, &error);
                     ReadResult::Failed
                 }
             }),
-            ConsumerAnswer::Empty { .. } => {
+            ConsumerFetchResult::Empty { .. } => {
                 let ticket = Ticket(self.cx.next_id());
                 if handle.replica.borrow_mut().park(ticket, position) {
                     self.parked.insert(ticket, Parked::Read { client, at, position });
                 }
             }
-            ConsumerAnswer::OutOfRange(bounds) if handle.replica.borrow().leads() => {
+            ConsumerFetchResult::OutOfRange(bounds) if handle.replica.borrow().leads() => {
                 respond(ReadResult::OutOfRange { log_start: bounds.log_start });
             }
             _ => respond(ReadResult::Failed),

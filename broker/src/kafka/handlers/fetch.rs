@@ -8,7 +8,7 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::Clock;
-use minikafka_replication::{ConsumerAsk, NotServed, ReadLimit};
+use minikafka_replication::{ConsumerFetch, NotServed, ReadLimit};
 use minikafka_wire::Records;
 use minikafka_wire::fetch::{
     EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic, LeaderIdAndEpoch, NodeEndpoint,
@@ -190,7 +190,7 @@ impl Fetch {
         let max_bytes = usize::try_from(params.partition_max_bytes).unwrap_or(0).min(left);
         ReadRequest {
             at,
-            params: ConsumerAsk {
+            params: ConsumerFetch {
                 leader_epoch: (params.current_leader_epoch >= 0)
                     .then_some(LeaderEpoch(params.current_leader_epoch)),
                 position: Offset(params.fetch_offset),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::{ErrorCode, LeaderEpoch, WallMs};
-use minikafka_replication::{OffsetAnswer, OffsetSpec};
+use minikafka_replication::{ListOffsetsResult, OffsetSpec};
 use minikafka_wire::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, PartitionResponse, TopicResponse,
 };
@@ -128,12 +128,12 @@ fn look_up(
         let result = core.replica.list_offsets(epoch, spec, reader == Reader::Debugger);
         (result, core.replica.bounds().map(|bounds| bounds.log_end))
     };
-    if matches!(query, Query::Tier) && !matches!(result, OffsetAnswer::Refused(_)) {
+    if matches!(query, Query::Tier) && !matches!(result, ListOffsetsResult::Refused(_)) {
         return PartitionResponse::default();
     }
     // A timestamp lookup reads the log, so it runs outside the lock.
     let result = match result {
-        OffsetAnswer::Lookup(lookup) => match lookup.run() {
+        ListOffsetsResult::Lookup(lookup) => match lookup.run() {
             Ok(result) => result,
             Err(error) => {
                 replicas.read_failed(&hosted, &error);
@@ -143,11 +143,11 @@ fn look_up(
         result => result,
     };
     let result = match (&result, log_end) {
-        (OffsetAnswer::At { .. } | OffsetAnswer::NotAvailable, Some(offset))
+        (ListOffsetsResult::At { .. } | ListOffsetsResult::NotAvailable, Some(offset))
             if reader != Reader::Consumer && spec == OffsetSpec::Latest =>
         {
             let leader_epoch = view_epoch(&result).or(epoch);
-            OffsetAnswer::At { offset, timestamp: None, leader_epoch }
+            ListOffsetsResult::At { offset, timestamp: None, leader_epoch }
         }
         _ => result,
     };
@@ -157,25 +157,25 @@ fn look_up(
         code => code,
     };
     match result {
-        OffsetAnswer::At { offset, timestamp, leader_epoch } => PartitionResponse {
+        ListOffsetsResult::At { offset, timestamp, leader_epoch } => PartitionResponse {
             timestamp: timestamp.map_or(-1, |time| time.0),
             offset: offset.0,
             leader_epoch: leader_epoch.map_or(-1, |epoch| epoch.0),
             ..PartitionResponse::default()
         },
-        OffsetAnswer::NotFound
-        | OffsetAnswer::NotAvailable
-        | OffsetAnswer::Lookup(_)
-        | OffsetAnswer::Refused(_) => failed(code),
+        ListOffsetsResult::NotFound
+        | ListOffsetsResult::NotAvailable
+        | ListOffsetsResult::Lookup(_)
+        | ListOffsetsResult::Refused(_) => failed(code),
     }
 }
 
-fn view_epoch(result: &OffsetAnswer) -> Option<LeaderEpoch> {
+fn view_epoch(result: &ListOffsetsResult) -> Option<LeaderEpoch> {
     match result {
-        OffsetAnswer::At { leader_epoch, .. } => *leader_epoch,
-        OffsetAnswer::NotFound
-        | OffsetAnswer::NotAvailable
-        | OffsetAnswer::Lookup(_)
-        | OffsetAnswer::Refused(_) => None,
+        ListOffsetsResult::At { leader_epoch, .. } => *leader_epoch,
+        ListOffsetsResult::NotFound
+        | ListOffsetsResult::NotAvailable
+        | ListOffsetsResult::Lookup(_)
+        | ListOffsetsResult::Refused(_) => None,
     }
 }

@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch: finds the end offset of a leader epoch.
 
 use minikafka_model::{ErrorCode, LeaderEpoch, TopicPartition};
-use minikafka_replication::EpochEndAnswer;
+use minikafka_replication::EpochEndResult;
 use minikafka_wire::offset_for_leader_epoch::{
     EpochEndOffset, EpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, TopicResult,
 };
@@ -43,12 +43,12 @@ fn look_up(at: TopicPartition, wanted: &EpochPartition, partitions: &Partitions)
     let response = hosted.lock().replica.end_of_epoch(epoch, LeaderEpoch(wanted.leader_epoch));
     match response {
         // The undefined epoch, -1, has no end offset.
-        EpochEndAnswer::Found(_) if wanted.leader_epoch < 0 => EpochEndOffset::default(),
-        EpochEndAnswer::Found(end) => EpochEndOffset {
+        EpochEndResult::Found(_) if wanted.leader_epoch < 0 => EpochEndOffset::default(),
+        EpochEndResult::Found(end) => EpochEndOffset {
             leader_epoch: end.epoch.0,
             end_offset: end.end_offset.0,
             ..EpochEndOffset::default()
         },
-        EpochEndAnswer::Unknown | EpochEndAnswer::Refused(_) => failed(response.code()),
+        EpochEndResult::Unknown | EpochEndResult::Refused(_) => failed(response.code()),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, Delta, local_plan};
 use minikafka_model::{Offset, TopicId, TopicPartition, Uuid};
-use minikafka_replication::{Effect, PartitionFacts, Replica, brokers_of};
+use minikafka_replication::{Effect, PartitionMetadata, Replica, brokers_of};
 use minikafka_storage::{Checkpoint, Log, LogConfig};
 
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
@@ -345,7 +345,7 @@ impl<H: Clone> Logs<H> {
         let (now, brokers) = (rt.now(), brokers_of(&self.image));
         let effects = partitions.into_iter().filter_map(|at| {
             let (handle, state) = (&self.hosted.get(at)?.handle, self.image.partition(*at)?);
-            let facts = PartitionFacts::from(&**state);
+            let facts = PartitionMetadata::from(&**state);
             let ((), effects) = rt.lock(handle, |replica, out| replica.metadata(now, &facts, &brokers, out));
             Some((handle.clone(), effects))
         });

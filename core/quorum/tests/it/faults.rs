@@ -1,6 +1,6 @@
 //! A crash, or a lack of space or descriptors, at every disk operation.
 
-use minikafka_control::{Answer, BrokerIdentity, Command, Heartbeat};
+use minikafka_control::{BrokerIdentity, Command, Heartbeat, Response};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_quorum::{FORCE_RECOVERY_FILE, MetadataLogError, QuorumError, VOTE_FILE};
 use minikafka_raft::{ConfigError, Span, Timers};
@@ -155,7 +155,7 @@ fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
     assert!(!cluster.register(3));
     let refused = cluster.request(Command::UnregisterBroker(broker)).unwrap().unwrap_err();
     assert_eq!(refused.code, ErrorCode::KafkaStorageError);
-    assert!(matches!(cluster.request(heartbeat), Some(Ok(Answer::Heartbeat(reply))) if !reply.fenced));
+    assert!(matches!(cluster.request(heartbeat), Some(Ok(Response::Heartbeat(reply))) if !reply.fenced));
     cluster.disks[0].set_exhausted(None);
     cluster.converge(4);
 }
