@@ -143,7 +143,7 @@ impl ClusterService {
         );
     }
 
-    fn unexpected(&self, answer: &Answer) -> wire::Status {
+    fn unexpected(&self, answer: &ControlResponse) -> wire::Status {
         tracing::error!("the engine's response does not match the request type: {answer:?}");
         self.status(ErrorCode::UnknownServerError, "the controller produced a response of the wrong type")
     }
@@ -205,7 +205,7 @@ impl ClusterService {
         self.welcome(it.caller.as_ref())?;
         let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
         let Some(command) = admin_codec::command(command).map_err(|bad| self.bad(&bad))? else {
-            return self.quorum().map(admin_response::ControlResponse::QuorumState);
+            return self.quorum().map(admin_response::Answer::QuorumState);
         };
         let answer = self.ask(command, wait_of(it.timeout_ms)).await?;
         // A client that has created a topic may query any broker for it next.

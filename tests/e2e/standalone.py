@@ -58,7 +58,7 @@ class Standalone(Cluster):
             **(config or {}),
         }
         file = data.with_suffix(".properties")
-        file.write_text("".join(f"{key}={value}\n" for key, value in config.items()))
+        file.write_text("".join(f"{key}={value}\n" for key, value in config.items() if value is not None))
         shell = ["sh", "-c", f'ulimit {ulimit} && exec "$@"', "sh"] if ulimit else []
         with open(data / "server.log", "wb") as log:
             child = subprocess.Popen([*shell, BINARY, command, "--config", file], stdout=log, stderr=log)

@@ -128,7 +128,7 @@ def test_a_single_node_needs_only_a_controller_bootstrap_server(tmp_path):
     with Standalone(tmp_path) as cluster:
         servers = f"127.0.0.1:{cluster.base + 100}"
         node = cluster.add(
-            "node", {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": servers}
+            "node", {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": servers}
         )
         assert json.loads(run("quorum", "status", "-b", node.kafka, "-o", "json").stdout)["leader"] == 1
 

@@ -159,12 +159,12 @@ impl Store {
     }
 
     /// Whether a directory holds this topic rather than a deleted one of the same name.
-    pub(crate) fn holds(&self, folder: &PartitionDir, topic: TopicId) -> bool {
-        match folder.topic_id {
+    pub(crate) fn holds(&self, dir: &PartitionDir, topic: TopicId) -> bool {
+        match dir.topic_id {
             // One damaged base64 digit changes at most six bits; two random ids differ in about sixty.
             Some(found) => (found.0.0 ^ topic.0.0).count_ones() <= 6,
             // Without records it is what a crash during creation leaves.
-            None => self.had_records(&(folder.topic.clone(), folder.partition)),
+            None => self.had_records(&(dir.topic.clone(), dir.partition)),
         }
     }
 
@@ -184,7 +184,7 @@ impl Store {
         now: WallMs,
     ) -> Result<Opened, LogError> {
         let create = || self.directory.create_partition(topic, at.partition, at.topic, config.clone(), now);
-        let folder = match source {
+        let dir = match source {
             Source::New => return Ok(Opened::Healthy { log: create()?, scanned: false, change: None }),
             Source::Missing => {
                 let path = self.directory.path().join(format!("{topic}-{}", at.partition));
@@ -198,9 +198,9 @@ impl Store {
                     None,
                 );
             }
-            Source::Existing(folder) => folder,
+            Source::Existing(dir) => dir,
         };
-        let marker = folder.path.join(ACCEPT_DATA_LOSS);
+        let marker = dir.path.join(ACCEPT_DATA_LOSS);
         if self.disk.exists(&marker).map_err(io_error(DiskOp::List, &marker))? {
             // Without its checkpoints the log is verified from the start and truncated at the first damage.
             let start = self.directory.checkpointed(Checkpoint::LogStart, topic, at.partition);
@@ -208,15 +208,15 @@ impl Store {
             // Deleted records stay deleted.
             log.advance_start(start.unwrap_or(Offset::ZERO).min(log.end_offset()))?;
             self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?;
-            self.disk.sync_dir(&folder.path).map_err(io_error(DiskOp::SyncDir, &folder.path))?;
+            self.disk.sync_dir(&dir.path).map_err(io_error(DiskOp::SyncDir, &dir.path))?;
             let change = format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
             return Ok(Opened::Healthy { log, scanned: true, change: Some(change) });
         }
-        if folder.topic_id != Some(at.topic) {
-            let reason = format!("partition.metadata in {} is missing or damaged", folder.path.display());
-            return self.salvage(folder, config, now, reason, None);
+        if dir.topic_id != Some(at.topic) {
+            let reason = format!("partition.metadata in {} is missing or damaged", dir.path.display());
+            return self.salvage(dir, config, now, reason, None);
         }
-        match self.directory.open_partition(folder, config.clone(), now) {
+        match self.directory.open_partition(dir, config.clone(), now) {
             Ok((log, report)) => {
                 // The next start removes whatever is left.
                 let _ = report.removal.run(&*self.disk);
@@ -228,7 +228,7 @@ impl Store {
                     LogError::Damaged { damage, .. } | LogError::Unreadable(damage) => Some(damage.offset),
                     _ => None,
                 };
-                self.salvage(folder, config, now, error.to_string(), damaged_at)
+                self.salvage(dir, config, now, error.to_string(), damaged_at)
             }
             Err(error) => Err(error),
         }
@@ -236,14 +236,14 @@ impl Store {
 
     fn salvage(
         &self,
-        folder: &PartitionDir,
+        dir: &PartitionDir,
         config: &LogConfig,
         now: WallMs,
         reason: String,
         damaged_at: Option<Offset>,
     ) -> Result<Opened, LogError> {
-        let checkpointed = self.checkpointed_end(&(folder.topic.clone(), folder.partition));
-        match self.directory.open_damaged_partition(folder, config.clone(), now) {
+        let checkpointed = self.checkpointed_end(&(dir.topic.clone(), dir.partition));
+        match self.directory.open_damaged_partition(dir, config.clone(), now) {
             Ok(log) => {
                 let complete =
                     log.end_offset() >= checkpointed && damaged_at.is_some_and(|at| at < log.end_offset());

@@ -9,13 +9,13 @@ fn at(ms: u64) -> Mono {
 const EPOCH: BrokerEpoch = BrokerEpoch(17);
 
 struct Fixture {
-    life: BrokerLifecycle,
+    lifecycle: BrokerLifecycle,
     out: Vec<LifecycleEffect>,
 }
 
 impl Fixture {
     fn new() -> Fixture {
-        Fixture { life: BrokerLifecycle::new(LifecycleConfig::default(), at(0)), out: Vec::new() }
+        Fixture { lifecycle: BrokerLifecycle::new(LifecycleConfig::default(), at(0)), out: Vec::new() }
     }
 
     fn took(&mut self) -> Vec<LifecycleEffect> {
@@ -25,15 +25,15 @@ impl Fixture {
     /// Registered at 10 ms, caught up at 20 ms, ready at 30 ms, unfenced.
     fn unfenced() -> Fixture {
         let mut it = Fixture::new();
-        it.life.tick(at(0), &mut it.out);
-        it.life.registered(at(10), 1, Ok(EPOCH), &mut it.out);
-        it.life.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
+        it.lifecycle.tick(at(0), &mut it.out);
+        it.lifecycle.registered(at(10), 1, Ok(EPOCH), &mut it.out);
+        it.lifecycle.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
         let own = OwnRegistration { broker_epoch: EPOCH, fenced: true };
-        it.life.metadata(at(20), MetadataOffset(17), Some(own), &mut it.out);
-        it.life.heartbeat_answered(at(25), Ok(answer(true, false)), &mut it.out);
-        it.life.ready(at(30), &mut it.out);
-        it.life.heartbeat_answered(at(35), Ok(answer(false, false)), &mut it.out);
-        assert!(!it.life.fenced() && it.life.sees_itself());
+        it.lifecycle.metadata(at(20), MetadataOffset(17), Some(own), &mut it.out);
+        it.lifecycle.heartbeat_answered(at(25), Ok(answer(true, false)), &mut it.out);
+        it.lifecycle.ready(at(30), &mut it.out);
+        it.lifecycle.heartbeat_answered(at(35), Ok(answer(false, false)), &mut it.out);
+        assert!(!it.lifecycle.fenced() && it.lifecycle.sees_itself());
         it
     }
 }
@@ -52,62 +52,62 @@ fn wants(effect: Option<&LifecycleEffect>) -> (bool, bool) {
 #[test]
 fn registration_is_tried_each_interval_and_given_up_after_a_minute() {
     let mut it = Fixture::new();
-    it.life.tick(at(0), &mut it.out);
+    it.lifecycle.tick(at(0), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Register { attempt: 1 }]);
     let code = Some(ErrorCode::DuplicateBrokerRegistration);
-    it.life.registered(at(5), 1, Err(code), &mut it.out);
+    it.lifecycle.registered(at(5), 1, Err(code), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::RegistrationFailed { attempt: 1, code }]);
-    assert_eq!(it.life.next_wake(), Some(at(2000)));
-    it.life.tick(at(2000), &mut it.out);
+    assert_eq!(it.lifecycle.next_wake(), Some(at(2000)));
+    it.lifecycle.tick(at(2000), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Register { attempt: 2 }]);
-    it.life.tick(at(60_000), &mut it.out);
+    it.lifecycle.tick(at(60_000), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::GiveUp { last: code }]);
-    assert_eq!(it.life.next_wake(), None);
+    assert_eq!(it.lifecycle.next_wake(), None);
 }
 
 #[test]
 fn a_state_change_triggers_a_heartbeat() {
     let mut it = Fixture::new();
-    it.life.tick(at(0), &mut it.out);
-    it.life.registered(at(10), 1, Ok(EPOCH), &mut it.out);
+    it.lifecycle.tick(at(0), &mut it.out);
+    it.lifecycle.registered(at(10), 1, Ok(EPOCH), &mut it.out);
     assert_eq!(wants(it.took().last()), (true, false));
-    assert!(!it.life.sees_itself(), "the image is older than the registration");
+    assert!(!it.lifecycle.sees_itself(), "the image is older than the registration");
     // The broker becomes ready during the first heartbeat, so the second follows its response.
-    it.life.ready(at(12), &mut it.out);
+    it.lifecycle.ready(at(12), &mut it.out);
     assert!(it.took().is_empty());
-    it.life.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
+    it.lifecycle.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, false));
-    it.life.heartbeat_answered(at(20), Ok(answer(true, false)), &mut it.out);
+    it.lifecycle.heartbeat_answered(at(20), Ok(answer(true, false)), &mut it.out);
     // Applying its own registration triggers another heartbeat.
     let own = OwnRegistration { broker_epoch: EPOCH, fenced: true };
-    it.life.metadata(at(30), MetadataOffset(18), Some(own), &mut it.out);
+    it.lifecycle.metadata(at(30), MetadataOffset(18), Some(own), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, false));
-    it.life.heartbeat_answered(at(33), Ok(answer(false, false)), &mut it.out);
+    it.lifecycle.heartbeat_answered(at(33), Ok(answer(false, false)), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Unfenced]);
-    assert_eq!(it.life.next_wake(), Some(at(2030)));
+    assert_eq!(it.lifecycle.next_wake(), Some(at(2030)));
 }
 
 #[test]
 fn a_previous_registration_is_ignored() {
     let mut it = Fixture::new();
-    it.life.tick(at(0), &mut it.out);
+    it.lifecycle.tick(at(0), &mut it.out);
     let older = OwnRegistration { broker_epoch: BrokerEpoch(3), fenced: false };
-    it.life.metadata(at(5), MetadataOffset(9), Some(older), &mut it.out);
-    it.life.registered(at(10), 1, Ok(EPOCH), &mut it.out);
-    assert!(!it.life.sees_itself());
+    it.lifecycle.metadata(at(5), MetadataOffset(9), Some(older), &mut it.out);
+    it.lifecycle.registered(at(10), 1, Ok(EPOCH), &mut it.out);
+    assert!(!it.lifecycle.sees_itself());
 }
 
 #[test]
 fn a_controlled_shutdown_hands_over_first() {
     let mut it = Fixture::unfenced();
     it.took();
-    it.life.shut_down(at(1000), &mut it.out);
+    it.lifecycle.shut_down(at(1000), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, true));
-    it.life.heartbeat_answered(at(1010), Ok(answer(false, false)), &mut it.out);
-    assert_eq!(it.life.next_wake(), Some(at(1060)));
-    it.life.tick(at(1060), &mut it.out);
+    it.lifecycle.heartbeat_answered(at(1010), Ok(answer(false, false)), &mut it.out);
+    assert_eq!(it.lifecycle.next_wake(), Some(at(1060)));
+    it.lifecycle.tick(at(1060), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, true));
-    it.life.heartbeat_answered(at(1070), Ok(answer(true, true)), &mut it.out);
+    it.lifecycle.heartbeat_answered(at(1070), Ok(answer(true, true)), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Fenced, LifecycleEffect::ShutDownNow(ShutDown::Granted)]);
 }
 
@@ -115,21 +115,21 @@ fn a_controlled_shutdown_hands_over_first() {
 fn without_a_quorum_the_shutdown_is_bounded() {
     let mut it = Fixture::unfenced();
     it.took();
-    it.life.shut_down(at(1000), &mut it.out);
+    it.lifecycle.shut_down(at(1000), &mut it.out);
     for n in 0..80 {
-        it.life.heartbeat_answered(at(1000 + n * 100), Err(None), &mut it.out);
-        it.life.tick(at(1100 + n * 100), &mut it.out);
+        it.lifecycle.heartbeat_answered(at(1000 + n * 100), Err(None), &mut it.out);
+        it.lifecycle.tick(at(1100 + n * 100), &mut it.out);
     }
     assert!(it.took().iter().all(|effect| matches!(effect, LifecycleEffect::SendHeartbeat(_))));
-    it.life.tick(at(10_000), &mut it.out);
+    it.lifecycle.tick(at(10_000), &mut it.out);
     assert_eq!(it.took().last(), Some(&LifecycleEffect::ShutDownNow(ShutDown::NoController)));
 }
 
 #[test]
 fn an_unregistered_broker_exits_immediately() {
     let mut it = Fixture::new();
-    it.life.tick(at(0), &mut it.out);
+    it.lifecycle.tick(at(0), &mut it.out);
     it.took();
-    it.life.shut_down(at(5), &mut it.out);
+    it.lifecycle.shut_down(at(5), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::ShutDownNow(ShutDown::NotRegistered)]);
 }

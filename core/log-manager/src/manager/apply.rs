@@ -81,9 +81,9 @@ impl<H: Clone> LogManager<H> {
             let leads_next =
                 state.last_known_elr == Some(self.config.broker) || state.isr == [self.config.broker];
             let source = match partitions.get(&name).cloned() {
-                Some(folder) if self.store.holds(&folder, at.topic) => {
+                Some(dir) if self.store.holds(&dir, at.topic) => {
                     partitions.remove(&name);
-                    Source::Existing(folder)
+                    Source::Existing(dir)
                 }
                 None if state.replicas.len() > 1 && (self.store.had_log(&name) || (wiped && leads_next)) => {
                     wiped_leaders.extend((!self.store.had_log(&name)).then_some((name, Some(Offset::ZERO))));

@@ -74,9 +74,8 @@ impl<H: Clone> LogManager<H> {
     fn retain_with_defaults(&self, rt: &impl Runtime) {
         let State::AwaitingMetadata(inventory) = &*lock(&self.state) else { return };
         let now = rt.now().wall;
-        for folder in inventory.partitions.values() {
-            if let Ok((mut log, report)) =
-                self.store.directory.open_partition(folder, LogConfig::default(), now)
+        for dir in inventory.partitions.values() {
+            if let Ok((mut log, report)) = self.store.directory.open_partition(dir, LogConfig::default(), now)
             {
                 let _ = log.retain(now, report.high_watermark.unwrap_or(log.start_offset()));
                 let _ = log.close();
