@@ -35,7 +35,7 @@ pub(crate) fn command(it: admin_request::Command) -> Result<Option<Command>, Bad
     Ok(Some(command))
 }
 
-/// The answer in its envelope, or back where it answers no client.
+/// Wraps an admin response in its envelope. Any other response is returned unchanged.
 pub(crate) fn answer(it: Response) -> Result<admin_response::Answer, Response> {
     use admin_response::Answer as Told;
     let outcomes = |outcomes: Vec<wire::Outcome>| Told::Outcomes(wire::Outcomes { outcomes });

@@ -101,7 +101,7 @@ impl ClusterService {
         self.status(ErrorCode::InvalidRequest, what)
     }
 
-    /// Lets the engine answer a command.
+    /// Sends a command to the engine and waits for its response.
     async fn ask(&self, command: Command, wait: Duration) -> Result<ControlResponse, Refused> {
         let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
         let (reply, answered) = oneshot::channel();

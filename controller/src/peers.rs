@@ -41,7 +41,7 @@ pub(crate) const FRAME: u32 = 256 << 10;
 pub(crate) enum FromPeers {
     /// A message from a peer.
     Message(ControllerId, Message),
-    /// A connection with this peer came to be.
+    /// A connection to this peer was established.
     Opened(ControllerId),
     /// The peer's process closed its connection.
     Closed(ControllerId),

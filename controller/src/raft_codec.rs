@@ -18,7 +18,7 @@ pub(crate) enum CodecError {
     /// An id that is not sixteen bytes.
     #[error("a Raft message carries an id of {0} bytes, expected 16")]
     BadId(usize),
-    /// A word that this version does not know.
+    /// A vote rejection reason that this version does not know.
     #[error("a Raft message refuses a vote for the unknown reason '{0}'")]
     UnknownRefusal(String),
     /// An entry that does not decode.
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_comes_back_as_it_went() {
+    fn every_message_round_trips() {
         let voters =
             VoterSet([(ControllerId(101), directory_id(7)), (ControllerId(102), directory_id(8))].into());
         let info = SnapshotInfo {
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_named() {
+    fn malformed_messages_give_specific_errors() {
         let empty = wire::Envelope { trace_parent: String::new(), body: None };
         assert_eq!(decode(empty), Err(CodecError::Missing("body")));
         let mut bad = encode(&Message::TimeoutNow { term: Term(1) });

@@ -135,7 +135,7 @@ fn timers(config: &Resolved) -> Timers {
     let mut timers = Timers::default();
     if let Some(silence) = given("controller.quorum.fetch.timeout.ms") {
         timers.patience = Span { min: silence, max: silence * 2 };
-        // Kafka: one and a half times the followers' patience (KAFKA-15489).
+        // As in Kafka, 1.5 times the followers' fetch timeout (KAFKA-15489).
         timers.check_quorum = silence * 3 / 2;
         timers.heartbeat = timers.heartbeat.min(silence / 4);
     }

@@ -80,7 +80,7 @@ impl Quorum {
         }
     }
 
-    /// Stops without handing over, as far as the others can tell.
+    /// Stops without a leadership transfer that the other voters could observe.
     pub(crate) async fn stop(&mut self, id: i32) {
         let controller = self.running.remove(&id).expect("runs");
         tokio::task::spawn_blocking(move || controller.stop()).await.expect("stops");
@@ -125,7 +125,7 @@ impl Quorum {
     }
 }
 
-/// Waits for a condition, looking often; fails after [`PATIENCE`].
+/// Polls a condition and fails after [`PATIENCE`].
 pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -190,7 +190,7 @@ pub(crate) fn topic(name: &str, timeout_ms: i64) -> wire::AdminRequest {
     order(wire::CreateTopics { topics: vec![topic], validate_only: false }, timeout_ms)
 }
 
-/// The answer to a command that was carried out.
+/// The response to a successful command.
 pub(crate) fn answer<C: AdminCommand>(it: tonic::Response<wire::AdminResponse>) -> C::Answer {
     let answer = it.into_inner();
     assert_eq!(code(answer.status.as_ref()), 0, "{answer:?}");

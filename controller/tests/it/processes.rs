@@ -66,7 +66,7 @@ impl Processes {
         get(self.http[&id], "/v1/state")
     }
 
-    /// The active controller of the newest term, by the word of those named.
+    /// The active controller of the newest term, as reported by the given nodes.
     fn active(&self, among: &[i32]) -> Option<(i32, i64)> {
         let states = among.iter().filter_map(|id| Some((*id, self.state(*id)?)));
         states

@@ -72,7 +72,7 @@ fn empty() -> Image {
 }
 
 #[tokio::test]
-async fn three_elect_commit_lose_their_leader_and_remember() {
+async fn committed_metadata_survives_the_loss_of_the_leader() {
     let mut quorum = Quorum::new(3, &[]);
     quorum.start_all();
     let first = quorum.active().await;
@@ -170,7 +170,7 @@ async fn snapshots_take_the_place_of_old_entries() {
 }
 
 #[tokio::test]
-async fn leadership_is_handed_over_before_the_end() {
+async fn leadership_is_transferred_before_shutdown() {
     let mut quorum = Quorum::new(3, &[]);
     quorum.start_all();
     let leader = quorum.active().await;
@@ -207,7 +207,7 @@ async fn a_wiped_controller_is_admitted_again() {
 }
 
 #[tokio::test]
-async fn quorum_facts_and_foreign_callers() {
+async fn the_quorum_is_described_and_foreign_callers_are_rejected() {
     let mut quorum = Quorum::new(3, &[]);
     quorum.start_all();
     let active = quorum.active().await;

@@ -26,7 +26,7 @@ fn log_with(disk: &SimDisk, entries: i64, term: i32) -> MetadataLog {
 /// must not: it would be mistaken for entries of the snapshot's term and could win elections against voters
 /// with committed entries.
 #[test]
-fn no_older_term_stands_behind_a_snapshot_whenever_the_process_dies() {
+fn no_older_term_follows_a_snapshot_after_any_crash() {
     let mut leader = log_with(&SimDisk::new(), 100, 5);
     let directories = BTreeMap::from([(ControllerId(101), DirectoryId(Uuid(7)))]);
     let voters = VotersAt { offset: MetadataOffset(0), voters: VoterSet(directories) };

@@ -32,7 +32,7 @@ impl PartitionDelta {
 pub struct BrokerDelta {
     /// None for a broker that was not registered.
     pub before: Option<Arc<BrokerRegistration>>,
-    /// None for a broker that is not registered any more.
+    /// `None` for a broker that is no longer registered.
     pub after: Option<Arc<BrokerRegistration>>,
 }
 

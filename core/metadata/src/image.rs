@@ -76,7 +76,7 @@ impl Image {
         self.position.map(|at| at.offset)
     }
 
-    /// Takes note of an entry that holds no metadata (Raft's own), so that the position moves on.
+    /// Advances the position past a Raft control entry, which holds no metadata.
     pub fn advance(&mut self, to: Position) {
         if self.position < Some(to) {
             self.position = Some(to);

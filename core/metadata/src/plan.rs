@@ -26,7 +26,7 @@ pub struct LocalReplica {
 /// What to do, in this order: delete, then lead, then follow.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LocalPlan {
-    /// Replicas that are not this broker's any more, with the topic's name: stop them and remove their files.
+    /// Replicas no longer assigned to this broker, with their topic names. Stop them and delete their files.
     pub delete: BTreeMap<TopicPartition, Arc<str>>,
     /// Partitions that changed and are led by this broker.
     pub lead: BTreeMap<TopicPartition, LocalReplica>,

@@ -74,14 +74,14 @@ pub enum Record {
         /// The epoch of the removed registration.
         epoch: BrokerEpoch,
     },
-    /// A topic comes to be; its partitions follow.
+    /// Creates a topic. Its partition records follow.
     Topic {
         /// Its id.
         id: TopicId,
         /// Its name.
         name: String,
     },
-    /// A partition comes to be.
+    /// Creates a partition.
     Partition {
         /// The partition.
         at: TopicPartition,

@@ -138,7 +138,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), kind in 0u8..30) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), kind in 0u8..30) {
         let _ = decode_records(&Bytes::from(bytes.clone()));
         let mut framed = vec![0, kind, 1];
         framed.extend((bytes.len() as u32).to_be_bytes());

@@ -24,16 +24,16 @@ impl Span {
 /// Raft timeouts. The defaults differ from Kafka's; the `controller.quorum.*` keys override them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
-    /// The leader speaks to every follower at least this often.
+    /// The longest interval between the leader's messages to each follower.
     pub heartbeat: Duration,
     /// A follower starts a pre-vote after a random time from this range without leader contact. Until the
     /// lower bound has passed, it rejects other candidates.
     pub patience: Span,
-    /// An election that came to nothing is tried again after a time drawn from here.
+    /// A failed election is retried after a random time from this range.
     pub retry: Span,
-    /// How soon a pre-vote starts when the leader's process closed its connection, when a voter without a
-    /// leader meets another one, at the start, and after a split vote. Safe to be short, because a pre-vote
-    /// disturbs nobody.
+    /// The delay before a pre-vote at start-up, after a split vote, when the leader closes its connection, or
+    /// when a leaderless voter connects to another voter. It can be short because a pre-vote changes no
+    /// state.
     pub hurry: Span,
     /// A leader that had no contact with a majority for this long steps down.
     pub check_quorum: Duration,
@@ -57,9 +57,9 @@ impl Default for Timers {
 /// Bounds of memory and of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Payload bytes in one append message (a single larger entry still travels, alone).
+    /// Maximum payload bytes in one append request. A larger entry is sent alone.
     pub append_bytes: usize,
-    /// Append messages with entries on their way to one follower.
+    /// Maximum non-empty append requests in flight to one follower.
     pub in_flight: usize,
     /// Bytes of a snapshot in one message.
     pub snapshot_chunk_bytes: usize,
@@ -108,7 +108,7 @@ pub enum ConfigError {
         /// The configured voters.
         voters: Vec<i32>,
     },
-    /// The log was founded with other voters than configured.
+    /// The voters in the log differ from the configured voters.
     #[error(
         "controller.quorum.voters is {configured:?}, but this metadata log belongs to the voters \
          {founded:?}: voters are \

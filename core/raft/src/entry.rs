@@ -61,7 +61,7 @@ impl Payload {
         }
     }
 
-    /// Back from kind and content.
+    /// Decodes a payload from its kind and content.
     ///
     /// # Errors
     /// The kind is unknown or the content does not fit it.
@@ -109,7 +109,7 @@ impl VoterSet {
         out.freeze()
     }
 
-    /// Back from [`VoterSet::encode`].
+    /// Decodes the output of [`VoterSet::encode`].
     ///
     /// # Errors
     /// Another version, or a length that does not fit.
@@ -158,7 +158,7 @@ pub struct VotersAt {
 pub struct HardState {
     /// The newest term this node has seen.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The candidate that this node voted for in that term.
     pub voted_for: Option<ControllerId>,
     /// The newest voter set that this node knows to be committed.
     pub voters: Option<VotersAt>,

@@ -28,7 +28,7 @@ pub enum RaftEvent {
         /// Its voters.
         votes: Vec<ControllerId>,
     },
-    /// This node leads no more.
+    /// This node stepped down as leader.
     SteppedDown {
         /// The term it led.
         term: Term,
@@ -53,7 +53,7 @@ pub enum RaftEvent {
     },
     /// This node refused a vote.
     VoteRefused {
-        /// To whom.
+        /// The rejected candidate.
         candidate: ControllerId,
         /// Term asked for.
         term: Term,
@@ -89,17 +89,17 @@ pub enum RaftEvent {
     },
     /// Leadership is being transferred.
     TransferStarted {
-        /// To whom.
+        /// The target of the transfer.
         to: ControllerId,
     },
     /// The transfer did not happen in time.
     TransferGivenUp {
-        /// To whom.
+        /// The target of the transfer.
         to: ControllerId,
     },
     /// A snapshot is being sent to a voter whose log ends before ours begins.
     SendingSnapshot {
-        /// To whom.
+        /// The voter that receives the snapshot.
         to: ControllerId,
         /// Its end.
         end: MetadataOffset,
@@ -135,7 +135,7 @@ pub enum StepDown {
 }
 
 impl RaftEvent {
-    /// A short word that programs may compare.
+    /// A machine-readable reason code.
     pub fn reason(&self) -> &'static str {
         match self {
             RaftEvent::PreVoteStarted { .. } => "pre-vote-started",

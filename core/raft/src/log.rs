@@ -30,7 +30,7 @@ pub trait RaftLog {
     /// Bytes of the snapshot that ends at `end`, from `position` on, at most `max_bytes`.
     ///
     /// # Errors
-    /// There is no such snapshot (any more) or it cannot be read.
+    /// The snapshot does not exist or cannot be read.
     fn snapshot_chunk(
         &self,
         end: MetadataOffset,
@@ -39,7 +39,7 @@ pub trait RaftLog {
     ) -> Result<Bytes, LogReadError>;
 }
 
-/// Facts of a snapshot of the state after all entries before `end`.
+/// Describes a snapshot of the state after all entries before `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotInfo {
     /// Offset after the last entry it contains.

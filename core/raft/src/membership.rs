@@ -1,8 +1,8 @@
 //! Determines which voters count towards a majority.
 //!
 //! The voter set (ids with directory ids) is the first entry of every log. Until a log holds one, an election
-//! needs every configured voter, each with an empty log; so a cluster is founded once, and a wiped majority
-//! cannot found another beside a voter that remembers.
+//! needs every configured voter, each with an empty log. A cluster is therefore bootstrapped only once: a
+//! wiped majority cannot create a new one while any voter still has its log.
 //!
 //! The *trusted* set is the newest one known to be committed, or, before any is known to be, the first one in
 //! the log. A voter whose directory is not the trusted one was wiped: it neither votes nor campaigns, and its

@@ -27,13 +27,13 @@ impl LogEnd {
 pub enum Message {
     /// A vote or pre-vote request.
     VoteRequest(VoteRequest),
-    /// Answers it.
+    /// The response to a vote or pre-vote request.
     VoteResponse(VoteResponse),
     /// The leader's entries, or none as heartbeat.
     AppendRequest(AppendRequest),
     /// The follower's response to an append.
     AppendResponse(AppendResponse),
-    /// A piece of a snapshot.
+    /// A chunk of a snapshot.
     SnapshotRequest(SnapshotRequest),
     /// The follower's progress in a snapshot transfer.
     SnapshotResponse(SnapshotResponse),
@@ -45,7 +45,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// The term it speaks of.
+    /// The term that the message carries.
     pub fn term(&self) -> Term {
         match self {
             Message::VoteRequest(m) => m.term,
@@ -73,24 +73,24 @@ pub struct VoteRequest {
     /// The directory that the candidate's log trusts the *receiver* to have; `None` while the candidate's log
     /// is empty.
     pub expected: Option<DirectoryId>,
-    /// The old leader asked for this election: a voter may forsake it.
+    /// Set for a leadership transfer, so a voter may grant the vote while in contact with the old leader.
     pub transfer: bool,
 }
 
-/// Answers a [`VoteRequest`].
+/// The response to a [`VoteRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteResponse {
-    /// Granted: the term asked for. Refused: the answering voter's own term.
+    /// The requested term if the vote was granted, otherwise the voter's own term.
     pub term: Term,
-    /// Whether it answers a pre-vote.
+    /// Whether the request was a pre-vote.
     pub pre_vote: bool,
     /// `None` is a grant.
     pub refusal: Option<VoteRefusal>,
-    /// The answering voter's directory.
+    /// The voter's directory id.
     pub directory: DirectoryId,
-    /// Whether the answering voter's log is empty.
+    /// Whether the voter's log is empty.
     pub log_is_empty: bool,
-    /// What the answering voter knows to be committed.
+    /// The end of the entries that the voter knows to be committed.
     pub committed: MetadataOffset,
 }
 
@@ -111,7 +111,7 @@ pub enum VoteRefusal {
 }
 
 impl VoteRefusal {
-    /// Every reason with its word on the wire.
+    /// Every reason with its code on the wire.
     pub const ALL: [(VoteRefusal, &'static str); 5] = [
         (VoteRefusal::OldTerm, "old-term"),
         (VoteRefusal::HasLeader, "has-leader"),
@@ -120,7 +120,7 @@ impl VoteRefusal {
         (VoteRefusal::NotAdmitted, "not-admitted"),
     ];
 
-    /// Its word on the wire and in texts.
+    /// The reason code used on the wire and in messages.
     pub fn word(self) -> &'static str {
         match self {
             VoteRefusal::OldTerm => "old-term",
@@ -131,7 +131,7 @@ impl VoteRefusal {
         }
     }
 
-    /// Back from its word.
+    /// Parses a reason code.
     pub fn from_word(word: &str) -> Option<VoteRefusal> {
         VoteRefusal::ALL.iter().find(|(_, w)| *w == word).map(|(refusal, _)| *refusal)
     }
@@ -150,16 +150,16 @@ pub struct AppendRequest {
     pub entries: Vec<Entry>,
     /// What the leader knows to be committed (exclusive end).
     pub committed: MetadataOffset,
-    /// Rises with every message of this leader; the answer repeats it.
+    /// Increases with every message from this leader. The response echoes it.
     pub sequence: u64,
-    /// The leader's clock when it was sent; the answer repeats it.
+    /// The send time on the leader's clock. The response echoes it.
     pub sent_at: Mono,
 }
 
 /// The follower's response to an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendResponse {
-    /// The follower's term; above the leader's it ends the leader.
+    /// The follower's term. The leader steps down if it is higher than its own.
     pub term: Term,
     /// Up to here the follower's log equals the leader's and is durable.
     pub durable: MetadataOffset,
@@ -184,16 +184,16 @@ pub struct Conflict {
     pub offset: MetadataOffset,
 }
 
-/// A piece of a snapshot.
+/// A chunk of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotRequest {
     /// The leader's term.
     pub term: Term,
     /// Identifies the snapshot.
     pub info: SnapshotInfo,
-    /// Where this piece begins.
+    /// The byte position of this chunk within the snapshot.
     pub position: u64,
-    /// The piece.
+    /// The bytes of the chunk.
     pub chunk: Bytes,
     /// As in [`AppendRequest`].
     pub sequence: u64,

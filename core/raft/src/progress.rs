@@ -10,16 +10,16 @@ use crate::SnapshotInfo;
 pub(crate) struct Progress {
     /// The next entry to send.
     pub(crate) next: MetadataOffset,
-    /// Durable there, by its word.
+    /// The end offset that the voter has acknowledged as durable.
     pub(crate) matched: MetadataOffset,
     /// Equal to ours up to here, durable or not.
     pub(crate) received: MetadataOffset,
-    /// Sequences of append messages with entries that were not answered.
+    /// Sequence numbers of the non-empty append requests in flight.
     pub(crate) in_flight: VecDeque<u64>,
-    /// Its position was found: entries may be sent ahead of answers.
+    /// Whether the voter's log position is known, so that appends may be pipelined.
     pub(crate) found: bool,
     pub(crate) directory: Option<DirectoryId>,
-    /// Sent time of the newest answered message.
+    /// The send time of the newest acknowledged request.
     pub(crate) contact: Option<Mono>,
     pub(crate) caught_up: Option<Mono>,
     pub(crate) last_sent: Mono,

@@ -344,7 +344,7 @@ impl Raft {
         self.learn_committed_voters(out);
     }
 
-    /// The whole picture.
+    /// Returns the current status of this node.
     pub fn status(&self) -> Status {
         let leader = match &self.role {
             Role::Leader(leader) => Some(leader),

@@ -4,7 +4,7 @@
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
-/// A fault that can be planted.
+/// A bug that a test can enable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeededBug {
     /// Entries of older terms are committed by counting (Raft, figure 8).
@@ -38,7 +38,7 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    /// Every one of them.
+    /// All seeded bugs.
     pub const ALL: &[SeededBug] = &[
         SeededBug::CommitsOldTerms,
         SeededBug::CountsBeforeSync,
@@ -57,7 +57,7 @@ impl SeededBug {
     ];
 }
 
-/// The fault planted for a test of the tests, if any.
+/// The enabled seeded bug, if any.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Faults {
     #[cfg(feature = "seeded-bugs")]
@@ -65,13 +65,13 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
-    /// Whether this fault is planted.
+    /// Whether this bug is enabled.
     #[cfg(feature = "seeded-bugs")]
     pub(crate) fn has(self, bug: SeededBug) -> bool {
         self.planted == Some(bug)
     }
 
-    /// Whether this fault is planted: never, without the feature.
+    /// Always false without the `seeded-bugs` feature.
     #[cfg(not(feature = "seeded-bugs"))]
     #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
     pub(crate) const fn has(self, _bug: SeededBug) -> bool {
@@ -81,7 +81,7 @@ impl Faults {
 
 #[cfg(feature = "seeded-bugs")]
 impl crate::Raft {
-    /// Plants a fault, for a test of the tests.
+    /// Enables a seeded bug, to check that the tests catch it.
     pub fn plant(&mut self, bug: SeededBug) {
         self.faults = Faults { planted: Some(bug) };
     }

@@ -10,11 +10,11 @@ use crate::{
     SnapshotResponse,
 };
 
-/// A piece that was not answered is sent again after so many heartbeats.
+/// An unacknowledged chunk is resent after this many heartbeats.
 const RESEND_HEARTBEATS: u32 = 2;
 
 impl Raft {
-    /// Sends the next piece of the newest snapshot.
+    /// Sends the next chunk of the newest snapshot.
     pub(crate) fn speak_snapshot(
         &mut self,
         now: Mono,
@@ -193,7 +193,7 @@ impl Raft {
         let complete = response.next_position >= sending.info.size;
         sending.position = if complete { 0 } else { response.next_position };
         if complete {
-            // It installs it now; the next piece, sent after a while, is answered with `done`.
+            // The follower is installing the snapshot. It responds to a later chunk with `done`.
             sending.sent = now;
             return Ok(());
         }

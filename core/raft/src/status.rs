@@ -18,7 +18,7 @@ pub enum RoleName {
 }
 
 impl RoleName {
-    /// Lower-case word.
+    /// The name of the role in lower case.
     pub const fn word(self) -> &'static str {
         match self {
             RoleName::Follower => "follower",
@@ -35,7 +35,7 @@ impl fmt::Display for RoleName {
     }
 }
 
-/// The whole picture.
+/// A node's role, log offsets and view of the voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     /// This node.
@@ -71,7 +71,7 @@ pub struct VoterStatus {
     pub directory: Option<DirectoryId>,
     /// Its durable log end, where known (DescribeQuorum's log end offset).
     pub match_end: Option<MetadataOffset>,
-    /// When it last answered: the time the answered message was sent.
+    /// The send time of the newest request that the voter acknowledged.
     pub last_contact: Option<Mono>,
     /// The last time it was known to hold all of the leader's log.
     pub last_caught_up: Option<Mono>,

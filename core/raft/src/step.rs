@@ -5,7 +5,7 @@ use minikafka_model::{ControllerId, MetadataOffset, Term, Ticket};
 
 use crate::{Entry, HardState, Message, RaftEvent, RoleName, SnapshotInfo};
 
-/// Something that happened.
+/// An input to a Raft node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// Time passed (the time is an argument of `step`).
@@ -17,7 +17,7 @@ pub enum Input {
         /// The message.
         message: Message,
     },
-    /// Entries to be appended, one per payload, in order. Answered at once by `Proposed` or `Refused`.
+    /// Proposes one entry per payload, in order. The same step returns `Proposed` or `Refused`.
     Propose {
         /// Names the caller.
         ticket: Ticket,
@@ -33,11 +33,11 @@ pub enum Input {
     },
     /// The voter closed or reset its connection. A timeout does not count.
     PeerClosed(ControllerId),
-    /// A connection with this voter came to be.
+    /// A connection to this voter was established.
     PeerOpened(ControllerId),
     /// Transfer leadership to this voter or, by default, the most up-to-date one.
     TransferLeadership {
-        /// To whom.
+        /// The target of the transfer.
         to: Option<ControllerId>,
     },
     /// The log now starts here, because a snapshot at or after it is durable.
@@ -47,11 +47,11 @@ pub enum Input {
     },
     /// The snapshot of an `InstallSnapshot` effect is durable, the log is empty and starts at its end.
     SnapshotInstalled(SnapshotInfo),
-    /// The snapshot of an `InstallSnapshot` effect did not pass its checks and was thrown away.
+    /// The snapshot of an `InstallSnapshot` effect failed validation and was discarded.
     SnapshotRejected(SnapshotInfo),
 }
 
-/// Something to do, in order.
+/// An action for the runtime. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Persist this state (write, sync, rename) before performing any later effect.
@@ -67,7 +67,7 @@ pub enum Effect {
     Sync,
     /// Send a message to a voter. Delivery is not guaranteed.
     Send {
-        /// To whom.
+        /// The recipient.
         to: ControllerId,
         /// The message.
         message: Message,
@@ -118,9 +118,9 @@ pub enum Effect {
     /// All bytes of the snapshot were written: check it, make it durable, replace the log and the state by
     /// it, and report `SnapshotInstalled` or `SnapshotRejected`.
     InstallSnapshot(SnapshotInfo),
-    /// Something worth telling.
+    /// Record this event.
     Event(RaftEvent),
-    /// A rule that must hold does not. The node takes no part any more; the process should end.
+    /// An invariant was violated. The node has halted, and the process should exit.
     Halt(Broken),
 }
 
@@ -134,14 +134,14 @@ pub enum RefusedProposal {
     },
     /// Leadership is being transferred.
     Transferring {
-        /// To whom.
+        /// The target of the transfer.
         to: ControllerId,
     },
     /// Too much is proposed and not yet committed.
     Busy,
 }
 
-/// A rule that was found broken.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
     /// A leader wants an entry removed that is committed.
@@ -162,7 +162,7 @@ pub enum Broken {
         /// The term.
         term: Term,
     },
-    /// The leader names more committed than its own log holds.
+    /// A peer has committed entries beyond the end of the leader's log.
     #[error("controller {peer} holds {end} committed entries, more than the log of the leader")]
     LostCommitted {
         /// The peer that reported the entries.

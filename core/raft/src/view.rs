@@ -119,8 +119,7 @@ impl View {
         LogEnd { last_term: self.term_before(self.end).unwrap_or(Term(0)), end: self.end }
     }
 
-    /// Term of the entry just before `offset`; `Term(0)` before the first one, `None` where it is not known
-    /// any more or not yet.
+    /// The term of the entry before `offset`: `Term(0)` before the first entry, `None` outside the log.
     pub(crate) fn term_before(&self, offset: MetadataOffset) -> Option<Term> {
         if offset == MetadataOffset::ZERO {
             return Some(Term(0));

@@ -83,7 +83,7 @@ impl Raft {
         }
         let wrong_directory = request.expected.is_some_and(|directory| directory != self.config.directory);
         let candidate_unknown = self.trusted().is_some() && !self.counts(from, request.directory);
-        // A candidate without a log founds a cluster: only with voters that have none either.
+        // A candidate with an empty log bootstraps a cluster, so the voter's log must be empty too.
         let founding = request.log.is_empty() && !self.view.log_end().is_empty();
         // A node without a log may vote for a candidate whose voter set already has its directory.
         let admitted = self.is_admitted() || (self.trusted().is_none() && request.expected.is_some());

@@ -22,7 +22,7 @@ pub struct LogConfig {
     pub compact: bool,
     /// `file.delete.delay.ms`: how long a deleted file stays with the suffix `.deleted`.
     pub file_delete_delay_ms: u64,
-    /// `flush.messages`: a sync is due after so many records; `None` leaves it to the system.
+    /// `flush.messages`: a sync is due after this many records. `None` leaves syncing to the OS.
     pub flush_messages: Option<u64>,
     /// `preallocate`: reserve the space of a segment when it is made.
     pub preallocate: bool,

@@ -55,7 +55,7 @@ pub struct Damage {
     pub why: String,
 }
 
-/// Whom an error hits.
+/// The scope of an error's impact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
     /// The one call: the log is as it was.

@@ -109,7 +109,7 @@ fn read_all(log: &Log) -> Vec<Bytes> {
 }
 
 #[test]
-fn every_file_has_the_facts_that_kafkas_dump_tool_printed() {
+fn every_dump_matches_kafkas_dump_tool() {
     let mut compared = 0;
     for text in files_below(Path::new(ROOT)) {
         let name = text.to_string_lossy().into_owned();
@@ -180,8 +180,7 @@ fn a_cleanly_stopped_directory_is_trusted_and_stays_as_it_is() {
         }
         assert_eq!(log.close().unwrap(), Offset(end), "{topic}");
     }
-    // Closed again, every file of the partitions is what Kafka wrote, but for the snapshot of a stop that no
-    // start needs any more.
+    // After closing, every partition file matches Kafka's, except for an obsolete shutdown snapshot.
     for (path, _) in before.files() {
         let kept = !path.ends_with(".kafka_cleanshutdown")
             && !path.ends_with("golden-0/00000000000000000205.snapshot");

@@ -38,9 +38,9 @@ pub struct Api {
     pub versions: Versions,
     /// Versions with compact lengths and tagged fields.
     pub flexible: Versions,
-    /// Whether a broker serves it. An API that does not work is absent from the ApiVersions answer.
+    /// Whether a broker serves this API. If not, the ApiVersions response omits it.
     pub served: bool,
-    /// The lowest version named in the ApiVersions answer: lower than `versions.min` only for Produce.
+    /// The lowest version that ApiVersions advertises. It is below `versions.min` only for Produce.
     pub advertised_min: i16,
     /// Fields of the request.
     pub request: &'static Table,
@@ -163,7 +163,7 @@ apis! {
         describe_topic_partitions::DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
 }
 
-/// Question or answer.
+/// Whether a message is a request or a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
     /// From a client to a broker.
@@ -196,7 +196,7 @@ impl Api {
         self.flexible.contains(version)
     }
 
-    /// The version a client speaks with a broker that advertises this range: the highest that both know.
+    /// The highest version supported by both this codec and a broker that advertises the given range.
     pub fn common_version(&self, advertised: Versions) -> Option<i16> {
         let common =
             Versions::between(self.versions.min.max(advertised.min), self.versions.max.min(advertised.max));

@@ -41,7 +41,7 @@ impl Frame {
         self.chunks
     }
 
-    /// Everything in one piece (copies if there is more than one part).
+    /// Returns the frame as one buffer, copying if it has several parts.
     pub fn to_bytes(&self) -> Bytes {
         match self.chunks() {
             [only] => only.clone(),

@@ -52,8 +52,8 @@ pub enum RequestRefusal {
         /// The client id, as far as the header could be read.
         client_id: Option<String>,
     },
-    /// ApiVersions in a version that is not known: answer with [`encode_api_versions_fallback`]; the
-    /// connection stays.
+    /// An unknown ApiVersions version. Respond with [`encode_api_versions_fallback`] and keep the connection
+    /// open.
     #[error("ApiVersions version {version} is not supported, only {}", ApiKey::ApiVersions.api().versions)]
     ApiVersionsFallback {
         /// The version asked for.
@@ -296,8 +296,8 @@ pub fn peek_correlation_id(frame: &Bytes) -> Result<i32, WireError> {
     Reader::new(frame, 0, false).int32().map_err(|error| error.in_message("response header", 0))
 }
 
-/// The response header of ApiVersions never has tagged fields: its reader does not know yet what the broker
-/// speaks.
+/// The ApiVersions response header never has tagged fields, because the client does not yet know which
+/// versions the broker supports.
 fn response_header_is_flexible(api: &Api, version: i16) -> bool {
     api.key != ApiKey::ApiVersions && api.is_flexible(version)
 }

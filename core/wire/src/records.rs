@@ -42,7 +42,7 @@ impl Records {
         self.slices().iter().all(Bytes::is_empty)
     }
 
-    /// Everything in one piece; copies only if there are several slices.
+    /// Returns the records as one buffer, copying only if there are several slices.
     pub fn into_bytes(self) -> Bytes {
         match self.parts {
             Parts::None => Bytes::new(),

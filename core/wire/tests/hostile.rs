@@ -1,5 +1,5 @@
-//! No bytes panic, hang or take more memory than a small multiple of their length. One test function: the
-//! allocator counts for the whole process.
+//! No input causes a panic, a hang or allocations beyond a small multiple of its length. There is only one
+//! test function because the allocator's counters are process-wide.
 
 mod support;
 

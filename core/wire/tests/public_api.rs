@@ -73,7 +73,7 @@ fn what_is_not_served_is_refused_by_name_and_number() {
 }
 
 #[test]
-fn an_api_that_is_not_served_is_neither_named_nor_let_in() {
+fn an_unserved_api_is_neither_advertised_nor_accepted() {
     let advertised = api::advertised();
     for api in minikafka_wire::APIS {
         let row = advertised.iter().find(|row| row.api_key == api.key.code());
@@ -149,7 +149,7 @@ fn records_of_a_request_are_a_slice_of_its_frame() {
 }
 
 #[test]
-fn records_of_an_answer_are_not_copied() {
+fn records_of_a_response_are_not_copied() {
     let slices = [Bytes::from(vec![1; 5000]), Bytes::from(vec![2; 3]), Bytes::from(vec![3; 6000])];
     let partition = fetch::PartitionResponse {
         records: Records::from(slices.to_vec()),
@@ -223,7 +223,7 @@ fn errors_name_message_version_field_and_byte() {
 }
 
 #[test]
-fn null_and_text_are_judged_per_version() {
+fn nulls_and_strings_are_validated_per_version() {
     // Version 0 has no null: every topic is asked for with an empty list (Kafka's own way).
     let all = MetadataRequest::default();
     let frame = encode_request(1, None, 0, &all).expect("encodes").to_bytes();
@@ -257,7 +257,7 @@ fn what_does_not_fit_is_an_error_of_the_writer() {
 }
 
 #[test]
-fn an_answer_is_matched_to_its_question() {
+fn a_response_is_matched_to_its_request() {
     let frame = encode_response(5, 9, &ProduceResponse::default()).expect("encodes").to_bytes().slice(4..);
     assert_eq!(peek_correlation_id(&frame), Ok(5));
     assert!(decode_response::<ProduceRequest>(&frame, 5, 9).is_ok());

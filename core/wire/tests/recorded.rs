@@ -24,7 +24,7 @@ fn every_version_we_speak_was_recorded() {
 }
 
 #[test]
-fn bytes_become_fields_and_the_same_bytes_again() {
+fn recorded_messages_round_trip() {
     for exchange in exchanges() {
         let Exchange { key, version, request, response, request_fields, response_fields } = exchange;
         let Some(response) = response else {

@@ -496,7 +496,7 @@ impl World {
         }
     }
 
-    /// Everything that was broken is whole again; what does not run is started.
+    /// Clears all faults and starts every stopped node.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.lossy = false;

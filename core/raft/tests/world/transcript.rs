@@ -68,7 +68,7 @@ fn perform(mut world: World, command: &str) -> World {
         }
         ("closed", [id, peer]) => world.input(*id, Input::PeerClosed(*peer)),
         ("propose", [id, ..]) => rest[1..].iter().for_each(|text| world.propose_to(*id, text)),
-        // An entry so large that it travels alone.
+        // An entry large enough to need its own append request.
         ("propose-large", [id]) => world.propose_to(*id, &format!("{:>250}", rest[1])),
         ("transfer", [id]) => world.input(*id, Input::TransferLeadership { to: None }),
         ("transfer", [id, to]) => world.input(*id, Input::TransferLeadership { to: Some(*to) }),

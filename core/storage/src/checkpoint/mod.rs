@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError};
 
-/// Most bytes that a file of this kind may have; a larger one is not read.
+/// The size limit for this kind of file, in bytes. A larger file is not read.
 const MOST_BYTES: u64 = 64 << 20;
 
 /// A file that is to be replaced in one step: temporary file, sync, rename, sync of the directory.
@@ -31,7 +31,7 @@ const MOST_BYTES: u64 = 64 << 20;
 pub struct FileWrite {
     /// Its path.
     pub path: PathBuf,
-    /// Its whole new content.
+    /// The complete new content of the file.
     pub bytes: Vec<u8>,
 }
 

@@ -81,7 +81,7 @@ pub struct PartitionDir {
 /// What was found in a log directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// The last stop was orderly. The mark of it is gone by now: a crash from here on counts as unclean.
+    /// The last shutdown was clean. Its marker is already removed, so a later crash counts as unclean.
     pub clean: Option<CleanShutdown>,
     /// The partitions, by name.
     pub partitions: Vec<PartitionDir>,

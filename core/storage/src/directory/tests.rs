@@ -58,7 +58,7 @@ fn meta_properties_are_java_properties() {
 }
 
 #[test]
-fn the_mark_of_an_orderly_stop_counts_once() {
+fn the_clean_shutdown_marker_is_used_once() {
     let (_, disk) = formatted();
     let (directory, contents) = open(&disk);
     assert_eq!(contents.clean, None);

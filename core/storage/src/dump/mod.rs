@@ -222,7 +222,7 @@ fn dump_text(disk: &dyn Disk, path: &Path, name: &str) -> Result<Facts, DumpErro
 
 /// Describes a single batch, for tests and tools.
 impl BatchFacts {
-    /// The facts of a batch that begins at `position` of its file.
+    /// Describes the batch that begins at `position` in its file.
     pub fn of(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchFacts {
         facts::batch_facts(position, header, batch, records)
     }

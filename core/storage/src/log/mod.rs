@@ -71,7 +71,7 @@ pub struct Log {
     producers: ProducerStates,
     /// Counts truncations, for readers that work without the lock.
     generation: Arc<AtomicU64>,
-    /// Set by the first failed write or sync: nothing is done any more.
+    /// Set by the first failed write or sync, after which the log rejects further operations.
     failed: Arc<AtomicBool>,
     /// Counts changes of names in the directory, and those of them that are durable.
     names_changed: u64,

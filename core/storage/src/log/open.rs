@@ -31,7 +31,7 @@ const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 /// A log's checkpointed offsets and shutdown state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Opening {
-    /// The last stop was orderly: the files are trusted.
+    /// The last shutdown was clean, so the files are trusted.
     pub clean: bool,
     /// Everything below is known to be durable; damage below it is an error, above it the end of the log.
     pub recovery_point: Option<Offset>,

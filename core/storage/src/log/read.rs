@@ -15,7 +15,7 @@ use crate::segment::walk::{BatchScan, Place, check_large};
 /// The limits of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimit {
-    /// Most bytes.
+    /// The limit in bytes.
     pub max_bytes: usize,
     /// Only batches wholly below this offset: a high watermark, or the log end.
     pub upto: Offset,
@@ -106,7 +106,7 @@ impl LogReader {
         Ok(Verified { next, bytes: read.records.len() as u64 })
     }
 
-    /// An answer that was found in a log that was truncated meanwhile is none.
+    /// Discards a result if the log was truncated during the read.
     pub(super) fn fresh<T>(&self, outcome: Result<T, LogError>) -> Result<T, LogError> {
         if self.is_stale() { Err(LogError::Truncated) } else { outcome }
     }

@@ -17,7 +17,7 @@ pub enum DeletionReason {
         /// The timestamp that was compared with the retention time.
         largest: WallMs,
     },
-    /// `retention.bytes`: the log was too large by so many bytes.
+    /// The log exceeded `retention.bytes` by this many bytes.
     Size {
         /// Too many.
         excess: u64,

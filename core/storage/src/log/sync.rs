@@ -159,7 +159,7 @@ impl Log {
         })
     }
 
-    /// Takes note of a sync. One that was planned before a truncation counts for nothing.
+    /// Records a completed sync, unless it was planned before a truncation.
     pub fn synced(&mut self, synced: Synced) {
         self.names_durable = self.names_durable.max(synced.names);
         if synced.generation != self.generation.load(Ordering::Acquire) {

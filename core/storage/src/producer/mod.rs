@@ -86,7 +86,7 @@ impl ProducerEntry {
 pub enum ProducerVerdict {
     /// Append it.
     Accept,
-    /// It was appended before: answer what was answered then, write nothing.
+    /// A duplicate: return the original result and append nothing.
     Duplicate(ProducerBatch),
     /// Refuse it.
     Refuse(ProducerRefusal),
@@ -219,8 +219,8 @@ impl ProducerStates {
         self.last_append = self.entries.keys().map(|producer| (*producer, time)).collect();
     }
 
-    /// Remembers a batch that was appended, on leaders and followers alike. `bytes` is the whole batch; only
-    /// of control batches more than the header is looked at.
+    /// Records an appended batch, on leaders and followers alike. `bytes` is the complete batch, but only
+    /// control batches are read beyond the header.
     pub fn appended(&mut self, header: &BatchHeader, bytes: &Bytes) {
         if let Some(producer) = header.producer_id {
             if header.is_control() {
@@ -291,7 +291,7 @@ impl ProducerStates {
         self.entries.iter().map(entry).collect()
     }
 
-    /// Takes up a snapshot.
+    /// Loads a snapshot.
     pub fn from_snapshot(entries: Vec<SnapshotEntry>) -> ProducerStates {
         let entry = |snapshot: SnapshotEntry| {
             let mut entry = ProducerEntry::new(snapshot.epoch);

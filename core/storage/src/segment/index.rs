@@ -36,7 +36,7 @@ impl TimeEntry {
     }
 }
 
-/// Most bytes of whole entries that a preallocated index file has.
+/// The size limit of a preallocated index file, rounded down to complete entries.
 pub(crate) fn preallocated(bytes: u32, entry: usize) -> u64 {
     u64::from(bytes) / entry as u64 * entry as u64
 }

@@ -31,7 +31,7 @@ pub(crate) struct Segment {
     pub(crate) log: Arc<dyn File>,
     pub(crate) path: PathBuf,
     interval: u32,
-    /// Bytes of whole batches; grows after each append.
+    /// The size of the complete batches, in bytes. It grows after each append.
     size: AtomicU64,
     /// Counts cuts, and those of them that are durable.
     pub(crate) cuts: AtomicU64,

@@ -11,7 +11,7 @@ use crate::error::{At, Damage, DiskOp, LogError};
 
 /// Bytes read at once while going by headers.
 const HEADER_WINDOW: usize = 4096;
-/// Bytes read at once while going by whole batches.
+/// The read size in bytes when scanning complete batches.
 const SCAN_WINDOW: usize = 256 << 10;
 /// The first byte of a batch that its CRC covers.
 const CRC_FROM: usize = 21;

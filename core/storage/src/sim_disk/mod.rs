@@ -186,12 +186,12 @@ impl SimDisk {
         self.state().faults.at(nth, fault);
     }
 
-    /// Lets the next operation of this kind fail.
+    /// Makes the next operation of this kind fail.
     pub fn fail_next(&self, op: SimOp, fault: SimFault) {
         self.state().faults.next(op, fault);
     }
 
-    /// Takes back every fault that was asked for.
+    /// Clears all injected faults.
     pub fn clear_faults(&self) {
         self.state().faults.clear();
     }
@@ -218,7 +218,7 @@ impl SimDisk {
         self.state().last_batch_only = true;
     }
 
-    /// Lets every read return fewer bytes than asked for.
+    /// Makes every read return fewer bytes than requested.
     pub fn set_short_reads(&self, short: bool) {
         self.state().short_reads = short;
     }

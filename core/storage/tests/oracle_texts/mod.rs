@@ -1,4 +1,4 @@
-//! Kafka's dump text of our facts, to be compared line by line with what its tool printed.
+//! Formats dumps as Kafka's tool does, for a line-by-line comparison with its output.
 
 use std::path::Path;
 

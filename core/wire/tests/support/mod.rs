@@ -43,7 +43,7 @@ macro_rules! each_api {
     };
 }
 
-/// The directory of what Kafka 4.4 answered.
+/// The directory of responses recorded from Kafka 4.4.
 pub(crate) fn oracle() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/oracle")
 }

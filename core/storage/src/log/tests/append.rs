@@ -43,7 +43,7 @@ fn a_read_is_bounded_by_bytes_and_by_an_offset() {
 }
 
 #[test]
-fn offsets_may_be_missing_but_never_fall_back() {
+fn offsets_may_have_gaps_but_never_decrease() {
     let disk = new_disk();
     let (mut log, _) = open(&disk, unclean(0));
     log.append(&[batch(5, 0, 2, 10), batch(20, 1, 3, 10)], now()).unwrap();

@@ -73,7 +73,7 @@ fn a_cut_below_the_recovery_point_is_damage_and_changes_nothing() {
         for cut in 0..content.len() {
             let disk = disk.copy();
             disk.put(&path, &content[..cut]);
-            // The recovery point lies in the segment that was cut, and behind the cut.
+            // The recovery point is in the truncated segment, after its new end.
             let error = reopen(&disk, unclean(if base == 0 { 11 } else { 21 }), &written).unwrap_err();
             assert!(matches!(error, LogError::Damaged { .. }), "{error}");
             assert_eq!(disk.content(&path).unwrap(), content[..cut]);
@@ -187,7 +187,7 @@ fn the_epoch_file_is_rebuilt_or_refused() {
         reopen(&disk.copy(), unclean(0), &written).unwrap();
         match reopen(&disk, clean(21), &written) {
             Ok((log, _)) => assert_eq!(epochs(&log), [(0, 0), (1, 9), (2, 18)], "bit {bit}"),
-            // Epoch 2 has a single batch, so it cannot be told whether that or the file is wrong.
+            // Epoch 2 has a single batch, so either that batch or the file could be wrong.
             Err(LogError::Damaged { damage, .. }) => assert_eq!(damage.offset, Offset(18), "bit {bit}"),
             Err(error) => panic!("bit {bit}: {error}"),
         }
@@ -236,7 +236,7 @@ fn an_unreadable_truncation_checkpoint_excuses_nothing() {
 }
 
 #[test]
-fn leftovers_of_all_kinds_are_tidied_away() {
+fn leftover_files_are_removed() {
     let (disk, written) = closed();
     let dir = Path::new(DIR);
     for name in

@@ -11,7 +11,7 @@ fn filled() -> (SimDisk, Log) {
 }
 
 #[test]
-fn without_space_the_file_is_cut_back_and_the_log_goes_on() {
+fn an_append_without_space_is_rolled_back() {
     let (disk, mut log) = filled();
     let before = (read_all(&log), log.size(), epochs(&log));
     disk.fail_next(SimOp::Write, SimFault::NoSpace);
@@ -63,7 +63,7 @@ fn a_failed_sync_is_final() {
 }
 
 #[test]
-fn short_reads_are_read_on() {
+fn short_reads_are_continued() {
     let (disk, log) = filled();
     disk.set_short_reads(true);
     assert_eq!(read_all(&log).len(), 3);
@@ -162,7 +162,7 @@ fn whichever_operation_fails_nothing_synced_is_lost_with_the_power() {
 /// A log synced to 27, truncated to 9 and continued in a new segment. The new file is durable but the
 /// truncation is not.
 #[test]
-fn batches_of_a_time_before_a_cut_do_not_come_back_below_a_newer_segment() {
+fn truncated_batches_do_not_reappear_below_a_newer_segment() {
     let disk = new_disk();
     let config = LogConfig { segment_bytes: 1 << 20, ..small() };
     let (mut log, _) = open_with(&disk, config.clone(), unclean(0)).unwrap();

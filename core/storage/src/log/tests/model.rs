@@ -214,7 +214,7 @@ impl World {
             }
             Step::Crash { .. } | Step::PowerLoss { .. } => {}
         }
-        // What a read of the whole log finds is compared from the log start on.
+        // Compares the records from the log start offset onwards.
         Ok(())
     }
 
@@ -308,7 +308,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_is_what_was_written_to_it_whenever_it_dies(steps in prop::collection::vec(step(), 1..40)) {
+    fn the_log_matches_the_model_after_any_crash(steps in prop::collection::vec(step(), 1..40)) {
         let mut world = World::new();
         for step in &steps {
             world.run(step);

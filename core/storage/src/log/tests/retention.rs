@@ -16,7 +16,7 @@ fn bases(log: &Log) -> Vec<i64> {
 }
 
 #[test]
-fn old_segments_go_but_none_that_reaches_the_high_watermark() {
+fn expired_segments_are_deleted_only_below_the_high_watermark() {
     // All records are older than a second.
     let later = WallMs(EPOCH_MS + 5000);
     let (disk, mut log) = filled(LogConfig { retention_ms: Some(1000), ..small() });
@@ -52,7 +52,7 @@ fn a_log_that_is_too_large_loses_whole_segments() {
 }
 
 #[test]
-fn segments_below_the_log_start_go_whatever_the_policy() {
+fn segments_below_the_log_start_are_deleted_under_any_policy() {
     let (disk, mut log) = filled(LogConfig { delete: false, ..small() });
     let before = bases(&log);
     let _ = log.advance_start(Offset(before[2] + 1)).unwrap();

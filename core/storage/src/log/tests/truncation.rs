@@ -13,7 +13,7 @@ fn filled() -> (SimDisk, Log) {
 }
 
 #[test]
-fn the_end_is_cut_at_a_batch_and_the_rest_goes_on() {
+fn truncation_stops_at_a_batch_boundary_and_appends_continue() {
     for to in (0..90).rev() {
         let (disk, mut log) = filled();
         let before = read_all(&log);
@@ -36,7 +36,7 @@ fn the_end_is_cut_at_a_batch_and_the_rest_goes_on() {
 }
 
 #[test]
-fn nothing_is_cut_at_or_behind_the_end() {
+fn truncating_at_or_after_the_log_end_does_nothing() {
     let (_, mut log) = filled();
     let truncated = log.truncate_to(Offset(90), now()).unwrap();
     assert!(truncated.removal.is_empty() && truncated.bytes == 0 && truncated.epochs.is_none());
@@ -45,7 +45,7 @@ fn nothing_is_cut_at_or_behind_the_end() {
 }
 
 #[test]
-fn a_reader_of_a_truncated_log_says_so() {
+fn a_reader_reports_a_truncation() {
     let (_, mut log) = filled();
     let reader = log.reader();
     let _ = log.truncate_to(Offset(50), now()).unwrap();
@@ -112,7 +112,7 @@ fn a_sync_planned_before_a_cut_raises_no_recovery_point() {
 }
 
 #[test]
-fn producers_are_what_the_remaining_batches_say() {
+fn producer_state_is_rebuilt_from_the_remaining_batches() {
     let disk = new_disk();
     let (mut log, _) = open(&disk, unclean(0));
     for i in 0..20 {

@@ -16,7 +16,7 @@ wire_structs! {
         max_wait_ms: i32 = MaxWaitMs(0+),
         /// Fewest bytes worth a response before the wait is over.
         min_bytes: i32 = MinBytes(0+),
-        /// Most bytes in the whole answer, except that the first batch always fits.
+        /// Maximum bytes in the response. The first batch is returned even if it is larger.
         max_bytes: i32 = MaxBytes(3+) default(0x7fffffff),
         /// 0: read_uncommitted; 1: read_committed.
         isolation_level: i8 = IsolationLevel(4+) default(0),
@@ -57,7 +57,7 @@ wire_structs! {
         last_fetched_epoch: i32 = LastFetchedEpoch(12+) default(-1),
         /// First offset of the log; -1 if unknown.
         log_start_offset: i64 = LogStartOffset(5+) default(-1),
-        /// Most bytes of this partition.
+        /// Maximum bytes for this partition.
         partition_max_bytes: i32 = PartitionMaxBytes(0+),
         /// Log directory of the follower.
         replica_directory_id: Uuid = ReplicaDirectoryId(17+) tag(0),

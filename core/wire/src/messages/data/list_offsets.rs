@@ -34,7 +34,7 @@ wire_structs! {
         topics: Vec<TopicResponse> = Topics(0+),
     }
 
-    /// Answers of one topic.
+    /// The results for one topic.
     pub struct TopicResponse {
         name: String = Name(0+),
         partitions: Vec<PartitionResponse> = Partitions(0+),

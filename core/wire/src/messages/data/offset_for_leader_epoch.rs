@@ -30,7 +30,7 @@ wire_structs! {
         topics: Vec<TopicResult> = Topics(0+),
     }
 
-    /// Answers of one topic.
+    /// The results for one topic.
     pub struct TopicResult {
         topic: String = Topic(0+),
         partitions: Vec<EpochEndOffset> = Partitions(0+),

@@ -8,7 +8,7 @@ wire_structs! {
     pub struct ProduceRequest {
         /// Set by transactional producers only.
         transactional_id: Option<String> = TransactionalId(3+) null(3+) default(null),
-        /// 0: no answer; 1: the leader has it; -1: all in-sync replicas have it.
+        /// 0: no response; 1: wait for the leader; -1: wait for all in-sync replicas.
         acks: i16 = Acks(0+),
         /// Milliseconds to wait at most.
         timeout_ms: i32 = TimeoutMs(0+),

@@ -6,7 +6,7 @@ wire_structs! {
     /// Requests topics, a page at a time.
     pub struct DescribeTopicPartitionsRequest {
         topics: Vec<RequestTopic> = Topics(0+),
-        /// Most partitions in one page.
+        /// Maximum partitions in one page.
         response_partition_limit: i32 = ResponsePartitionLimit(0+) default(2000),
         cursor: Option<Cursor> = Cursor(0+) null(0+) default(null),
     }
@@ -16,7 +16,7 @@ wire_structs! {
         name: String = Name(0+),
     }
 
-    /// The partition to go on with.
+    /// The partition at which to resume.
     pub struct Cursor {
         topic_name: String = TopicName(0+),
         partition_index: i32 = PartitionIndex(0+),
