@@ -70,7 +70,7 @@ def apache_kafka(tmp_path):
     with open(jars / ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (jars / "whole").exists():
-            pom = lab.ROOT / "cli" / "src" / "bench" / "kafka-pom.xml"
+            pom = lab.ROOT / "tools" / "bench" / "src" / "kafka-pom.xml"
             subprocess.run(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"], check=True, timeout=600)
             (jars / "whole").touch()
     java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*"]

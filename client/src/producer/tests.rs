@@ -222,7 +222,7 @@ async fn a_min_isr_of_one_warns_once() {
     send(&producer, "x").await.await.expect("stored");
     assert_eq!(
         warnings.all(),
-        ["topic t has min.insync.replicas=1: acks=all may be answered with the leader as the only copy"]
+        ["topic t has min.insync.replicas=1: acks=all may succeed with the leader as the only copy"]
     );
 }
 

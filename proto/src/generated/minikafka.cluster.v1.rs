@@ -526,6 +526,8 @@ pub struct UpdateFeatures {
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
 }
+/// The request headers `last-term` and `last-checksum` describe the entry before from_offset. If the quorum
+/// does not have that entry, the feed is refused with OFFSET_OUT_OF_RANGE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowMetadataRequest {
     #[prost(message, optional, tag = "1")]

@@ -62,7 +62,15 @@ pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
         let port: u16 = port.parse().map_err(|_| bad("port"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         if (host, port).to_socket_addrs().is_ok_and(|mut addresses| addresses.next().is_some()) {
-            known.push(bare_address(server).to_owned());
+            // The scheme stays, so that the client rejects `SSL://` instead of connecting in plaintext.
+            known.push(
+                if server.contains("SSL://") || server.starts_with("SASL_") {
+                    server
+                } else {
+                    bare_address(server)
+                }
+                .to_owned(),
+            );
         }
     }
     if known.is_empty() {

@@ -9,12 +9,15 @@ pub fn is_key_like(name: &str) -> bool {
 
 /// Returns the known key that `name` most likely misspells.
 ///
-/// Case, the choice of separator and a missing `.ms` are ignored. Only a few edits are allowed, because keys
-/// of vendors and of older Kafka versions resemble current ones.
+/// Case, the choice of separator, a `KAFKA_` prefix and a missing or wrong time unit are ignored. Only a few
+/// edits are allowed, because keys of vendors and of older Kafka versions resemble current ones.
 pub fn misspelled_key<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = name.to_lowercase().replace(['_', '-'], ".");
+    let name = name.strip_prefix("kafka.").unwrap_or(&name);
+    let stem =
+        [".days", ".weeks", ".seconds"].iter().find_map(|unit| name.strip_suffix(unit)).unwrap_or(name);
     let candidates = known.into_iter().filter_map(|key| {
-        if key.strip_suffix(".ms") == Some(&name) {
+        if key.strip_suffix(".ms") == Some(stem) {
             return Some((1, key));
         }
         let allowed = match key.len() {
@@ -22,7 +25,7 @@ pub fn misspelled_key<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) 
             6..24 => 2,
             _ => 3,
         };
-        let distance = (name.len() <= 2 * key.len()).then(|| strsim::osa_distance(&name, key))?;
+        let distance = (name.len() <= 2 * key.len()).then(|| strsim::osa_distance(name, key))?;
         (distance <= allowed).then_some((distance, key))
     });
     candidates.min().map(|(_, key)| key)
