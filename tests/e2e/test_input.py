@@ -113,8 +113,9 @@ def test_a_vendor_key_warns_and_a_typo_fails(node, tmp_path):
     file.write_text("schema.registry.url=unused\n")
     done = run(*command)
     assert b"schema.registry.url" in done.stderr and "orders" in json.loads(done.stdout)["topics"]
-    file.write_text("linger.mss=1\n")
-    assert b"did you mean linger.ms" in run(*command, code=2).stderr
+    for typo in ("linger.mss", "linger.seconds", "KAFKA_LINGER_MS"):
+        file.write_text(f"{typo}=1\n")
+        assert b"did you mean linger.ms" in run(*command, code=2).stderr
 
 
 def test_a_server_warns_about_foreign_keys(tmp_path):

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use minikafka_log_manager::RepairStatus;
-use minikafka_model::{BrokerEpoch, BrokerId};
+use minikafka_model::{BrokerEpoch, BrokerId, TopicPartition};
 use minikafka_node::Clock;
-use minikafka_replication::RoleName;
+use minikafka_replication::{Replica, ReplicaStatus, RoleName};
 use serde::Serialize;
 
 use crate::fetcher::ReplicaFetcherManager;
 use crate::metadata_cache::MetadataCache;
-use crate::partition::{Logs, Partition, Partitions};
+use crate::partition::{Logs, Partitions};
 use crate::replica_manager::Purgatory;
 
 #[derive(Serialize)]
@@ -82,7 +82,21 @@ pub(crate) struct StateReader {
 
 impl StateReader {
     pub(super) fn read(&self, epoch: Option<BrokerEpoch>, fenced: bool) -> StateResponse {
-        let replicas = self.partitions.all().iter().map(|hosted| self.replica(hosted)).collect();
+        let mut replicas: Vec<_> = self
+            .partitions
+            .all()
+            .iter()
+            .map(|it| {
+                let status = it.lock().replica.status();
+                self.replica(&it.topic, it.at, status)
+            })
+            .collect();
+        if replicas.is_empty() {
+            for (topic, at) in self.logs.awaiting_metadata() {
+                let reason = "the log stays closed until the broker has metadata".to_owned();
+                replicas.push(self.replica(&topic, at, Replica::offline(at, reason).status()));
+            }
+        }
         let fetchers = self.fetchers.snapshot().into_iter().map(|it| FetcherState {
             thread: format!("fetcher-{}-{}", it.source, it.index),
             source: it.source.0,
@@ -105,8 +119,7 @@ impl StateReader {
         }
     }
 
-    fn replica(&self, hosted: &Partition) -> ReplicaState {
-        let status = hosted.lock().replica.status();
+    fn replica(&self, topic: &str, at: TopicPartition, status: ReplicaStatus) -> ReplicaState {
         let now = self.clock.mono();
         let followers = status
             .followers
@@ -123,16 +136,13 @@ impl StateReader {
             RoleName::Leader => status.isr.iter().map(|id| id.0).collect(),
             RoleName::Follower | RoleName::Offline => {
                 let image = self.metadata.load();
-                image
-                    .partition(hosted.at)
-                    .map(|state| state.isr.iter().map(|id| id.0).collect())
-                    .unwrap_or_default()
+                image.partition(at).map(|state| state.isr.iter().map(|id| id.0).collect()).unwrap_or_default()
             }
         };
         ReplicaState {
-            topic: hosted.topic.to_string(),
-            topic_id: hosted.at.topic.to_string(),
-            partition: hosted.at.partition.0,
+            topic: topic.to_owned(),
+            topic_id: at.topic.to_string(),
+            partition: at.partition.0,
             role: status.role,
             leader: status.leader.map(|id| id.0),
             log_start_offset: status.bounds.map(|bounds| bounds.log_start.0),
@@ -146,7 +156,7 @@ impl StateReader {
             waiting_writes: status.waiting_writes,
             not_fetching: status.not_fetching,
             offline_reason: status.offline_reason,
-            repair: self.logs.repair_status(hosted.at),
+            repair: self.logs.repair_status(at),
             followers,
         }
     }

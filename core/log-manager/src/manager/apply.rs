@@ -47,6 +47,7 @@ impl<H: Clone> LogManager<H> {
                 let inventory = std::mem::take(inventory);
                 *state = State::Closed;
                 *state = State::Running(self.load(rt, image, inventory)?);
+                lock(&self.awaiting_metadata).clear();
             }
             State::Running(logs) => {
                 logs.image = image;

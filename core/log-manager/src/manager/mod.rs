@@ -13,9 +13,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use minikafka_model::{ClusterId, LeaderEpoch, Mono, TopicPartition};
+use minikafka_model::{ClusterId, LeaderEpoch, Mono, Offset, TopicPartition};
 use minikafka_replication::{Effect, Next, Severity};
-use minikafka_storage::{CheckpointName, DirectoryError, Disk, EpochCheckpoint, LogError, Reach, SyncUpto};
+use minikafka_storage::{
+    CheckpointName, Damage, DirectoryError, Disk, EpochCheckpoint, LogError, OpenMode, Reach, SyncUpto,
+};
 
 use crate::config::LogManagerConfig;
 use crate::event::{LogEvent, RepairStatus};
@@ -38,6 +40,7 @@ pub struct LogManager<H> {
     config: LogManagerConfig,
     store: Store,
     state: Mutex<State<H>>,
+    awaiting_metadata: Mutex<Vec<(String, TopicPartition)>>,
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
     timers: Mutex<maintenance::Timers>,
     scrub: Mutex<scrub::Scrub>,
@@ -123,7 +126,11 @@ impl<H: Clone> LogManager<H> {
         let mut tasks = Tasks::default();
         // Their deletion was decided before the restart, and a controller on this disk may need the space.
         inventory.deleted.iter().for_each(|path| tasks.discard(now, Garbage::Directory(path.clone())));
+        let found = inventory.partitions.values().filter_map(|it| {
+            Some((it.topic.clone(), TopicPartition { topic: it.topic_id?, partition: it.partition }))
+        });
         Ok(LogManager {
+            awaiting_metadata: Mutex::new(found.collect()),
             timers: Mutex::new(maintenance::Timers::new(&config, now)),
             config,
             store,
@@ -143,6 +150,11 @@ impl<H: Clone> LogManager<H> {
     /// What the broker registers with.
     pub fn identity(&self) -> &DirectoryIdentity {
         &self.store.identity
+    }
+
+    /// The logs that were found at start-up, with their topic names, until the first metadata opens them.
+    pub fn awaiting_metadata(&self) -> Vec<(String, TopicPartition)> {
+        lock(&self.awaiting_metadata).clone()
     }
 
     /// Whether the disk has failed.
@@ -217,7 +229,7 @@ impl<H: Clone> LogManager<H> {
     /// Handles the error of a read, or of other work done outside the replica's lock.
     pub fn replica_error(&self, rt: &impl Runtime<Handle = H>, handle: &H, error: &LogError) {
         let severity = match error {
-            LogError::Unreadable(damage) => Severity::Unreadable(damage.offset),
+            LogError::Unreadable(damage) => self.severity_of(rt, handle, damage),
             // The directory was removed under the running broker. The disk and the other logs are fine.
             LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
                 Severity::ReadOnly
@@ -226,6 +238,18 @@ impl<H: Clone> LogManager<H> {
             _ => return self.directory_error(rt, error),
         };
         rt.update(handle, |replica, out| replica.mark_damaged(error.to_string(), severity, out));
+    }
+
+    /// A log whose active segment was emptied or cut under the running broker has lost its tail.
+    fn severity_of(&self, rt: &impl Runtime<Handle = H>, handle: &H, damage: &Damage) -> Severity {
+        let size = self.store.disk.open(&damage.path, OpenMode::Read).and_then(|file| file.size());
+        if size.is_ok_and(|size| size <= damage.position)
+            && let Some(reader) = rt.update(handle, |replica, _| replica.log().map(|log| log.reader()))
+            && matches!(reader.verify(Offset(reader.end_offset().0 - 1), 1), Err(LogError::Unreadable(_)))
+        {
+            return Severity::TailLost(reader.end_offset());
+        }
+        Severity::Unreadable(damage.offset)
     }
 
     fn directory_error(&self, rt: &impl Runtime, error: &LogError) {
