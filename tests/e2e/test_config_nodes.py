@@ -155,20 +155,22 @@ def test_retention_schedule(c):
 @pytest.mark.parametrize("resource", ["1", ""], ids=["broker", "cluster"])
 def test_producer_ids_expire(c, resource):
     broker, key = c.brokers[1], "producer.id.expiration.ms"
-    restart(broker, {key: HOUR, "producer.id.expiration.check.interval.ms": 10})
+    restart(broker, {key: 1, "producer.id.expiration.check.interval.ms": 10})
     log = Log(c)
 
     def remain(count):
         metric = "kafka_server_replicamanager_produceridcount"
         wait(f"{count} producer ids remain", lambda: Metrics(broker)(metric) == count)
 
-    for recent, old in [(1, 2), (3, 4)]:
-        log.append(pid=recent, pepoch=0, seq=0, age=10 * MINUTE)
-        log.append(pid=old, pepoch=0, seq=0, age=2 * HOUR)
-        remain(1)
-        log.alter(BROKER, resource, {key: MINUTE})
-        remain(0)
-        log.alter(BROKER, resource, {key: None})
+    log.append(pid=1, pepoch=0, seq=0)
+    remain(0)
+    log.alter(BROKER, resource, {key: HOUR})
+    # An old timestamp does not expire a producer that has just written.
+    log.append(pid=2, pepoch=0, seq=0, age=70 * MINUTE)
+    let_time_pass(broker, 0.3)
+    remain(1)
+    log.alter(BROKER, resource, {key: None})
+    remain(0)
     log.delete()
     wait("the log is deleted", lambda: not log.state())
 

@@ -7,7 +7,7 @@ import pytest
 from clients import produce_all, read_all
 from upgrade_fixture import FIXTURES, PARTITIONS, in_sync, values
 
-FORMAT_VERSIONS = [1]
+FORMAT_VERSIONS = [1, 2]
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
