@@ -216,3 +216,12 @@ def test_the_console_producer_skips_a_long_line(node, topic):
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_completions(shell):
     assert b"replication-factor" in run("completions", shell).stdout
+
+
+def test_the_client_file_supplies_the_brokers_unless_a_flag_does(node, tmp_path):
+    path = tmp_path / "client.properties"
+    path.write_text(f"bootstrap.servers={node.kafka}\n")
+    assert b"orders" in run("topic", "list", "--command-config", path, "--timeout", "30 s").stdout
+    with Standalone(tmp_path) as cluster:
+        other = cluster.add("other")
+        assert b"orders" not in run("topic", "list", "--command-config", path, "-b", other.kafka).stdout

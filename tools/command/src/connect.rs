@@ -6,7 +6,7 @@ use std::time::Duration;
 use minikafka_client::{Client, ClientBuilder, ConfigError};
 
 use crate::failure::{Failure, Kind, Outcome};
-use crate::flags::Connection;
+use crate::flags::{BOOTSTRAP, Connection};
 
 /// The default of `--timeout` for requests.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,6 +38,7 @@ fn builder(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<ClientBuilder>
     let timeout = flags.timeout.unwrap_or(DEFAULT_TIMEOUT);
     let delivery = flags.timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT);
     let ours = [
+        ("bootstrap.servers", BOOTSTRAP.to_owned()),
         ("client.id", "minikafka-cli".to_owned()),
         ("default.api.timeout.ms", millis(timeout)),
         ("max.block.ms", millis(timeout)),
@@ -51,7 +52,9 @@ fn builder(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<ClientBuilder>
     if let Some(file) = &flags.command_config {
         builder = builder.from_properties(file).map_err(bad_config)?;
     }
-    builder = builder.set("bootstrap.servers", &flags.bootstrap).map_err(bad_config)?;
+    if flags.bootstrap != BOOTSTRAP {
+        builder = builder.set("bootstrap.servers", &flags.bootstrap).map_err(bad_config)?;
+    }
     for (key, value) in extra {
         builder = builder.set(key, value).map_err(bad_config)?;
     }

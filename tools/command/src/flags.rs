@@ -47,6 +47,7 @@ pub enum Output {
 
 /// Parses a duration such as `500ms`, `2s` or `1m`. The default unit is seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
+    let text = text.trim();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match &text[digits.len()..] {
         "ms" => 1,
@@ -55,7 +56,8 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         "h" => 3_600_000,
         _ => return Err("the unit must be ms, s, m or h".to_owned()),
     };
-    let number: f64 = digits.parse().map_err(|_| "expected a duration such as 500ms, 2s or 1m".to_owned())?;
+    let number: f64 =
+        digits.trim_end().parse().map_err(|_| "expected a duration such as 500ms, 2s or 1m".to_owned())?;
     let millis = number * f64::from(unit);
     if (1.0..=1e9).contains(&millis) {
         Ok(Duration::from_millis(millis as u64))
