@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 
 pub(crate) const CLUSTER: &str = "test-cluster";
 /// Nothing in these tests takes longer, or it fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Ports that stay reserved until the test process exits.
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
@@ -55,7 +55,7 @@ impl Quorum {
         Quorum {
             ports: ids.zip(free_ports(size)).collect(),
             running: BTreeMap::new(),
-            data: TempDir::new().expect("a folder"),
+            data: TempDir::new().expect("a directory"),
             more: more.to_vec(),
         }
     }
@@ -125,14 +125,14 @@ impl Quorum {
     }
 }
 
-/// Polls a condition and fails after [`PATIENCE`].
+/// Polls a condition and fails after [`TIMEOUT`].
 pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < end, "not within {PATIENCE:?}: {what}");
+        assert!(Instant::now() < end, "not within {TIMEOUT:?}: {what}");
         sleep(Duration::from_millis(5)).await;
     }
 }

@@ -35,7 +35,7 @@ impl Processes {
             children: BTreeMap::new(),
             ports: (101..).zip(free[..3].iter().copied()).collect(),
             http: (101..).zip(free[3..].iter().copied()).collect(),
-            data: TempDir::new().expect("a folder"),
+            data: TempDir::new().expect("a directory"),
         };
         for id in 101..=103 {
             processes.run(id);
@@ -44,13 +44,13 @@ impl Processes {
     }
 
     fn run(&mut self, id: i32) {
-        let folder = self.data.path().join(id.to_string());
-        std::fs::create_dir_all(&folder).expect("made");
+        let directory = self.data.path().join(id.to_string());
+        std::fs::create_dir_all(&directory).expect("made");
         let http = format!("127.0.0.1:{}", self.http[&id]);
-        let text = properties(id, &self.ports, &folder.join("data"), &[("minikafka.http.listen", &http)]);
-        let config = folder.join("controller.properties");
+        let text = properties(id, &self.ports, &directory.join("data"), &[("minikafka.http.listen", &http)]);
+        let config = directory.join("controller.properties");
         std::fs::write(&config, text).expect("written");
-        let log = std::fs::File::create(folder.join("server.log")).expect("made");
+        let log = std::fs::File::create(directory.join("server.log")).expect("made");
         let child = Command::new(env!("CARGO_BIN_EXE_minikafka-controller"))
             .arg("--config")
             .arg(&config)

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::cluster::{
-    CLUSTER, PATIENCE, Quorum, answer, caller, code, heartbeat, order, registration, topic, until,
+    CLUSTER, Quorum, TIMEOUT, answer, caller, code, heartbeat, order, registration, topic, until,
 };
 
 const NONE: i32 = 0;
@@ -43,7 +43,7 @@ async fn follow(quorum: &Quorum, from: i32, mut image: Image) -> (Image, bool) {
     let mut stream = client.follow_metadata(request).await.expect("answers").into_inner();
     let (mut pieces, mut snapshot) = (Vec::new(), false);
     loop {
-        let chunk = timeout(PATIENCE, stream.message()).await.expect("in time").expect("whole");
+        let chunk = timeout(TIMEOUT, stream.message()).await.expect("in time").expect("whole");
         match chunk.expect("the feed goes on").body.expect("something") {
             Body::Entry(entry) => {
                 let at = Position { offset: MetadataOffset(entry.offset), term: Term(entry.term) };

@@ -104,13 +104,13 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
         for to in self.others() {
-            self.speak(now, log, to, heartbeat, out)?;
+            self.replicate_to(now, log, to, heartbeat, out)?;
         }
         Ok(())
     }
 
     /// Sends a voter what it lacks, or a heartbeat if asked to.
-    pub(crate) fn speak(
+    pub(crate) fn replicate_to(
         &mut self,
         now: Mono,
         log: &dyn RaftLog,
@@ -200,7 +200,7 @@ impl Raft {
             // Followers also serve metadata to brokers, so send them the new commit offset immediately.
             return self.broadcast(now, log, true, out);
         }
-        self.speak(now, log, from, false, out)
+        self.replicate_to(now, log, from, false, out)
     }
 
     /// An entry is committed once a majority holds it durably and it, or a later one, is of this term
@@ -290,7 +290,7 @@ impl Raft {
             self.deadline = now.after(timers.check_quorum);
         }
         for to in silent {
-            self.speak(now, log, to, true, out)?;
+            self.replicate_to(now, log, to, true, out)?;
         }
         Ok(())
     }

@@ -322,7 +322,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
         if matches!(self.role, Role::Leader(_)) {
-            return self.speak(now, log, peer, true, out);
+            return self.replicate_to(now, log, peer, true, out);
         }
         // Leaves a running election alone. Otherwise schedules an early pre-vote.
         let candidate = matches!(self.role, Role::Campaign { pre: false, .. });

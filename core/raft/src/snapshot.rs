@@ -188,7 +188,7 @@ impl Raft {
         if response.done {
             progress.snapshot = None;
             progress.probe(response.end.min(end));
-            return self.speak(now, log, from, true, out);
+            return self.replicate_to(now, log, from, true, out);
         }
         let complete = response.next_position >= sending.info.size;
         sending.position = if complete { 0 } else { response.next_position };

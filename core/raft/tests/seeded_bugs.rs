@@ -8,9 +8,9 @@ use minikafka_raft::SeededBug;
 
 #[test]
 fn without_a_guard_a_transcript_changes() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
     let mut transcripts: Vec<_> =
-        std::fs::read_dir(&folder).expect("transcripts").map(|it| it.expect("one").path()).collect();
+        std::fs::read_dir(&directory).expect("transcripts").map(|it| it.expect("one").path()).collect();
     transcripts.sort();
     let mut missed = Vec::new();
     for bug in SeededBug::ALL {

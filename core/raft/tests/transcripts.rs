@@ -9,9 +9,9 @@ use std::path::Path;
 
 #[test]
 fn every_transcript_matches() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
     let mut transcripts: Vec<_> =
-        std::fs::read_dir(&folder).expect("transcripts").map(|it| it.expect("one").path()).collect();
+        std::fs::read_dir(&directory).expect("transcripts").map(|it| it.expect("one").path()).collect();
     transcripts.sort();
     assert!(transcripts.len() >= 9, "transcripts are missing: {transcripts:?}");
     let mut changed = Vec::new();
