@@ -4,6 +4,7 @@
 pub mod batch;
 pub mod config;
 mod error_code;
+pub mod group;
 mod ids;
 pub mod metric;
 pub mod properties;

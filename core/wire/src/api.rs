@@ -4,11 +4,13 @@ use std::fmt;
 
 use crate::codec::Codec;
 use crate::messages::{
-    alter_configs, alter_partition_reassignments, api_versions, create_partitions, create_topics,
-    delete_records, delete_topics, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
-    describe_topic_partitions, elect_leaders, fetch, incremental_alter_configs, init_producer_id,
-    list_config_resources, list_offsets, list_partition_reassignments, metadata, offset_for_leader_epoch,
-    produce, unregister_broker, update_features,
+    alter_configs, alter_partition_reassignments, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
+    describe_cluster, describe_configs, describe_groups, describe_log_dirs, describe_quorum,
+    describe_topic_partitions, elect_leaders, fetch, find_coordinator, heartbeat, incremental_alter_configs,
+    init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
+    list_partition_reassignments, metadata, offset_commit, offset_delete, offset_fetch,
+    offset_for_leader_epoch, produce, sync_group, unregister_broker, update_features,
 };
 use crate::table::Table;
 use crate::{Versions, WireError};
@@ -49,7 +51,7 @@ pub struct Api {
 }
 
 macro_rules! apis {
-    ($($name:ident = $code:literal, $min:literal - $max:literal, flexible $flexible:literal +, $served:ident
+    ($($name:ident = $code:literal, $min:literal - $max:literal, flexible($($flexible:tt)*), $served:ident
         $(advertised $advertised:literal)?, $module:ident :: $request:ident => $response:ident;)*) => {
         /// An API known to this codec.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,7 +66,7 @@ macro_rules! apis {
             key: ApiKey::$name,
             name: stringify!($name),
             versions: Versions::between($min, $max),
-            flexible: Versions::from($flexible),
+            flexible: versions!($($flexible)*),
             served: apis!(@served $served),
             advertised_min: apis!(@min $min $($advertised)?),
             request: &$module::$request::TABLE,
@@ -119,47 +121,64 @@ macro_rules! apis {
     }};
 }
 
-// Columns: key, supported versions, first flexible version, whether brokers serve it, message types. Mark an
+// Columns: key, supported versions, flexible versions, whether brokers serve it, message types. Mark an
 // API `served` in the commit that adds its handler, and regenerate docs/protocol.md. Produce is advertised
 // from 0 although 0-2 are rejected: clients gate compression on it (KAFKA-18659).
 apis! {
-    Produce = 0, 3-13, flexible 9+, served advertised 0, produce::ProduceRequest => ProduceResponse;
-    Fetch = 1, 4-18, flexible 12+, served, fetch::FetchRequest => FetchResponse;
-    ListOffsets = 2, 1-11, flexible 6+, served, list_offsets::ListOffsetsRequest => ListOffsetsResponse;
-    Metadata = 3, 0-13, flexible 9+, served, metadata::MetadataRequest => MetadataResponse;
-    ApiVersions = 18, 0-5, flexible 3+, served, api_versions::ApiVersionsRequest => ApiVersionsResponse;
-    CreateTopics = 19, 2-7, flexible 5+, served, create_topics::CreateTopicsRequest => CreateTopicsResponse;
-    DeleteTopics = 20, 1-6, flexible 4+, served, delete_topics::DeleteTopicsRequest => DeleteTopicsResponse;
-    DeleteRecords = 21, 0-2, flexible 2+, served, delete_records::DeleteRecordsRequest => DeleteRecordsResponse;
-    InitProducerId = 22, 0-5, flexible 2+, served,
+    Produce = 0, 3-13, flexible(9+), served advertised 0, produce::ProduceRequest => ProduceResponse;
+    Fetch = 1, 4-18, flexible(12+), served, fetch::FetchRequest => FetchResponse;
+    ListOffsets = 2, 1-11, flexible(6+), served, list_offsets::ListOffsetsRequest => ListOffsetsResponse;
+    Metadata = 3, 0-13, flexible(9+), served, metadata::MetadataRequest => MetadataResponse;
+    OffsetCommit = 8, 2-10, flexible(8+), later, offset_commit::OffsetCommitRequest => OffsetCommitResponse;
+    OffsetFetch = 9, 1-10, flexible(6+), later, offset_fetch::OffsetFetchRequest => OffsetFetchResponse;
+    FindCoordinator = 10, 0-6, flexible(3+), later,
+        find_coordinator::FindCoordinatorRequest => FindCoordinatorResponse;
+    JoinGroup = 11, 0-9, flexible(6+), later, join_group::JoinGroupRequest => JoinGroupResponse;
+    Heartbeat = 12, 0-4, flexible(4+), later, heartbeat::HeartbeatRequest => HeartbeatResponse;
+    LeaveGroup = 13, 0-5, flexible(4+), later, leave_group::LeaveGroupRequest => LeaveGroupResponse;
+    SyncGroup = 14, 0-5, flexible(4+), later, sync_group::SyncGroupRequest => SyncGroupResponse;
+    DescribeGroups = 15, 0-6, flexible(5+), later,
+        describe_groups::DescribeGroupsRequest => DescribeGroupsResponse;
+    ListGroups = 16, 0-5, flexible(3+), later, list_groups::ListGroupsRequest => ListGroupsResponse;
+    ApiVersions = 18, 0-5, flexible(3+), served, api_versions::ApiVersionsRequest => ApiVersionsResponse;
+    CreateTopics = 19, 2-7, flexible(5+), served, create_topics::CreateTopicsRequest => CreateTopicsResponse;
+    DeleteTopics = 20, 1-6, flexible(4+), served, delete_topics::DeleteTopicsRequest => DeleteTopicsResponse;
+    DeleteRecords = 21, 0-2, flexible(2+), served, delete_records::DeleteRecordsRequest => DeleteRecordsResponse;
+    InitProducerId = 22, 0-5, flexible(2+), served,
         init_producer_id::InitProducerIdRequest => InitProducerIdResponse;
-    OffsetForLeaderEpoch = 23, 2-4, flexible 4+, served,
+    OffsetForLeaderEpoch = 23, 2-4, flexible(4+), served,
         offset_for_leader_epoch::OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse;
-    DescribeConfigs = 32, 1-4, flexible 4+, served,
+    DescribeConfigs = 32, 1-4, flexible(4+), served,
         describe_configs::DescribeConfigsRequest => DescribeConfigsResponse;
-    AlterConfigs = 33, 0-2, flexible 2+, served, alter_configs::AlterConfigsRequest => AlterConfigsResponse;
-    DescribeLogDirs = 35, 1-5, flexible 2+, served,
+    AlterConfigs = 33, 0-2, flexible(2+), served, alter_configs::AlterConfigsRequest => AlterConfigsResponse;
+    DescribeLogDirs = 35, 1-5, flexible(2+), served,
         describe_log_dirs::DescribeLogDirsRequest => DescribeLogDirsResponse;
-    CreatePartitions = 37, 0-3, flexible 2+, served,
+    CreatePartitions = 37, 0-3, flexible(2+), served,
         create_partitions::CreatePartitionsRequest => CreatePartitionsResponse;
-    ElectLeaders = 43, 0-2, flexible 2+, served, elect_leaders::ElectLeadersRequest => ElectLeadersResponse;
-    IncrementalAlterConfigs = 44, 0-1, flexible 1+, served,
+    DeleteGroups = 42, 0-3, flexible(2+), later, delete_groups::DeleteGroupsRequest => DeleteGroupsResponse;
+    ElectLeaders = 43, 0-2, flexible(2+), served, elect_leaders::ElectLeadersRequest => ElectLeadersResponse;
+    IncrementalAlterConfigs = 44, 0-1, flexible(1+), served,
         incremental_alter_configs::IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse;
-    AlterPartitionReassignments = 45, 0-1, flexible 0+, served,
+    AlterPartitionReassignments = 45, 0-1, flexible(0+), served,
         alter_partition_reassignments::AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse;
-    ListPartitionReassignments = 46, 0-0, flexible 0+, served,
+    ListPartitionReassignments = 46, 0-0, flexible(0+), served,
         list_partition_reassignments::ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
-    DescribeQuorum = 55, 0-2, flexible 0+, served,
+    OffsetDelete = 47, 0-0, flexible(), later, offset_delete::OffsetDeleteRequest => OffsetDeleteResponse;
+    DescribeQuorum = 55, 0-2, flexible(0+), served,
         describe_quorum::DescribeQuorumRequest => DescribeQuorumResponse;
-    UpdateFeatures = 57, 0-2, flexible 0+, served,
+    UpdateFeatures = 57, 0-2, flexible(0+), served,
         update_features::UpdateFeaturesRequest => UpdateFeaturesResponse;
-    DescribeCluster = 60, 0-2, flexible 0+, served,
+    DescribeCluster = 60, 0-2, flexible(0+), served,
         describe_cluster::DescribeClusterRequest => DescribeClusterResponse;
-    UnregisterBroker = 64, 0-0, flexible 0+, served,
+    UnregisterBroker = 64, 0-0, flexible(0+), served,
         unregister_broker::UnregisterBrokerRequest => UnregisterBrokerResponse;
-    ListConfigResources = 74, 0-1, flexible 0+, served,
+    ConsumerGroupHeartbeat = 68, 0-1, flexible(0+), later,
+        consumer_group_heartbeat::ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe = 69, 0-1, flexible(0+), later,
+        consumer_group_describe::ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
+    ListConfigResources = 74, 0-1, flexible(0+), served,
         list_config_resources::ListConfigResourcesRequest => ListConfigResourcesResponse;
-    DescribeTopicPartitions = 75, 0-0, flexible 0+, served,
+    DescribeTopicPartitions = 75, 0-0, flexible(0+), served,
         describe_topic_partitions::DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
 }
 

@@ -50,7 +50,7 @@ that is zero, empty or absent.
 ";
 
 fn matrix(to: &mut String) -> fmt::Result {
-    writeln!(to, "| key | API | advertised | read and written | flexible from | served |")?;
+    writeln!(to, "| key | API | advertised | read and written | flexible | served |")?;
     writeln!(to, "|---|---|---|---|---|---|")?;
     for api in APIS {
         let advertised = if api.served { range(api.advertised_min, api) } else { "-".to_owned() };
@@ -61,7 +61,7 @@ fn matrix(to: &mut String) -> fmt::Result {
             api.name,
             advertised,
             range(api.versions.min, api),
-            api.flexible.min,
+            api.flexible,
             if api.served { "yes" } else { "not yet" }
         )?;
     }

@@ -17,6 +17,7 @@ mod macros;
 pub mod api;
 pub mod codec;
 pub mod doc;
+pub mod embedded;
 mod error;
 mod frame;
 mod message;
@@ -36,11 +37,13 @@ pub use message::{
     encode_request, encode_response, peek_correlation_id,
 };
 pub use messages::{
-    alter_configs, alter_partition_reassignments, api_versions, create_partitions, create_topics,
-    delete_records, delete_topics, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
-    describe_topic_partitions, elect_leaders, fetch, incremental_alter_configs, init_producer_id,
-    list_config_resources, list_offsets, list_partition_reassignments, metadata, offset_for_leader_epoch,
-    produce, unregister_broker, update_features,
+    alter_configs, alter_partition_reassignments, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, consumer_offsets, consumer_protocol, create_partitions, create_topics,
+    delete_groups, delete_records, delete_topics, describe_cluster, describe_configs, describe_groups,
+    describe_log_dirs, describe_quorum, describe_topic_partitions, elect_leaders, fetch, find_coordinator,
+    heartbeat, incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources,
+    list_groups, list_offsets, list_partition_reassignments, metadata, offset_commit, offset_delete,
+    offset_fetch, offset_for_leader_epoch, produce, sync_group, unregister_broker, update_features,
 };
 pub use reader::{MEMORY_FLOOR, MEMORY_PER_BYTE, Reader};
 pub use records::Records;

@@ -21,6 +21,8 @@ pub struct Writer {
     slices_len: usize,
     version: i16,
     flexible: bool,
+    /// Byte strings up to this length are copied into `head`.
+    inline: usize,
     /// The first thing that could not be written; reported by `finish`.
     failure: Option<WireError>,
 }
@@ -30,7 +32,27 @@ impl Writer {
     pub fn new(version: i16, flexible: bool) -> Writer {
         let mut head = BytesMut::with_capacity(HEAD_CAPACITY);
         head.put_i32(0);
-        Writer { head, slices: Vec::new(), slices_len: 0, version, flexible, failure: None }
+        Writer {
+            head,
+            slices: Vec::new(),
+            slices_len: 0,
+            version,
+            flexible,
+            inline: INLINE_RECORDS,
+            failure: None,
+        }
+    }
+
+    /// Returns what `write` writes as one buffer, without a length prefix.
+    pub(crate) fn contiguous(
+        version: i16,
+        flexible: bool,
+        write: impl FnOnce(&mut Writer),
+    ) -> Result<Bytes, WireError> {
+        let mut to = Writer { inline: usize::MAX, ..Writer::new(version, flexible) };
+        to.head.clear();
+        write(&mut to);
+        to.failure.map_or_else(|| Ok(to.head.freeze()), Err)
     }
 
     /// The version that is written.
@@ -136,7 +158,7 @@ impl Writer {
 
     /// Bytes as they are: a slice of their own in the frame if they are many.
     pub fn raw(&mut self, bytes: &Bytes) {
-        if bytes.len() <= INLINE_RECORDS {
+        if bytes.len() <= self.inline {
             self.head.put_slice(bytes);
         } else {
             self.slices_len += bytes.len();

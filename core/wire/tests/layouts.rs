@@ -54,7 +54,9 @@ fn compare(path: &str, table: &Table, layout: &Value, differences: &mut Vec<Stri
                 differences.push(format!("{path} {what}: {ours:?} here, {theirs:?} in Kafka"));
             }
         };
-        expect("t", Some(type_name(&field.kind)));
+        // Bytes and record sets are one format on the wire.
+        let opaque = matches!(field.kind, Type::Bytes) && layout["t"] == "bytes";
+        expect("t", Some(if opaque { "bytes".to_owned() } else { type_name(&field.kind) }));
         expect("v", Some(field.versions.to_string()));
         expect("null", optional(field.nullable));
         expect("tag", field.tag.map(|tag| tag.to_string()));
@@ -69,7 +71,6 @@ fn compare(path: &str, table: &Table, layout: &Value, differences: &mut Vec<Stri
     }
 }
 
-/// Bytes and record sets are one format on the wire; of the messages here only record sets use it.
 fn type_name(kind: &Type) -> String {
     match kind {
         Type::Struct(_) => "{}".to_owned(),

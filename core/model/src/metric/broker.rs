@@ -129,6 +129,26 @@ metrics! {
         "Total time from receiving a request to sending its response.";
     DAMAGE_FOUND = Counter, "minikafka_replica_damage_found" []
         "Replicas found damaged at start-up, on a read or by the scrub.";
+    GROUPS = Gauge, "minikafka_groups" ["protocol" "state"]
+        "Groups that this broker coordinates.";
+    GROUP_COUNT = Gauge, "kafka_server_group_coordinator_metrics_group_count" ["protocol"]
+        "Groups that this broker coordinates, in any state.";
+    GROUP_OFFSETS = Gauge, "kafka_coordinator_group_groupmetadatamanager_numoffsets" []
+        "Committed offsets of those groups.";
+    GROUP_PARTITIONS = Gauge, "kafka_server_group_coordinator_metrics_num_partitions" ["state"]
+        "Partitions of the offsets topic that are loading, active or failed on this broker.";
+    GROUP_LOAD_TIME = Gauge, "kafka_server_group_coordinator_metrics_partition_load_time_max" []
+        "The longest load of an offsets partition since the broker started, in milliseconds.";
+    OFFSET_COMMITS = Counter, "kafka_server_group_coordinator_metrics_offset_commit_count" []
+        "Offsets written by commits.";
+    OFFSET_EXPIRATIONS = Counter, "kafka_server_group_coordinator_metrics_offset_expiration_count" []
+        "Offsets that expired.";
+    OFFSET_DELETIONS = Counter, "kafka_server_group_coordinator_metrics_offset_deletion_count" []
+        "Offsets deleted on request, or with their group or topic.";
+    CLASSIC_REBALANCES = Counter, "kafka_server_group_coordinator_metrics_group_completed_rebalance_count" []
+        "Completed rebalances of classic groups.";
+    CONSUMER_REBALANCES = Counter, "kafka_server_group_coordinator_metrics_consumer_group_rebalance_count" []
+        "Target assignments computed for KIP-848 groups.";
     UNDER_REPAIR = Gauge, "minikafka_replicas_under_repair" []
         "Replicas that are damaged or still copying from the leader.";
     REPAIRS = Counter, "minikafka_replica_repairs" []

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod data;
+mod groups;
 mod topics;
 
 pub use cluster::{
@@ -10,6 +11,11 @@ pub use cluster::{
     incremental_alter_configs, list_config_resources, unregister_broker, update_features,
 };
 pub use data::{delete_records, fetch, init_producer_id, list_offsets, offset_for_leader_epoch, produce};
+pub use groups::{
+    consumer_group_describe, consumer_group_heartbeat, consumer_offsets, consumer_protocol, delete_groups,
+    describe_groups, find_coordinator, heartbeat, join_group, leave_group, list_groups, offset_commit,
+    offset_delete, offset_fetch, sync_group,
+};
 pub use topics::{
     alter_partition_reassignments, create_partitions, create_topics, delete_topics,
     describe_topic_partitions, elect_leaders, list_partition_reassignments, metadata,

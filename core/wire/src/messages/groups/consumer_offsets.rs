@@ -1,0 +1,121 @@
+//! The keys and values of `__consumer_offsets`. A key starts with its record type and is never flexible. A
+//! value starts with its version. Values of types 0 to 2 are flexible from version 4, and the others always.
+
+use bytes::Bytes;
+use minikafka_model::Uuid;
+
+use super::consumer_group_heartbeat::TopicPartitions;
+use super::join_group::Protocol;
+
+wire_structs! {
+    /// The key of types 0 and 1.
+    pub struct OffsetKey {
+        group: String = Group(0+),
+        topic: String = Topic(0+),
+        partition: i32 = Partition(0+),
+    }
+
+    /// The key of types 2, 3, 4 and 6.
+    pub struct GroupKey {
+        group: String = Group(0+),
+    }
+
+    /// The key of types 5, 7, 8 and 16.
+    pub struct GroupItemKey {
+        group: String = Group(0+),
+        /// The member id, or the regular expression of type 16.
+        item: String = Item(0+),
+    }
+
+    /// Types 0 and 1: a committed offset.
+    pub struct OffsetCommit {
+        offset: i64 = Offset(0+),
+        leader_epoch: i32 = LeaderEpoch(3+) default(-1),
+        metadata: String = Metadata(0+),
+        commit_timestamp: i64 = CommitTimestamp(0+),
+        expire_timestamp: i64 = ExpireTimestamp(1) default(-1),
+        topic_id: Uuid = TopicId(4+) tag(0),
+    }
+
+    /// Type 2: a classic group.
+    pub struct GroupMetadata {
+        protocol_type: String = ProtocolType(0+),
+        generation: i32 = Generation(0+),
+        protocol: Option<String> = Protocol(0+) null(0+),
+        leader: Option<String> = Leader(0+) null(0+),
+        current_state_timestamp: i64 = CurrentStateTimestamp(2+) default(-1),
+        members: Vec<GroupMember> = Members(0+),
+    }
+
+    /// A member of a classic group.
+    pub struct GroupMember {
+        member_id: String = MemberId(0+),
+        group_instance_id: Option<String> = GroupInstanceId(3+) null(3+),
+        client_id: String = ClientId(0+),
+        client_host: String = ClientHost(0+),
+        rebalance_timeout: i32 = RebalanceTimeout(1+) default(-1),
+        session_timeout: i32 = SessionTimeout(0+),
+        subscription: Bytes = Subscription(0+),
+        assignment: Bytes = Assignment(0+),
+    }
+
+    /// Type 3: the epoch of a consumer group.
+    pub struct ConsumerGroupMetadata {
+        epoch: i32 = Epoch(0+),
+        metadata_hash: i64 = MetadataHash(0+) tag(0),
+    }
+
+    /// Type 5: a member of a consumer group.
+    pub struct MemberMetadata {
+        instance_id: Option<String> = InstanceId(0+) null(0+),
+        rack_id: Option<String> = RackId(0+) null(0+),
+        client_id: String = ClientId(0+),
+        client_host: String = ClientHost(0+),
+        subscribed_topic_names: Vec<String> = SubscribedTopicNames(0+),
+        subscribed_topic_regex: Option<String> = SubscribedTopicRegex(0+) null(0+),
+        rebalance_timeout_ms: i32 = RebalanceTimeoutMs(0+) default(-1),
+        server_assignor: Option<String> = ServerAssignor(0+) null(0+),
+        classic: Option<ClassicMemberMetadata> = ClassicMemberMetadata(0+) null(0+) tag(0),
+    }
+
+    /// Present if a member of a consumer group uses the classic protocol.
+    pub struct ClassicMemberMetadata {
+        session_timeout_ms: i32 = SessionTimeoutMs(0+),
+        supported_protocols: Vec<Protocol> = SupportedProtocols(0+),
+    }
+
+    /// Type 6: the group epoch that the target assignment was computed for.
+    pub struct TargetAssignmentMetadata {
+        assignment_epoch: i32 = AssignmentEpoch(0+),
+        assignment_timestamp: i64 = AssignmentTimestamp(0+) tag(0),
+    }
+
+    /// Type 7: a member's target assignment.
+    pub struct TargetAssignment {
+        topic_partitions: Vec<TopicPartitions> = TopicPartitions(0+),
+    }
+
+    /// Type 8: a member's progress towards its target.
+    pub struct CurrentAssignment {
+        member_epoch: i32 = MemberEpoch(0+),
+        previous_member_epoch: i32 = PreviousMemberEpoch(0+),
+        state: i8 = State(0+),
+        assigned_partitions: Vec<HeldPartitions> = AssignedPartitions(0+),
+        partitions_pending_revocation: Vec<HeldPartitions> = PartitionsPendingRevocation(0+),
+    }
+
+    /// Partitions of one topic, each with the member epoch at which it was assigned.
+    pub struct HeldPartitions {
+        topic_id: Uuid = TopicId(0+),
+        partitions: Vec<i32> = Partitions(0+),
+        assignment_epochs: Option<Vec<i32>> = AssignmentEpochs(0+) null(0+) tag(0),
+    }
+
+    /// Type 16: the topics that match a regular expression.
+    pub struct ResolvedRegex {
+        topics: Vec<String> = Topics(0+),
+        /// The metadata offset at which the topics were matched.
+        version: i64 = Version(0+),
+        timestamp: i64 = Timestamp(0+),
+    }
+}

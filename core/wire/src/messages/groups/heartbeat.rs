@@ -1,0 +1,17 @@
+//! Heartbeat (12): keeps a classic member's session alive.
+
+wire_structs! {
+    /// Identifies the member and its generation.
+    pub struct HeartbeatRequest {
+        group_id: String = GroupId(0+),
+        generation_id: i32 = GenerationId(0+),
+        member_id: String = MemberId(0+),
+        group_instance_id: Option<String> = GroupInstanceId(3+) null(3+) default(null),
+    }
+
+    /// REBALANCE_IN_PROGRESS asks the member to rejoin.
+    pub struct HeartbeatResponse {
+        throttle_time_ms: i32 = ThrottleTimeMs(1+),
+        error_code: i16 = ErrorCode(0+),
+    }
+}
