@@ -127,7 +127,11 @@ impl Node {
                 ready = self.broker.wait_ready(), if !announced => {
                     announced = true;
                     match ready {
-                        Ok(()) => tracing::info!("[KafkaRaftServer nodeId={id}] Kafka Server started"),
+                        Ok(()) => {
+                            // Testcontainers waits for one of these lines, depending on its mode.
+                            tracing::info!("[KafkaServer id={id}] started");
+                            tracing::info!("[KafkaRaftServer nodeId={id}] Kafka Server started");
+                        }
                         Err(why) => return Some(format!("the broker failed: {why}")),
                     }
                 }

@@ -1,5 +1,6 @@
 //! The client and its builder.
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -69,20 +70,30 @@ impl ClientBuilder {
     }
 
     /// Loads settings from the environment. With the prefix `KAFKA_`, `KAFKA_LINGER_MS=2` sets `linger.ms=2`.
-    /// Empty variables are skipped.
+    /// Empty variables and those that resemble no key, such as Kubernetes' `KAFKA_PORT`, are skipped.
     ///
     /// # Errors
     /// As [`ClientBuilder::set`], naming the variable.
-    pub fn from_env(mut self, prefix: &str) -> Result<ClientBuilder, ConfigError> {
-        for (name, value) in std::env::vars_os() {
+    pub fn from_env(self, prefix: &str) -> Result<ClientBuilder, ConfigError> {
+        self.with_variables(prefix, std::env::vars_os())
+    }
+
+    pub(crate) fn with_variables(
+        mut self,
+        prefix: &str,
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Result<ClientBuilder, ConfigError> {
+        for (name, value) in variables {
             let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
             if let Some(rest) = name.strip_prefix(prefix)
                 && !rest.is_empty()
                 && !value.is_empty()
             {
                 let key = rest.to_ascii_lowercase().replace('_', ".");
-                let named = |error: ConfigError| ConfigError::Conflict(format!("{name}: {error}"));
-                self.settings.set(&key, &value).map_err(named)?;
+                match self.settings.set(&key, &value) {
+                    Ok(()) | Err(ConfigError::UnknownKey { nearest: None, .. }) => {}
+                    Err(error) => return Err(ConfigError::Conflict(format!("{name}: {error}"))),
+                }
             }
         }
         Ok(self)

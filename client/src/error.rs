@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use minikafka_model::ErrorCode;
+use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::{ApiKey, Versions};
 
 use crate::config::{Address, ConfigError};
@@ -117,7 +117,7 @@ pub enum Error {
         log_start: Option<i64>,
     },
     /// Records that were already consumed have been truncated by an unclean election. The consumer resumes at
-    /// `end_offset`.
+    /// `end_offset`. If that is -1, the leader cannot tell where, and `auto.offset.reset` applies.
     #[error(
         "{topic}-{partition}: the log was truncated: read up to offset {offset}, but epoch {epoch} ends at \
          {end_offset}"
@@ -145,6 +145,18 @@ pub enum Error {
         offset: i64,
         /// What is wrong with it.
         reason: String,
+    },
+    /// Records in a message format from before Kafka 0.11. The consumer resumes after them.
+    #[error("{topic}-{partition}: offsets {first} to {last} use a message format from before Kafka 0.11")]
+    UnsupportedFormat {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The first skipped offset.
+        first: i64,
+        /// The last skipped offset.
+        last: i64,
     },
     /// The client was closed.
     #[error("the client is closed")]
@@ -174,7 +186,19 @@ fn because(last: Option<&Error>) -> String {
     last.map_or_else(String::new, |last| format!("; the last error was: {last}"))
 }
 
+/// The subject of [`Error::unknown_broker`], which is retriable although its code otherwise is not.
+const CONNECTING: &str = "connecting";
+
 impl Error {
+    pub(crate) fn unknown_broker(id: BrokerId) -> Error {
+        Error::local(CONNECTING, ErrorCode::BrokerNotAvailable, format!("broker {id} is not in the metadata"))
+    }
+
+    /// An error that the client detects itself and for which Kafka has a code.
+    pub(crate) fn local(subject: impl fmt::Display, code: ErrorCode, message: impl Into<String>) -> Error {
+        Error::broker(subject, BrokerError { code, number: code.code(), message: Some(message.into()) })
+    }
+
     pub(crate) fn broker(subject: impl fmt::Display, error: BrokerError) -> Error {
         Error::Broker { subject: subject.to_string(), error }
     }
@@ -193,7 +217,7 @@ impl Error {
     pub fn is_retriable(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Disconnected { .. } | Error::TimedOut { .. } => true,
-            Error::Broker { error, .. } => is_retriable(error.code),
+            Error::Broker { subject, error } => subject == CONNECTING || is_retriable(error.code),
             _ => false,
         }
     }
@@ -207,7 +231,7 @@ impl Error {
     pub fn refreshes_metadata(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Disconnected { .. } => true,
-            Error::Broker { error, .. } => refreshes_metadata(error.code),
+            Error::Broker { subject, error } => subject == CONNECTING || refreshes_metadata(error.code),
             _ => false,
         }
     }
@@ -233,8 +257,10 @@ pub(crate) fn is_retriable(code: ErrorCode) -> bool {
                 | ErrorCode::InvalidFetchSessionEpoch
                 | ErrorCode::FetchSessionTopicIdError
                 | ErrorCode::ThrottlingQuotaExceeded
-                | ErrorCode::ReassignmentInProgress
-                | ErrorCode::BrokerIdNotRegistered
+                | ErrorCode::UnstableOffsetCommit
+                | ErrorCode::ShareSessionNotFound
+                | ErrorCode::InvalidShareSessionEpoch
+                | ErrorCode::ShareSessionLimitReached
         )
 }
 
@@ -245,7 +271,6 @@ pub(crate) fn refreshes_metadata(code: ErrorCode) -> bool {
         ErrorCode::UnknownTopicOrPartition
             | ErrorCode::LeaderNotAvailable
             | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::BrokerNotAvailable
             | ErrorCode::ReplicaNotAvailable
             | ErrorCode::NetworkException
             | ErrorCode::KafkaStorageError
@@ -256,7 +281,7 @@ pub(crate) fn refreshes_metadata(code: ErrorCode) -> bool {
             | ErrorCode::ElectionNotNeeded
             | ErrorCode::UnknownTopicId
             | ErrorCode::InconsistentTopicId
-            | ErrorCode::NewLeaderElected
+            | ErrorCode::RebootstrapRequired
     )
 }
 
@@ -289,6 +314,13 @@ mod tests {
             assert!(is_retriable(code), "{code}");
         }
         assert!(!is_retriable(ErrorCode::MessageTooLarge));
+        for (number, expected) in
+            [(8, false), (60, false), (102, false), (108, false), (88, true), (122, true)]
+        {
+            let error = Error::broker("x", BrokerError::from_wire(number, None).expect("an error"));
+            assert_eq!(error.is_retriable(), expected, "{error}");
+        }
+        assert!(Error::unknown_broker(BrokerId(1)).is_retriable());
         assert!(!is_retriable(ErrorCode::OutOfOrderSequenceNumber), "the producer decides that one itself");
     }
 }

@@ -37,6 +37,8 @@ mod shared;
 
 #[cfg(test)]
 mod scripted;
+#[cfg(test)]
+mod tests;
 
 pub use admin::{
     Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource, ConfigSource,

@@ -21,7 +21,7 @@ use minikafka_wire::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, TopicResult,
 };
 use minikafka_wire::produce::{self, ProduceRequest, ProduceResponse};
-use minikafka_wire::{ApiKey, Frame, RequestFrame, api, encode_response};
+use minikafka_wire::{ApiKey, Frame, RequestFrame, api, create_topics, encode_response};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -35,6 +35,8 @@ pub(crate) enum Action {
     Refuse(i16),
     /// Handles the request after this many milliseconds.
     ServeLate(u64),
+    /// Responds with this throttle time in milliseconds and does not read meanwhile.
+    Throttle(u16),
     /// Handles the request but never responds.
     ServeWithoutResponse,
     /// Handles the request and closes the connection without responding.
@@ -65,7 +67,7 @@ pub(crate) struct Model {
     pub(crate) logs: Vec<Log>,
     pub(crate) leader_epoch: i32,
     pub(crate) has_leader: bool,
-    /// The leader's id.
+    /// The id of the leader, which is also the controller.
     pub(crate) leader: i32,
     /// The ports of brokers 1 and 2, where there are two.
     pub(crate) brokers: Option<(u16, u16)>,
@@ -143,6 +145,16 @@ impl Scripted {
 
     pub(crate) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
+    }
+
+    /// Returns a client of this broker with short backoffs.
+    pub(crate) fn client(&self, settings: &[(&str, &str)]) -> crate::Client {
+        let quick = [("retry.backoff.ms", "2"), ("reconnect.backoff.ms", "1"), ("linger.ms", "0")];
+        let mut builder = crate::Client::builder().bootstrap(self.address());
+        for (key, value) in quick.iter().chain(settings) {
+            builder = builder.set(key, value).expect("a valid setting");
+        }
+        builder.build().expect("a valid configuration")
     }
 
     /// The values stored in a partition, in order.
@@ -244,6 +256,9 @@ async fn serve(socket: TcpStream, model: Arc<Mutex<Model>>) {
                 if framed.send(bytes).await.is_err() {
                     return;
                 }
+                if let Action::Throttle(millis) = action {
+                    tokio::time::sleep(std::time::Duration::from_millis(millis.into())).await;
+                }
             }
         }
     }
@@ -266,7 +281,11 @@ impl Model {
             }
             ApiKey::Metadata => {
                 let request: MetadataRequest = request.decode().expect("a request");
-                encode_response(id, version, &self.metadata(&request))
+                encode_response(
+                    id,
+                    version,
+                    &MetadataResponse { error_code: code.unwrap_or(0), ..self.metadata(&request) },
+                )
             }
             ApiKey::InitProducerId => {
                 let response = InitProducerIdResponse {
@@ -281,7 +300,10 @@ impl Model {
             }
             ApiKey::Produce => {
                 let request: ProduceRequest = request.decode().expect("a request");
-                let response = self.produce(&request, code);
+                let mut response = self.produce(&request, code);
+                if let Action::Throttle(millis) = action {
+                    response.throttle_time_ms = millis.into();
+                }
                 if request.acks == 0 {
                     return None;
                 }
@@ -302,6 +324,15 @@ impl Model {
             ApiKey::DescribeConfigs => {
                 let request: DescribeConfigsRequest = request.decode().expect("a request");
                 encode_response(id, version, &self.configs(&request))
+            }
+            ApiKey::CreateTopics => {
+                let topics =
+                    vec![create_topics::TopicResult { error_code: code.unwrap_or(0), ..Default::default() }];
+                encode_response(
+                    id,
+                    version,
+                    &create_topics::CreateTopicsResponse { topics, ..Default::default() },
+                )
             }
             other => panic!("{other} is not in the script"),
         };
@@ -340,7 +371,7 @@ impl Model {
         });
         MetadataResponse {
             brokers: brokers.collect(),
-            controller_id: 1,
+            controller_id: self.leader,
             topics: others.chain([topic]).collect(),
             ..Default::default()
         }

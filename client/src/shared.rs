@@ -33,7 +33,7 @@ impl Shared {
     /// Connects to a broker at its cached address.
     pub(crate) async fn broker(&self, id: BrokerId, lane: Lane) -> Result<Arc<Connection>, Error> {
         let view = self.metadata_cache.view();
-        let broker = view.brokers.get(&id).ok_or_else(|| gone(id))?;
+        let broker = view.brokers.get(&id).ok_or_else(|| Error::unknown_broker(id))?;
         self.pool.broker(id, &broker.address, lane).await
     }
 
@@ -44,7 +44,7 @@ impl Shared {
             .find(
                 || format!("finding broker {id}"),
                 BROKER_LOOKUP_TIMEOUT,
-                |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(gone(id))),
+                |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(Error::unknown_broker(id))),
             )
             .await?;
         self.pool.broker(id, &broker.address, lane).await
@@ -78,12 +78,6 @@ impl Shared {
 
 /// How long one lookup waits for a broker to appear in the metadata.
 const BROKER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-
-fn gone(id: BrokerId) -> Error {
-    let message = Some(format!("broker {id} is not in the metadata"));
-    let error = BrokerError::from_wire(minikafka_model::ErrorCode::BrokerNotAvailable.code(), message);
-    Error::broker("connecting", error.expect("not zero"))
-}
 
 /// Returns the topic's metadata or its error. `Err(None)` means that it has not been fetched yet.
 pub(crate) fn known_topic<'a>(

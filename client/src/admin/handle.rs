@@ -8,8 +8,9 @@ use minikafka_model::ErrorCode;
 use tokio::time::Instant;
 
 use crate::backoff::Backoff;
-use crate::connection::Connection;
+use crate::connection::{Connection, Lane};
 use crate::error::Error;
+use crate::metadata::{ClusterView, METADATA_PROPAGATION};
 use crate::shared::Shared;
 
 /// An admin client that inspects and changes the cluster. Cheap to clone.
@@ -28,9 +29,6 @@ impl std::fmt::Debug for Admin {
 /// paused broker accepts connections but never responds.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long an unknown topic is retried, because new metadata takes time to reach every broker.
-pub(super) const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
-
 /// Which failures are retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RetryPolicy {
@@ -43,6 +41,18 @@ pub(super) enum RetryPolicy {
 impl Admin {
     pub(crate) fn new(shared: Arc<Shared>) -> Admin {
         Admin { shared }
+    }
+
+    /// Connects to the broker that the metadata names as controller. Clusters with ZooKeeper do not forward
+    /// admin requests to it.
+    async fn controller(&self) -> Result<Arc<Connection>, Error> {
+        let cache = &self.shared.metadata_cache;
+        let response = cache.metadata(Some(Vec::new()), false).await.unwrap_or_default();
+        let view = ClusterView::from_wire(&response);
+        match view.controller.and_then(|id| view.brokers.get(&id)) {
+            Some(broker) => self.shared.pool.broker(broker.id, &broker.address, Lane::Control).await,
+            None => cache.any().await,
+        }
     }
 
     /// Sends a request to any broker, with retries for up to `default.api.timeout.ms`. The closure receives
@@ -70,11 +80,16 @@ impl Admin {
                 RetryPolicy::Mutating => left,
             };
             let one = async {
-                let connection = self.shared.metadata_cache.any().await?;
+                let connection = match last.as_ref().and_then(Error::kafka_code) {
+                    Some(ErrorCode::NotController) => self.controller().await?,
+                    _ => self.shared.metadata_cache.any().await?,
+                };
                 call(connection, attempt_timeout).await
             };
             match tokio::time::timeout(left, one).await {
                 Ok(Ok(value)) => return Ok(value),
+                // The deadline of the call closed the connection.
+                Ok(Err(error @ Error::Disconnected { .. })) if begun.elapsed() >= limit => last = Some(error),
                 Ok(Err(error)) if !may_retry(repeat, &error, begun.elapsed()) => return Err(error),
                 Ok(Err(error)) => last = Some(error),
                 Err(_) => {

@@ -35,6 +35,17 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
+    /// The first ListOffsets version that knows this lookup. Older brokers take its code for a timestamp.
+    const fn min_version(self) -> i16 {
+        match self.code() {
+            -3 => 7,
+            -4 => 8,
+            -5 => 9,
+            -6 => 11,
+            _ => 0,
+        }
+    }
+
     const fn code(self) -> i64 {
         match self {
             OffsetSpec::Latest => -1,
@@ -71,7 +82,7 @@ pub struct EpochEnd {
 /// A topic name and partition index.
 pub(crate) type PartitionKey = (String, PartitionIndex);
 
-fn send_without_response<T>(place: &PartitionKey, error_code: i16, value: T) -> Result<T, Error> {
+fn partition_result<T>(place: &PartitionKey, error_code: i16, value: T) -> Result<T, Error> {
     let (topic, partition) = place;
     BrokerError::check(error_code, None)
         .map(|()| value)
@@ -103,7 +114,10 @@ pub(crate) async fn request_offsets(
         topics,
         timeout_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
     };
-    let response = connection.call(&request, wait).await?;
+    let for_isolation = if isolation == IsolationLevel::ReadCommitted { 2 } else { 0 };
+    let least = asked.iter().map(|(_, spec, _)| spec.min_version()).fold(for_isolation, i16::max);
+    let version = connection.version_in::<ListOffsetsRequest>(least, i16::MAX)?;
+    let response = connection.exchange(version, &request, wait).await?;
     let mut found = Vec::new();
     for topic in response.topics {
         for partition in topic.partitions {
@@ -113,7 +127,7 @@ pub(crate) async fn request_offsets(
                 timestamp: (partition.timestamp >= 0).then_some(WallMs(partition.timestamp)),
                 leader_epoch: (partition.leader_epoch >= 0).then_some(LeaderEpoch(partition.leader_epoch)),
             };
-            let result = send_without_response(&place, partition.error_code, value);
+            let result = partition_result(&place, partition.error_code, value);
             found.push((place, result));
         }
     }
@@ -148,7 +162,7 @@ pub(crate) async fn request_epoch_ends(
                 epoch: (partition.leader_epoch >= 0).then_some(LeaderEpoch(partition.leader_epoch)),
                 end_offset: (partition.end_offset >= 0).then_some(Offset(partition.end_offset)),
             };
-            let result = send_without_response(&place, partition.error_code, value);
+            let result = partition_result(&place, partition.error_code, value);
             found.push((place, result));
         }
     }

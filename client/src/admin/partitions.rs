@@ -211,7 +211,8 @@ impl Admin {
                         (place, BrokerError::check(result.error_code, result.error_message))
                     })
                 });
-                Ok(results.collect())
+                let results: Vec<_> = results.collect();
+                not_controller(&results).map(|()| results)
             }
         })
         .await

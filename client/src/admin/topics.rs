@@ -107,13 +107,11 @@ impl CreatedTopic {
     }
 }
 
-pub(super) fn not_controller<T>(results: &[(String, Result<T, BrokerError>)]) -> Result<(), Error> {
-    let refused = results.iter().find_map(|(name, result)| match result {
-        Err(error) if error.code == ErrorCode::NotController => Some((name, error)),
-        _ => None,
-    });
-    match refused {
-        Some((name, error)) => Err(Error::broker(format!("topic {name}"), error.clone())),
+/// Turns `NOT_CONTROLLER` for an item into an error of the whole call, so that it is retried.
+pub(super) fn not_controller<K, T>(results: &[(K, Result<T, BrokerError>)]) -> Result<(), Error> {
+    let mut errors = results.iter().filter_map(|(_, result)| result.as_ref().err());
+    match errors.find(|error| error.code == ErrorCode::NotController) {
+        Some(error) => Err(Error::broker("the request", error.clone())),
         None => Ok(()),
     }
 }

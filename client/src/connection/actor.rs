@@ -10,9 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use minikafka_model::ErrorCode;
 use minikafka_wire::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use minikafka_wire::{
-    ApiKey, Frame, Request, Versions, decode_response, encode_request, peek_correlation_id,
-};
+use minikafka_wire::{ApiKey, Frame, Versions, decode_response, encode_request, peek_correlation_id};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
@@ -20,14 +18,15 @@ use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
 use super::socket;
+use super::throttle::{Request, Throttle};
 use super::versions::OfferedVersions;
 use crate::config::{Address, ClientConfig};
 use crate::error::{BrokerError, Error};
 
 /// The maximum number of pipelined requests. Further callers wait.
 const MAX_PIPELINED: usize = 256;
-/// The maximum response size. A larger length means that the peer is not a Kafka broker.
-const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// How far a response may exceed `fetch.max.bytes`. A larger length means that the peer is not a broker.
+const RESPONSE_MARGIN: usize = 256 << 20;
 /// The maximum number of requests taken from the queue for one write.
 const WRITE_BURST: usize = 32;
 
@@ -60,6 +59,7 @@ struct Shared {
     /// Why the connection ended; set once.
     ended: OnceLock<String>,
     stop: CancellationToken,
+    throttle: Throttle,
 }
 
 impl Shared {
@@ -101,9 +101,10 @@ impl Connection {
             address: address.clone(),
             ended: OnceLock::new(),
             stop: CancellationToken::new(),
+            throttle: Throttle::default(),
         });
         tokio::spawn(write_all(shared.clone(), write, queue, pending));
-        tokio::spawn(read_all(shared.clone(), read, waiting));
+        tokio::spawn(read_all(shared.clone(), read, waiting, config.fetch_max_bytes + RESPONSE_MARGIN));
         let mut connection = Connection {
             shared,
             requests,
@@ -156,13 +157,26 @@ impl Connection {
         self.shared.ended.get().is_some()
     }
 
+    /// Closes the connection, failing the requests in flight.
+    pub(crate) fn close(&self, reason: &str) {
+        self.shared.end(|| reason.to_owned());
+    }
+
     /// The highest common version of `R`, capped at `most`.
     pub(crate) fn version_of<R: Request>(&self, most: i16) -> Result<i16, Error> {
-        self.offered.common(R::KEY, most).ok_or_else(|| Error::Unsupported {
-            address: self.address().clone(),
-            api: R::KEY,
-            ours: R::KEY.api().versions,
-            theirs: self.offered.of(R::KEY),
+        self.version_in::<R>(0, most)
+    }
+
+    /// The highest common version of `R` from `least` to `most`.
+    pub(crate) fn version_in<R: Request>(&self, least: i16, most: i16) -> Result<i16, Error> {
+        let ours = R::KEY.api().versions;
+        self.offered.common(R::KEY, most).filter(|version| *version >= least).ok_or_else(|| {
+            Error::Unsupported {
+                address: self.address().clone(),
+                api: R::KEY,
+                ours: Versions::between(ours.min.max(least), ours.max.min(most)),
+                theirs: self.offered.of(R::KEY),
+            }
         })
     }
 
@@ -202,7 +216,7 @@ impl Connection {
             self.send(version, request, ResponseSlot::None(written)).await?;
             receiver.await.map_err(|_| self.shared.lost())
         };
-        tokio::time::timeout(wait, reported).await.unwrap_or_else(|_| {
+        self.shared.throttle.timeout(wait, reported).await.unwrap_or_else(|| {
             self.shared.end(|| format!("{} could not be written within {} ms", R::KEY, wait.as_millis()));
             Err(self.shared.lost())
         })
@@ -243,18 +257,20 @@ pub(crate) struct Begun<R> {
 impl<R: Request> Begun<R> {
     /// Waits for the response; see [`Connection::exchange`].
     pub(crate) async fn finish(self, wait: Duration) -> Result<R::Response, Error> {
-        let frame = match tokio::time::timeout(wait, self.receiver).await {
-            Ok(Ok(frame)) => frame,
-            Ok(Err(_)) => return Err(self.shared.lost()),
-            Err(_) => {
+        let frame = match self.shared.throttle.timeout(wait, self.receiver).await {
+            Some(Ok(frame)) => frame,
+            Some(Err(_)) => return Err(self.shared.lost()),
+            None => {
                 self.shared.end(|| format!("no answer to {} within {} ms", R::KEY, wait.as_millis()));
                 return Err(self.shared.lost());
             }
         };
-        decode_response::<R>(&frame, self.correlation_id, self.version).map_err(|error| {
-            self.shared.end(|| format!("malformed {} response", R::KEY));
-            Error::Protocol { address: self.shared.address.clone(), reason: error.to_string() }
-        })
+        decode_response::<R>(&frame, self.correlation_id, self.version)
+            .inspect(|response| self.shared.throttle.extend(R::throttle_ms(response)))
+            .map_err(|error| {
+                self.shared.end(|| format!("malformed {} response", R::KEY));
+                Error::Protocol { address: self.shared.address.clone(), reason: error.to_string() }
+            })
     }
 }
 
@@ -267,6 +283,7 @@ async fn write_all(
     let work = async {
         let mut burst = Vec::with_capacity(WRITE_BURST);
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
+            shared.throttle.over_for(Duration::ZERO).await;
             for Outgoing { mut frame, correlation_id, response } in burst.drain(..) {
                 // Register the request before its response can arrive.
                 let written = match response {
@@ -296,8 +313,13 @@ async fn write_all(
     // Dropping the queue fails the remaining requests with a connection error.
 }
 
-async fn read_all(shared: Arc<Shared>, socket: OwnedReadHalf, mut waiting: mpsc::Receiver<Pending>) {
-    let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_RESPONSE_BYTES).new_codec();
+async fn read_all(
+    shared: Arc<Shared>,
+    socket: OwnedReadHalf,
+    mut waiting: mpsc::Receiver<Pending>,
+    max_bytes: usize,
+) {
+    let codec = LengthDelimitedCodec::builder().max_frame_length(max_bytes).new_codec();
     let mut frames = FramedRead::new(socket, codec);
     let work = async {
         while let Some(frame) = frames.next().await {

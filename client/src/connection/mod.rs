@@ -3,8 +3,10 @@
 mod actor;
 mod pool;
 mod socket;
+mod throttle;
 mod versions;
 
 pub(crate) use actor::{Begun, Connection};
 pub(crate) use pool::{Lane, OwnLane, Pool};
+pub(crate) use throttle::Request;
 pub use versions::OfferedVersions;

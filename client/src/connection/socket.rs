@@ -1,8 +1,11 @@
 //! Opens a TCP connection to a name or address: every address of a name is tried, in the resolver's order.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
@@ -10,6 +13,9 @@ use crate::config::Address;
 
 /// TCP keepalive time, which lets the kernel detect an unreachable peer on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
+
+/// How long one address is tried alone before the next is tried in parallel (RFC 8305).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects within `limit`. The error lists the failure for each resolved address.
 pub(super) async fn open(address: &Address, limit: Duration) -> Result<TcpStream, String> {
@@ -24,12 +30,20 @@ async fn connect(address: &Address) -> Result<TcpStream, String> {
     let resolved = tokio::net::lookup_host((address.host.as_str(), address.port))
         .await
         .map_err(|error| format!("cannot resolve the host name: {error}"))?;
+    connect_to_any(&address.host, resolved).await
+}
+
+async fn connect_to_any(host: &str, mut ips: impl Iterator<Item = SocketAddr>) -> Result<TcpStream, String> {
     let mut reasons: Vec<String> = Vec::new();
-    for ip in resolved {
-        match TcpStream::connect(ip).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) if ip.ip().to_string() == address.host => reasons.push(error_text(&error)),
-            Err(error) => reasons.push(format!("{ip}: {}", error_text(&error))),
+    let mut attempts = FuturesUnordered::new();
+    loop {
+        attempts.extend(ips.next().map(|ip| async move { (ip, TcpStream::connect(ip).await) }));
+        let Ok(finished) = tokio::time::timeout(ATTEMPT_DELAY, attempts.next()).await else { continue };
+        match finished {
+            Some((_, Ok(stream))) => return Ok(stream),
+            Some((ip, Err(error))) if ip.ip().to_string() == host => reasons.push(error_text(&error)),
+            Some((ip, Err(error))) => reasons.push(format!("{ip}: {}", error_text(&error))),
+            None => break,
         }
     }
     Err(if reasons.is_empty() { "the name has no address".to_owned() } else { reasons.join(", ") })
@@ -46,4 +60,28 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_address_does_not_block_the_next() -> io::Result<()> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(([127, 0, 0, 1], 0).into())?;
+        let (silent, good) = (socket.listen(1)?, TcpListener::bind("127.0.0.1:0").await?);
+        let ips = [silent.local_addr()?, good.local_addr()?];
+        // The kernel ignores connection attempts once the backlog is full.
+        let mut backlog = Vec::new();
+        while let Ok(Ok(stream)) = timeout(ATTEMPT_DELAY, TcpStream::connect(ips[0])).await {
+            backlog.push(stream);
+        }
+        let stream = timeout(Duration::from_secs(10), connect_to_any("host", ips.into_iter())).await?;
+        assert_eq!(stream.expect("connected").peer_addr()?, ips[1]);
+        Ok(())
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use minikafka_model::batch::{BatchHeader, Header, Records, split_batches};
 use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMs};
 
@@ -51,7 +51,9 @@ pub(super) struct Fetched {
     aborting: BTreeSet<ProducerId>,
     current: Option<(Records, BatchHeader)>,
     /// The offset after a corrupt batch that has been reported.
-    skipped: Option<Offset>,
+    skipped: Option<Reach>,
+    /// The last offset of the messages in an old format that precede the batches.
+    legacy_end: Option<Offset>,
 }
 
 /// The next fetch offset and the epoch of the last batch.
@@ -61,13 +63,19 @@ pub(super) struct Reach {
     pub(super) epoch: Option<LeaderEpoch>,
 }
 
+impl Reach {
+    fn after(header: &BatchHeader) -> Reach {
+        Reach { next: header.last_offset().next(), epoch: header.leader_epoch }
+    }
+}
+
 /// The result of advancing through the fetched data.
 #[derive(Debug)]
 pub(super) enum Step {
     /// A record and the next offset.
     Record(ConsumerRecord, Offset),
     /// The end of a batch, with the next offset.
-    Passed(Offset),
+    Passed(Reach),
     /// Nothing is left.
     End,
 }
@@ -77,22 +85,27 @@ impl Fetched {
     pub(super) fn new(
         place: PartitionKey,
         generation: u64,
-        bytes: Bytes,
+        bytes: &Bytes,
         from: Offset,
         aborted: Vec<Aborted>,
         check_crcs: bool,
     ) -> Result<Option<(Fetched, Reach)>, Error> {
         let damaged = |reason: String| damaged(&place, from, reason);
         let mut batches = VecDeque::new();
-        let mut reach = None;
-        for batch in split_batches(bytes) {
-            let batch = batch.map_err(|error| damaged(error.to_string()))?;
-            let header = BatchHeader::parse(&batch).map_err(|error| damaged(error.to_string()))?;
+        let (legacy_end, legacy_bytes) = legacy_prefix(&bytes, from).unzip();
+        let mut reach = legacy_end.map(|last| Reach { next: last.next(), epoch: None });
+        for batch in split_batches(bytes.slice(legacy_bytes.unwrap_or(0)..)) {
+            let (header, batch) = match batch.and_then(|batch| Ok((BatchHeader::parse(&batch)?, batch))) {
+                Ok(parsed) => parsed,
+                // Deliver what is readable. The next fetch starts at the problem.
+                Err(_) if reach.is_some() => break,
+                Err(error) => return Err(damaged(error.to_string())),
+            };
             // After compaction, a broker may return a batch that ends before the position.
             if header.last_offset() < from {
                 continue;
             }
-            reach = Some(Reach { next: header.last_offset().next(), epoch: header.leader_epoch });
+            reach = Some(Reach::after(&header));
             batches.push_back(batch);
         }
         let mut aborted: Vec<Aborted> = aborted;
@@ -108,6 +121,7 @@ impl Fetched {
                 aborting: BTreeSet::new(),
                 current: None,
                 skipped: None,
+                legacy_end,
             };
             (fetched, reach)
         }))
@@ -115,6 +129,11 @@ impl Fetched {
 
     /// Returns the next record or batch boundary. After an error, reading continues with the next batch.
     pub(super) fn step(&mut self) -> Result<Step, Error> {
+        if let Some(last) = self.legacy_end.take() {
+            self.skipped = Some(Reach { next: last.next(), epoch: None });
+            let (topic, partition) = (self.place.0.to_string(), self.place.1.0);
+            return Err(Error::UnsupportedFormat { topic, partition, first: self.from.0, last: last.0 });
+        }
         if let Some(next) = self.skipped.take() {
             return Ok(Step::Passed(next));
         }
@@ -140,7 +159,7 @@ impl Fetched {
                         return Err(damaged(&self.place, header.base_offset, error.to_string()));
                     }
                     None => {
-                        let next = header.last_offset().next();
+                        let next = Reach::after(header);
                         self.current = None;
                         return Ok(Step::Passed(next));
                     }
@@ -148,11 +167,11 @@ impl Fetched {
             }
             let Some(batch) = self.batches.pop_front() else { return Ok(Step::End) };
             let (header, records) = self.open(&batch).inspect_err(|_| {
-                self.skipped = BatchHeader::parse(&batch).ok().map(|header| header.last_offset().next());
+                self.skipped = BatchHeader::parse(&batch).ok().map(|header| Reach::after(&header));
             })?;
             match records {
                 Some(records) => self.current = Some((records, header)),
-                None => return Ok(Step::Passed(header.last_offset().next())),
+                None => return Ok(Step::Passed(Reach::after(&header))),
             }
         }
     }
@@ -165,7 +184,8 @@ impl Fetched {
         if self.check_crcs {
             header.verify(batch).map_err(|error| damaged(&self.place, at, error.to_string()))?;
         }
-        if self.is_hidden(&header, batch) {
+        // Compaction leaves empty batches, which may name a codec although they have no payload.
+        if self.is_hidden(&header, batch) || header.count == 0 {
             return Ok((header, None));
         }
         let records = Records::of(batch).map_err(|error| damaged(&self.place, at, error.to_string()))?;
@@ -188,6 +208,21 @@ impl Fetched {
         }
         header.is_transactional() && self.aborting.contains(&producer)
     }
+}
+
+/// Measures the leading messages with magic 0 or 1, and returns their last offset and total size.
+fn legacy_prefix(bytes: &[u8], from: Offset) -> Option<(Offset, usize)> {
+    const MAGIC_AT: usize = 16;
+    let (mut rest, mut last) = (bytes, None);
+    while matches!(rest.get(MAGIC_AT), Some(0 | 1)) {
+        let mut message = rest;
+        let (offset, length) = (message.get_i64(), message.get_u32() as usize);
+        let Some(after) = message.get(length..).filter(|_| (from.0..i64::MAX).contains(&offset)) else {
+            break;
+        };
+        (rest, last) = (after, Some(Offset(offset)));
+    }
+    Some((last?, bytes.len() - rest.len()))
 }
 
 /// The key of a control record is (version, type), both two bytes; type 0 is an abort.
@@ -222,8 +257,9 @@ mod tests {
         (Arc::from("t"), PartitionIndex(0))
     }
 
-    fn decode(bytes: Bytes, from: i64) -> (Vec<(i64, String)>, Option<Reach>) {
-        let fetched = Fetched::new(place(), 1, bytes, Offset(from), Vec::new(), true).expect("batches");
+    fn decode(bytes: impl Into<Bytes>, from: i64) -> (Vec<(i64, String)>, Option<Reach>) {
+        let fetched =
+            Fetched::new(place(), 1, &bytes.into(), Offset(from), Vec::new(), true).expect("batches");
         let Some((mut fetched, reach)) = fetched else { return (Vec::new(), None) };
         let mut seen = Vec::new();
         loop {
@@ -264,9 +300,43 @@ mod tests {
         let mut bytes = batch(7, 0, &["abc"]);
         let last = bytes.len() - 2;
         bytes[last] ^= 1;
-        let fetched = Fetched::new(place(), 1, bytes.freeze(), Offset(7), Vec::new(), true);
+        let fetched = Fetched::new(place(), 1, &bytes.freeze(), Offset(7), Vec::new(), true);
         let (mut fetched, _) = fetched.expect("whole").expect("one batch");
         let error = fetched.step().expect_err("damaged");
         assert!(matches!(error, Error::Corrupt { offset: 7, partition: 0, .. }), "{error}");
+    }
+
+    #[test]
+    fn old_message_formats_are_reported_once_and_skipped() {
+        let message = |offset: i64| [&offset.to_be_bytes()[..], &14_i32.to_be_bytes(), &[0; 14]].concat();
+        let bytes = [message(3), message(4), batch(5, 0, &["a"]).to_vec(), message(6)].concat();
+        let fetched = Fetched::new(place(), 1, &bytes.into(), Offset(3), Vec::new(), true);
+        let (mut fetched, reach) = fetched.expect("readable").expect("not empty");
+        assert_eq!(reach.next, Offset(6));
+        assert!(matches!(fetched.step(), Err(Error::UnsupportedFormat { first: 3, last: 4, .. })));
+        assert!(matches!(fetched.step(), Ok(Step::Passed(Reach { next: Offset(5), .. }))));
+        assert!(matches!(fetched.step(), Ok(Step::Record(_, Offset(6)))));
+    }
+
+    #[test]
+    fn gaps_and_empty_batches_of_a_compacted_log_are_passed() {
+        let compacted = |mut batch: BytesMut, codec: u8, count: u8| {
+            if count == 0 {
+                batch.truncate(61);
+                batch[8..12].copy_from_slice(&49_i32.to_be_bytes());
+            }
+            // The batch keeps the range of its original ten offsets.
+            (batch[22], batch[26], batch[60]) = (codec, 9, count);
+            let crc = minikafka_model::batch::crc_of(&batch);
+            batch[17..21].copy_from_slice(&crc.to_be_bytes());
+            batch
+        };
+        for codec in 0..=4 {
+            let bytes =
+                [compacted(batch(10, 1, &["a"]), 0, 1), compacted(batch(30, 2, &["b"]), codec, 0)].concat();
+            let end = Some(Reach { next: Offset(40), epoch: Some(LeaderEpoch(2)) });
+            assert_eq!(decode(bytes.clone(), 4), (vec![(10, "a".to_owned())], end));
+            assert_eq!(decode(bytes, 15), (Vec::new(), end));
+        }
     }
 }

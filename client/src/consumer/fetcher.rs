@@ -18,7 +18,7 @@ use super::validate::{self, Checked};
 use crate::backoff::Backoff;
 use crate::connection::OwnLane;
 use crate::error::Error;
-use crate::metadata::{ClusterView, Interest};
+use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION};
 use crate::shared::{Shared, known_topic};
 
 /// First version of Fetch that names topics by id.
@@ -113,6 +113,7 @@ impl Fetcher {
                 refresh = true;
                 continue;
             };
+            position.missing_since = None;
             if unsure {
                 position.send_request(leader.id);
                 let job = validate::Job::new(place.clone(), position, leader.id, leader_epoch);
@@ -174,7 +175,11 @@ impl Fetcher {
             .map(|error| Error::broker(format!("partition {}-{}", place.0, place.1), error)),
             Err(why) => why,
         };
-        if let Some(error) = missing {
+        // The cache may be older than the partition.
+        if let Some(error) = missing
+            && (!error.is_retriable()
+                || now >= *position.missing_since.get_or_insert(now) + METADATA_PROPAGATION)
+        {
             position.not_before = Some(now + self.handler.backoff.pause(u32::MAX));
             // The error recurs, so it can be dropped if the queue is full.
             let _ = self.out.try_send(FetchEvent::Error(error));

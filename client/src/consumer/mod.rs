@@ -107,7 +107,9 @@ impl Consumer {
                     position.last_epoch = record.leader_epoch;
                     return Some(Ok(record));
                 }
-                Ok(Step::Passed(next)) => position.next = Some(next),
+                Ok(Step::Passed(reach)) => {
+                    (position.next, position.last_epoch) = (Some(reach.next), reach.epoch)
+                }
                 // Later batches can still be read.
                 Err(error) => return Some(Err(error)),
                 Ok(Step::End) => {

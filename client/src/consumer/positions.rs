@@ -53,6 +53,8 @@ pub(super) struct Position {
     pub(super) buffered: usize,
     /// The end of the retry backoff.
     pub(super) not_before: Option<Instant>,
+    /// When the partition was first found missing from the metadata.
+    pub(super) missing_since: Option<Instant>,
     /// Offsets from the last response.
     pub(super) high_watermark: Option<Offset>,
     pub(super) end: Option<Offset>,
@@ -77,6 +79,7 @@ impl Position {
             request: 0,
             buffered: 0,
             not_before: None,
+            missing_since: None,
             high_watermark: None,
             end: None,
             log_start: None,

@@ -176,7 +176,7 @@ impl ResponseHandler {
         }
         let aborted = if committed { aborted } else { Vec::new() };
         let place = wanted.place.clone();
-        match Fetched::new(place, position.generation, bytes, wanted.at, aborted, config.check_crcs) {
+        match Fetched::new(place, position.generation, &bytes, wanted.at, aborted, config.check_crcs) {
             Ok(Some((fetched, reach))) => {
                 position.fetch_at = reach.next;
                 position.fetch_epoch = reach.epoch;

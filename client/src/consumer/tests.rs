@@ -5,17 +5,8 @@ use minikafka_model::{LeaderEpoch, Offset};
 use minikafka_wire::ApiKey;
 
 use super::{Consumer, Start};
+use crate::Error;
 use crate::scripted::{Action, Scripted, TOPIC, eventually};
-use crate::{Client, Error};
-
-fn client(broker: &Scripted, settings: &[(&str, &str)]) -> Client {
-    let mut builder = Client::builder().bootstrap(broker.address());
-    let quick = [("retry.backoff.ms", "2"), ("reconnect.backoff.ms", "1")];
-    for (key, value) in quick.iter().chain(settings) {
-        builder = builder.set(key, value).expect("a good setting");
-    }
-    builder.build().expect("a good configuration")
-}
 
 async fn next(consumer: &mut Consumer) -> (i64, String) {
     let record = consumer.next().await.expect("the stream goes on").expect("a record");
@@ -28,7 +19,7 @@ async fn records_come_in_order_and_the_end_is_noticed() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a", "b"]);
     broker.append(0, &["c"]);
-    let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await, (0, "a".to_owned()));
     let positions = consumer.positions();
     assert_eq!(positions.lag(TOPIC, 0), Some(2));
@@ -45,7 +36,7 @@ async fn records_come_in_order_and_the_end_is_noticed() {
 async fn a_seek_drops_what_is_buffered() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a", "b", "c"]);
-    let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::At(Offset(1))).start();
+    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, Start::At(Offset(1))).start();
     assert_eq!(next(&mut consumer).await.0, 1);
     assert!(consumer.positions().seek(TOPIC, 0, Start::At(Offset(0))));
     assert_eq!(next(&mut consumer).await.0, 0);
@@ -60,7 +51,7 @@ async fn reading_resumes_after_failures() {
     broker.script(ApiKey::Fetch, [1], Action::Refuse(6));
     broker.script(ApiKey::Fetch, [2], Action::Close);
     broker.script(ApiKey::Fetch, [3], Action::Refuse(56));
-    let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await, (0, "a".to_owned()));
 }
 
@@ -68,10 +59,10 @@ async fn reading_resumes_after_failures() {
 async fn an_offset_out_of_range_follows_the_policy() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
-    let earliest = client(&broker, &[("auto.offset.reset", "earliest")]);
+    let earliest = broker.client(&[("auto.offset.reset", "earliest")]);
     let mut consumer = earliest.consumer().assign(TOPIC, 0, Start::At(Offset(99))).start();
     assert_eq!(next(&mut consumer).await.0, 0);
-    let none = client(&broker, &[("auto.offset.reset", "none")]);
+    let none = broker.client(&[("auto.offset.reset", "none")]);
     let mut consumer = none.consumer().assign(TOPIC, 0, Start::At(Offset(99))).start();
     let error = consumer.next().await.expect("the stream goes on").expect_err("nowhere to go");
     assert!(matches!(error, Error::OffsetOutOfRange { offset: 99, log_start: Some(0), .. }), "{error}");
@@ -87,7 +78,7 @@ async fn a_frozen_leader_is_not_awaited_once_another_leads() {
         // Both brokers return the same metadata.
         broker.model().brokers = Some((old.port, new.port));
     }
-    let mut consumer = client(&old, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let mut consumer = old.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
     old.script(ApiKey::Fetch, 1..100_000, Action::ServeWithoutResponse);
     eventually("the old leader is silent", || old.calls(ApiKey::Fetch) > 0).await;
@@ -114,7 +105,7 @@ async fn a_corrupt_batch_does_not_affect_others() {
         *bytes.last_mut().expect("not empty") ^= 1;
         *batch = bytes.freeze();
     }
-    let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
     let error = consumer.next().await.expect("the stream goes on").expect_err("damaged");
     assert!(matches!(error, Error::Corrupt { offset: 1, .. }), "{error}");
@@ -133,7 +124,7 @@ async fn truncation_of_consumed_records_is_reported() {
     broker.append(0, &["a"]);
     broker.append(0, &["b"]);
     broker.append(0, &["c"]);
-    let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     for expected in 0..3 {
         assert_eq!(next(&mut consumer).await.0, expected);
     }
@@ -158,7 +149,7 @@ async fn truncation_of_consumed_records_is_reported() {
 async fn a_leader_change_without_truncation_is_silent() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
-    let mut consumer = client(&broker, &[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let mut consumer = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
     broker.model().leader_epoch = 5;
     broker.append(0, &["b"]);
@@ -171,7 +162,7 @@ async fn a_paused_partition_is_not_fetched() {
     let broker = Scripted::start(2).await;
     broker.append(0, &["a"]);
     broker.append(1, &["x"]);
-    let builder = client(&broker, &[]).consumer();
+    let builder = broker.client(&[]).consumer();
     let mut consumer = builder.assign(TOPIC, 0, Start::Earliest).assign(TOPIC, 1, Start::Earliest).start();
     consumer.positions().pause(TOPIC, 0);
     let record = consumer.next().await.expect("the stream goes on").expect("a record");
@@ -186,7 +177,7 @@ async fn the_preferred_read_replica_is_used() {
     let (leader, follower) = (Scripted::start(1).await, Scripted::start(1).await);
     leader.model().near = Some(follower.port);
     follower.append(0, &["a"]);
-    let near = client(&leader, &[("client.rack", "b")]);
+    let near = leader.client(&[("client.rack", "b")]);
     let mut consumer = near.consumer().assign(TOPIC, 0, Start::At(Offset(0))).start();
     assert_eq!(next(&mut consumer).await, (0, "a".to_owned()));
     assert_eq!(consumer.positions().near_replica(TOPIC, 0).map(|id| id.0), Some(2));
@@ -205,7 +196,7 @@ async fn a_lagging_read_replica_does_not_reset_the_position() {
     leader.model().near = Some(follower.port);
     // Each scripted broker lists only itself, so metadata must come from the leader.
     follower.script(ApiKey::Metadata, 1..1000, Action::Close);
-    let near = client(&leader, &[("client.rack", "b"), ("auto.offset.reset", "earliest")]);
+    let near = leader.client(&[("client.rack", "b"), ("auto.offset.reset", "earliest")]);
     let mut consumer = near.consumer().assign(TOPIC, 0, Start::At(Offset(2))).start();
     eventually("the follower was asked", || follower.calls(ApiKey::Fetch) > 0).await;
     leader.model().near = None;
@@ -216,7 +207,7 @@ async fn a_lagging_read_replica_does_not_reset_the_position() {
 async fn truncation_discards_buffered_records() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
-    let client = client(&broker, &[]);
+    let client = broker.client(&[]);
     let mut consumer = client.consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
     let positions = consumer.positions();

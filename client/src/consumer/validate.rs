@@ -117,6 +117,22 @@ impl ResponseHandler {
                 }
                 Vec::new()
             }
+            // The leader does not know the epoch, so the logs diverge at an unknown offset.
+            Ok(Found::End(EpochEnd { epoch: None, .. } | EpochEnd { end_offset: None, .. })) => {
+                let offset = position.next.unwrap_or(position.fetch_at);
+                position.move_to(offset, None);
+                (position.generation, position.buffered) = (renewed, 0);
+                position.start = self.reset();
+                position.lost = position.start.is_none();
+                let (topic, partition) = (place.0.to_string(), place.1.0);
+                vec![FetchEvent::Error(Error::LogTruncation {
+                    topic,
+                    partition,
+                    offset: offset.0,
+                    epoch: -1,
+                    end_offset: -1,
+                })]
+            }
             Ok(Found::End(end)) => {
                 position.validated = leader_epoch;
                 truncated(position, end).map_or_else(Vec::new, |to| {

@@ -5,6 +5,8 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use minikafka_model::ErrorCode;
 use minikafka_wire::metadata::{MetadataRequest, MetadataResponse, RequestTopic};
 use tokio::sync::{Notify, watch};
@@ -20,6 +22,12 @@ use crate::error::{BrokerError, Error};
 /// How long to wait for one broker before trying another. A paused broker accepts connections but never
 /// responds.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Earlier Metadata versions report wrong leader epochs during a reassignment.
+const FIRST_WITH_RELIABLE_EPOCHS: i16 = 9;
+
+/// How long an unknown topic or partition is retried, because new metadata takes time to reach every broker.
+pub(crate) const METADATA_PROPAGATION: Duration = Duration::from_secs(1);
 
 /// The cached metadata and the result of the last refresh.
 #[derive(Debug, Clone, Default)]
@@ -160,11 +168,11 @@ impl MetadataCache {
     pub(crate) async fn run(self: Arc<MetadataCache>, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => {}
-            () = self.keep_for_ever() => {}
+            () = self.refresh_loop() => {}
         }
     }
 
-    async fn keep_for_ever(&self) {
+    async fn refresh_loop(&self) {
         let backoff = Backoff::new(self.config.retry_backoff, self.config.retry_backoff_max);
         let mut failures = 0;
         loop {
@@ -232,18 +240,68 @@ impl MetadataCache {
         });
         let request =
             MetadataRequest { topics, allow_auto_topic_creation: create, ..MetadataRequest::default() };
-        let connection = self.any().await?;
-        let response = connection.call(&request, self.config.request_timeout.min(ATTEMPT_TIMEOUT)).await?;
+        let (connection, mut response) = self.first_response(&request).await?;
+        if response.error_code == ErrorCode::RebootstrapRequired.code() {
+            // Without known brokers, the next request goes to the bootstrap servers (KIP-1102).
+            self.known.send_modify(|known| Arc::make_mut(&mut known.view).brokers.clear());
+            connection.close("the broker requires a new bootstrap");
+        }
         BrokerError::check(response.error_code, None).map_err(|error| Error::broker("metadata", error))?;
+        if connection.version_of::<MetadataRequest>(i16::MAX)? < FIRST_WITH_RELIABLE_EPOCHS {
+            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.for_each(|partition| partition.leader_epoch = -1);
+        }
         Ok(response)
+    }
+
+    /// Sends the request to one more broker whenever a response is overdue. A slow broker gets the whole
+    /// request timeout, and a paused one causes only a short delay.
+    async fn first_response(
+        &self,
+        request: &MetadataRequest,
+    ) -> Result<(Arc<Connection>, MetadataResponse), Error> {
+        let call = |index: usize, connection: Arc<Connection>| async move {
+            (index, connection.call(request, self.config.request_timeout).await)
+        };
+        let mut tried = vec![self.any().await?];
+        let mut calls = FuturesUnordered::from_iter([call(0, tried[0].clone())]);
+        loop {
+            let another = async {
+                tokio::time::sleep(ATTEMPT_TIMEOUT).await;
+                self.any_except(&tried).await
+            };
+            tokio::select! {
+                Some((index, result)) = calls.next() => match result {
+                    Ok(response) => {
+                        tried[..index].iter().for_each(|slow| slow.close("no response to Metadata"));
+                        return Ok((tried.swap_remove(index), response));
+                    }
+                    Err(error) if calls.is_empty() => return Err(error),
+                    Err(error) => tracing::debug!("metadata: {error}"),
+                },
+                connected = another => if let Ok(connection) = connected {
+                    calls.push(call(tried.len(), connection.clone()));
+                    tried.push(connection);
+                },
+            }
+        }
     }
 
     /// Connects to any broker. Known brokers are preferred to bootstrap servers, and open connections to new
     /// ones.
     pub(crate) async fn any(&self) -> Result<Arc<Connection>, Error> {
+        self.any_except(&[]).await
+    }
+
+    async fn any_except(&self, tried: &[Arc<Connection>]) -> Result<Arc<Connection>, Error> {
+        let is_new =
+            |address: &Address| tried.iter().all(|open| open.is_closed() || open.address() != address);
         let view = self.view();
-        let (connected, others): (Vec<&Broker>, Vec<&Broker>) =
-            view.brokers.values().partition(|broker| self.pool.has_broker(broker.id));
+        let (connected, others): (Vec<&Broker>, Vec<&Broker>) = view
+            .brokers
+            .values()
+            .filter(|broker| is_new(&broker.address))
+            .partition(|broker| self.pool.has_broker(broker.id));
         let mut attempts = Vec::new();
         for broker in shuffled(connected).into_iter().chain(shuffled(others)) {
             match with_attempt_timeout(self.pool.broker(broker.id, &broker.address, Lane::Control)).await {
@@ -253,7 +311,7 @@ impl MetadataCache {
         }
         let (connected, others): (Vec<&Address>, Vec<&Address>) =
             self.config.bootstrap_servers.iter().partition(|address| self.pool.has_bootstrap(address));
-        for address in connected.into_iter().chain(others) {
+        for address in connected.into_iter().chain(others).filter(|address| is_new(address)) {
             match with_attempt_timeout(self.pool.bootstrap(address)).await {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((address.clone(), reason)),

@@ -3,7 +3,7 @@
 mod cache;
 mod view;
 
-pub(crate) use cache::{Interest, MetadataCache};
+pub(crate) use cache::{Interest, METADATA_PROPAGATION, MetadataCache};
 pub use view::{Broker, ClusterView, PartitionView, TopicView};
 pub(crate) use view::{LeaderHint, broker_from_wire, node, node_ids};
 

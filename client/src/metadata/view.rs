@@ -25,7 +25,7 @@ pub struct PartitionView {
     pub index: PartitionIndex,
     /// Its leader, if it has one.
     pub leader: Option<BrokerId>,
-    /// The leader's epoch (from Metadata version 7).
+    /// The leader's epoch (from Metadata version 9).
     pub leader_epoch: Option<LeaderEpoch>,
     /// Its replicas in order of preference.
     pub replicas: Vec<BrokerId>,
@@ -152,7 +152,8 @@ impl ClusterView {
     }
 
     /// Merges newer metadata into this snapshot. A lagging broker cannot roll back a leader epoch of the same
-    /// topic id, and topics missing from the update are kept.
+    /// topic id, and topics missing from the update are kept. Without ids, a lower epoch may belong to a
+    /// recreated topic and is accepted.
     #[must_use]
     pub(crate) fn updated_by(&self, mut newer: ClusterView) -> ClusterView {
         for (name, old) in &self.topics {
@@ -160,7 +161,7 @@ impl ClusterView {
                 None => {
                     newer.topics.insert(name.clone(), old.clone());
                 }
-                Some(topic) if topic.id == old.id => {
+                Some(topic) if topic.id.is_some() && topic.id == old.id => {
                     for (index, partition) in &mut topic.partitions {
                         if let Some(before) = old.partitions.get(index)
                             && before.leader_epoch > partition.leader_epoch

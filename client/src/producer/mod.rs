@@ -32,7 +32,7 @@ pub use record::Record;
 
 use crate::config::Acks;
 use crate::error::Error;
-use crate::metadata::{ClusterView, Interest, TopicView};
+use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION, TopicView};
 use crate::shared::{Shared, known_topic};
 use accumulator::Accumulator;
 use durability::{Durability, DurabilityCache};
@@ -183,6 +183,14 @@ impl Producer {
             self.await_metadata(&record.topic).await?;
             view = self.core.shared.metadata_cache.view();
         }
+        if let Some(partition) = record.partition
+            && view.partition(&record.topic, partition).is_none()
+        {
+            let deadline =
+                *deadline.get_or_insert_with(|| Instant::now() + self.core.shared.config.max_block);
+            self.await_partition(&record.topic, partition, deadline).await;
+            view = self.core.shared.metadata_cache.view();
+        }
         self.check_durability(&record.topic)?;
         if !self.reserve_now(size) {
             self.reserve(size, deadline).await?;
@@ -330,6 +338,21 @@ impl Producer {
         self.core.memory.try_acquire_many(permits).map(SemaphorePermit::forget).is_ok()
     }
 
+    /// Refreshes the metadata until a partition appears or it is clear that it was not just added.
+    async fn await_partition(&self, topic: &str, partition: PartitionIndex, deadline: Instant) {
+        let cache = &self.core.shared.metadata_cache;
+        let (mut updates, begun) = (cache.subscribe(), Instant::now());
+        // The next refresh to complete may have started before the partition was added.
+        let fresh = updates.borrow().tries + 2;
+        let settled = updates.wait_for(|state| {
+            cache.refresh();
+            state.view.partition(topic, partition).is_some()
+                || (state.tries >= fresh && begun.elapsed() >= METADATA_PROPAGATION)
+        });
+        // The caller reports a partition that is still missing.
+        let _ = tokio::time::timeout_at(deadline, settled).await;
+    }
+
     /// Waits for buffer memory, until `deadline` or for `max.block.ms` from now.
     async fn reserve(&self, size: usize, deadline: Option<Instant>) -> Result<(), EnqueueError> {
         let ProducerState { memory, short, wake, shared, .. } = &*self.core;
@@ -389,6 +412,7 @@ impl Producer {
             return if topic.partitions.contains_key(&partition) {
                 Ok(partition)
             } else {
+                self.core.shared.metadata_cache.refresh();
                 Err(EnqueueError::NoSuchPartition { topic: topic.name.clone(), partition, count })
             };
         }

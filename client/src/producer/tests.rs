@@ -10,16 +10,6 @@ use super::{Delivery, EnqueueError, GaveUp, Persisted, ProduceError, Producer, R
 use crate::Client;
 use crate::scripted::{Action, Scripted, TOPIC, eventually};
 
-fn client(broker: &Scripted, settings: &[(&str, &str)]) -> Client {
-    let mut builder = Client::builder().bootstrap(broker.address());
-    // Short backoffs keep the tests fast.
-    let quick = [("retry.backoff.ms", "2"), ("reconnect.backoff.ms", "1"), ("linger.ms", "0")];
-    for (key, value) in quick.iter().chain(settings) {
-        builder = builder.set(key, value).expect("a good setting");
-    }
-    builder.build().expect("a good configuration")
-}
-
 async fn send(producer: &Producer, value: &str) -> Delivery {
     let record = Record::to(TOPIC).partition(0).value(value.to_owned());
     producer.send(record).await.expect("queued")
@@ -42,7 +32,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
 #[tokio::test]
 async fn records_are_stored_in_order_and_get_their_offsets() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[]).producer();
+    let producer = broker.client(&[]).producer();
     let stored = send_all(&producer, 0..50).await;
     let offsets: Vec<_> = stored.into_iter().map(|stored| stored.expect("stored").offset).collect();
     assert_eq!(offsets, (0..50).map(|n| Some(Offset(n))).collect::<Vec<_>>());
@@ -58,7 +48,7 @@ async fn order_and_uniqueness_survive_every_kind_of_failure() {
     {
         let broker = Scripted::start(1).await;
         broker.script(ApiKey::Produce, [1, 2, 4, 7, 8, 9, 15], action);
-        let producer = client(&broker, &[("batch.size", "100")]).producer();
+        let producer = broker.client(&[("batch.size", "100")]).producer();
         for stored in send_all(&producer, 0..60).await {
             stored.unwrap_or_else(|error| panic!("{action:?}: {error}"));
         }
@@ -71,7 +61,7 @@ async fn order_and_uniqueness_survive_every_kind_of_failure() {
 async fn without_idempotence_order_survives_refusals() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1, 2, 4, 7], Action::Refuse(19));
-    let producer = client(&broker, &[("acks", "1"), ("batch.size", "100")]).producer();
+    let producer = broker.client(&[("acks", "1"), ("batch.size", "100")]).producer();
     for stored in send_all(&producer, 0..40).await {
         stored.expect("stored");
     }
@@ -86,7 +76,7 @@ async fn a_timeout_reports_the_last_broker_error() {
     // Expire during the first backoff. An in-flight attempt would make the result `Maybe`.
     let settings =
         [("delivery.timeout.ms", "1500"), ("retry.backoff.ms", "60000"), ("retry.backoff.max.ms", "60000")];
-    let producer = client(&broker, &settings).producer();
+    let producer = broker.client(&settings).producer();
     let error = send(&producer, "x").await.await.expect_err("refused for ever");
     assert!(matches!(error.gave_up(), GaveUp::Deadline { .. }));
     assert_eq!(error.kafka_code(), Some(ErrorCode::NotEnoughReplicas));
@@ -103,7 +93,7 @@ async fn the_epoch_is_bumped_after_a_delivery_timeout() {
     // The first record is stored; the second never reaches the log, and its producer cannot know.
     broker.script(ApiKey::Produce, [2], Action::Refuse(7));
     broker.script(ApiKey::Produce, 3..200, Action::Refuse(7));
-    let producer = client(&broker, &[("delivery.timeout.ms", "800")]).producer();
+    let producer = broker.client(&[("delivery.timeout.ms", "800")]).producer();
     send(&producer, "one").await.await.expect("stored");
     let error = send(&producer, "two").await.await.expect_err("never answered well");
     assert_eq!(error.persisted(), Persisted::Maybe);
@@ -119,7 +109,7 @@ async fn a_lost_response_causes_no_duplicate() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::ServeWithoutResponse);
     let settings = [("request.timeout.ms", "100"), ("delivery.timeout.ms", "5000")];
-    let producer = client(&broker, &settings).producer();
+    let producer = broker.client(&settings).producer();
     let stored = send(&producer, "once").await.await.expect("stored");
     assert_eq!(stored.offset, Some(Offset(0)));
     assert_eq!(broker.values(0), ["once"]);
@@ -130,7 +120,7 @@ async fn a_lost_response_causes_no_duplicate() {
 async fn a_non_retriable_error_fails_immediately() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [2], Action::Refuse(87));
-    let producer = client(&broker, &[]).producer();
+    let producer = broker.client(&[]).producer();
     send(&producer, "first").await.await.expect("stored");
     let error = send(&producer, "bad").await.await.expect_err("refused");
     assert_eq!((error.gave_up(), error.kafka_code()), (&GaveUp::Refused, Some(ErrorCode::InvalidRecord)));
@@ -144,7 +134,7 @@ async fn a_non_retriable_error_fails_immediately() {
 #[tokio::test]
 async fn an_expired_batch_is_never_sent() {
     let broker = Scripted::start(1).await;
-    let client = client(&broker, &[("delivery.timeout.ms", "300"), ("request.timeout.ms", "200")]);
+    let client = broker.client(&[("delivery.timeout.ms", "300"), ("request.timeout.ms", "200")]);
     send(&client.producer(), "zero").await.await.expect("stored");
     // The next producer's connection completes only after the deadline.
     let before = broker.calls(ApiKey::ApiVersions);
@@ -161,7 +151,7 @@ async fn an_expired_batch_is_never_sent() {
 async fn a_disconnect_refreshes_metadata_with_acks_0() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Close);
-    let producer = client(&broker, &[("acks", "0")]).producer();
+    let producer = broker.client(&[("acks", "0")]).producer();
     send(&producer, "lost").await.await.expect("written, as far as anybody can tell");
     let asked = broker.calls(ApiKey::Metadata);
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -173,7 +163,7 @@ async fn a_disconnect_refreshes_metadata_with_acks_0() {
 async fn a_batch_that_is_too_large_is_sent_in_parts() {
     let broker = Scripted::start(1).await;
     broker.model().max_message_bytes = 150;
-    let producer = client(&broker, &[("linger.ms", "20")]).producer();
+    let producer = broker.client(&[("linger.ms", "20")]).producer();
     let deliveries = join_all((0..20).map(|n| send(&producer, ["a", "b", "c", "d", "e"][n % 5]))).await;
     let stored = join_all(deliveries).await;
     let offsets: Vec<_> = stored.into_iter().map(|stored| stored.expect("stored").offset).collect();
@@ -187,7 +177,7 @@ async fn a_batch_that_is_too_large_is_sent_in_parts() {
 #[tokio::test]
 async fn acks_0_expects_no_response() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[("acks", "0")]).producer();
+    let producer = broker.client(&[("acks", "0")]).producer();
     let stored = send(&producer, "x").await.await.expect("sent");
     assert_eq!(stored.offset, None);
     eventually("the broker has it", || broker.values(0) == ["x"]).await;
@@ -196,7 +186,7 @@ async fn acks_0_expects_no_response() {
 #[tokio::test]
 async fn a_low_min_isr_is_rejected_before_sending() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[("require.min.insync.replicas", "3")]).producer();
+    let producer = broker.client(&[("require.min.insync.replicas", "3")]).producer();
     let error = producer.send(Record::to(TOPIC).value("x")).await.expect_err("too weak");
     assert!(
         matches!(&error, EnqueueError::PromiseTooWeak { topic, effective: 2, required: 3, .. }
@@ -204,7 +194,7 @@ async fn a_low_min_isr_is_rejected_before_sending() {
         "{error}"
     );
     assert_eq!(broker.calls(ApiKey::Produce), 0);
-    let producer = client(&broker, &[("require.min.insync.replicas", "2")]).producer();
+    let producer = broker.client(&[("require.min.insync.replicas", "2")]).producer();
     producer.send(Record::to(TOPIC).value("x")).await.expect("enough").await.expect("stored");
 }
 
@@ -214,7 +204,7 @@ async fn a_min_isr_of_one_warns_once() {
     broker.model().min_insync_replicas = 1;
     let warnings = crate::scripted::Warnings::default();
     let _heard = tracing::subscriber::set_default(warnings.clone());
-    let producer = client(&broker, &[]).producer();
+    let producer = broker.client(&[]).producer();
     for stored in join_all((0..3).map(|_| async { send(&producer, "x").await.await })).await {
         stored.expect("stored");
     }
@@ -231,7 +221,7 @@ async fn a_full_buffer_makes_send_wait_and_try_send_refuse() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::ServeWithoutResponse);
     let settings = [("buffer.memory", "1000"), ("max.block.ms", "60"), ("max.request.size", "900")];
-    let producer = client(&broker, &settings).producer();
+    let producer = broker.client(&settings).producer();
     let record = || Record::to(TOPIC).partition(0).value(vec![0_u8; 800]);
     let mut first = producer.try_send(&record());
     while let Err(EnqueueError::NotKnownYet { .. }) = first {
@@ -251,7 +241,7 @@ async fn a_full_buffer_makes_send_wait_and_try_send_refuse() {
 #[tokio::test]
 async fn flush_does_not_linger() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).producer();
+    let producer = broker.client(&[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).producer();
     let delivery = send(&producer, "x").await;
     producer.flush().await;
     assert_eq!(broker.values(0), ["x"]);
@@ -263,7 +253,7 @@ async fn a_dropped_producer_sends_its_buffered_records() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Refuse(19));
     let settings = [("linger.ms", "60000"), ("delivery.timeout.ms", "120000")];
-    let delivery = send(&client(&broker, &settings).producer(), "x").await;
+    let delivery = send(&broker.client(&settings).producer(), "x").await;
     delivery.await.expect("stored");
     assert_eq!(broker.values(0), ["x"]);
 }
@@ -272,7 +262,7 @@ async fn a_dropped_producer_sends_its_buffered_records() {
 async fn closing_counts_what_was_given_up() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, 1..1000, Action::Refuse(19));
-    let producer = client(&broker, &[]).producer();
+    let producer = broker.client(&[]).producer();
     let delivery = send(&producer, "x").await;
     eventually("it was tried twice", || broker.calls(ApiKey::Produce) >= 2).await;
     let report = producer.close(Duration::from_millis(30)).await;
@@ -284,7 +274,7 @@ async fn closing_counts_what_was_given_up() {
 #[tokio::test]
 async fn a_partition_without_a_leader_is_waited_for() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[("delivery.timeout.ms", "800")]).producer();
+    let producer = broker.client(&[("delivery.timeout.ms", "800")]).producer();
     send(&producer, "one").await.await.expect("stored");
     broker.model().has_leader = false;
     let error = send(&producer, "two").await.await.expect_err("no leader");
@@ -301,7 +291,7 @@ async fn an_unsent_record_is_reported_as_not_stored() {
     // The produce connection stalls. The batch lingers first, so it expires before the connection times out.
     broker.script(ApiKey::ApiVersions, 2..1000, Action::ServeWithoutResponse);
     let settings = [("delivery.timeout.ms", "800"), ("linger.ms", "300"), ("enable.idempotence", "false")];
-    let producer = client(&broker, &settings).producer();
+    let producer = broker.client(&settings).producer();
     let error = send(&producer, "x").await.await.expect_err("not sent");
     assert!(!error.attempts().is_empty(), "{error}");
     assert_eq!(error.persisted(), Persisted::No, "{error}");
@@ -312,7 +302,7 @@ async fn an_unsent_record_is_reported_as_not_stored() {
 async fn versions_are_negotiated_with_an_older_broker() {
     let broker = Scripted::start(2).await;
     broker.model().newest.extend([(0, 7), (3, 5), (22, 1)]);
-    let producer = client(&broker, &[]).producer();
+    let producer = broker.client(&[]).producer();
     let stored =
         producer.send(Record::to(TOPIC).key("21").value("x")).await.expect("queued").await.expect("stored");
     assert_eq!(stored.partition, super::partition_of_key(b"21", 2));
@@ -321,12 +311,12 @@ async fn versions_are_negotiated_with_an_older_broker() {
 #[tokio::test]
 async fn unknown_partitions_and_topics_are_refused_before_sending() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[]).producer();
+    let producer = broker.client(&[]).producer();
     let error =
         producer.send(Record::to(TOPIC).partition(9).value("x")).await.expect_err("no such partition");
     assert!(error.to_string().contains("no partition 9"), "{error}");
     // Long enough to learn that the topic does not exist.
-    let producer = client(&broker, &[("max.block.ms", "1000")]).producer();
+    let producer = broker.client(&[("max.block.ms", "1000")]).producer();
     let error = producer.send(Record::to("elsewhere").value("x")).await.expect_err("no such topic");
     assert!(matches!(error, EnqueueError::Metadata { .. }) && error.is_retriable(), "{error}");
     assert_eq!(error.kafka_code(), Some(ErrorCode::UnknownTopicOrPartition), "{error}");
@@ -335,7 +325,7 @@ async fn unknown_partitions_and_topics_are_refused_before_sending() {
 #[tokio::test]
 async fn an_invalid_topic_name_fails_immediately() {
     let broker = Scripted::start(1).await;
-    let producer = client(&broker, &[("max.block.ms", "3600000")]).producer();
+    let producer = broker.client(&[("max.block.ms", "3600000")]).producer();
     for _ in 0..2 {
         let sending = producer.send(Record::to("a name").value("x"));
         let error = tokio::time::timeout(Duration::from_secs(60), sending).await.expect("fails early");

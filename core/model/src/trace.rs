@@ -14,17 +14,23 @@ impl TraceId {
     /// Returns the trace id of a `traceparent` value if its `sampled` flag is set.
     pub fn sampled(parent: &[u8]) -> Option<TraceId> {
         let mut parts = std::str::from_utf8(parent).ok()?.split('-');
-        let (version, id, _span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-        let flags = u8::from_str_radix(flags, 16).ok()?;
-        if version.len() != 2 || flags & 1 == 0 {
+        let mut field = |digits: usize| {
+            let is_lower_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+            parts.next().filter(|part| part.len() == digits && part.bytes().all(is_lower_hex))
+        };
+        let (version, id, span, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
+        // Only later versions may add fields.
+        let invalid_version = version == "ff" || (version == "00" && parts.next().is_some());
+        let sampled = u8::from_str_radix(flags, 16).ok()? & 1 == 1;
+        if invalid_version || !sampled || span.bytes().all(|digit| digit == b'0') {
             return None;
         }
         id.parse().ok()
     }
 
-    /// Formats a `traceparent` value with the given span id.
+    /// Formats a `traceparent` value with the given span id. The invalid span id 0 becomes 1.
     pub fn parent(self, span: u64) -> String {
-        format!("00-{self}-{span:016x}-01")
+        format!("00-{self}-{:016x}-01", span.max(1))
     }
 }
 
@@ -66,6 +72,10 @@ mod tests {
             &parent.replace("-01", "-00"),
             &parent.replace("ab", "00"),
             &parent.replace("ab", "+b"),
+            &parent.replace("ab", "AB"),
+            &parent.replacen("00", "ff", 1),
+            &parent.replace('7', "0"),
+            &format!("{parent}-00"),
         ] {
             assert_eq!(TraceId::sampled(other.as_bytes()), None, "{other}");
         }

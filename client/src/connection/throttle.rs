@@ -1,0 +1,102 @@
+//! Client-side throttling (KIP-219). A broker that enforces a quota responds immediately and then stops
+//! reading from the connection for the time that the response states.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use minikafka_wire as wire;
+use tokio::time::Instant;
+
+/// A request that this client sends.
+pub(crate) trait Request: wire::Request {
+    /// The response's `ThrottleTimeMs`.
+    fn throttle_ms(response: &Self::Response) -> i32;
+}
+
+impl Request for wire::describe_quorum::DescribeQuorumRequest {
+    fn throttle_ms(_: &Self::Response) -> i32 {
+        0
+    }
+}
+
+macro_rules! throttled {
+    ($($module:ident :: $request:ident,)*) => { $(impl Request for wire::$module::$request {
+        fn throttle_ms(response: &Self::Response) -> i32 {
+            response.throttle_time_ms
+        }
+    })* };
+}
+
+throttled! {
+    alter_partition_reassignments::AlterPartitionReassignmentsRequest,
+    api_versions::ApiVersionsRequest,
+    consumer_group_describe::ConsumerGroupDescribeRequest,
+    consumer_group_heartbeat::ConsumerGroupHeartbeatRequest,
+    create_partitions::CreatePartitionsRequest,
+    create_topics::CreateTopicsRequest,
+    delete_groups::DeleteGroupsRequest,
+    delete_topics::DeleteTopicsRequest,
+    describe_cluster::DescribeClusterRequest,
+    describe_configs::DescribeConfigsRequest,
+    describe_groups::DescribeGroupsRequest,
+    describe_log_dirs::DescribeLogDirsRequest,
+    describe_topic_partitions::DescribeTopicPartitionsRequest,
+    elect_leaders::ElectLeadersRequest,
+    fetch::FetchRequest,
+    find_coordinator::FindCoordinatorRequest,
+    heartbeat::HeartbeatRequest,
+    incremental_alter_configs::IncrementalAlterConfigsRequest,
+    init_producer_id::InitProducerIdRequest,
+    join_group::JoinGroupRequest,
+    leave_group::LeaveGroupRequest,
+    list_config_resources::ListConfigResourcesRequest,
+    list_groups::ListGroupsRequest,
+    list_offsets::ListOffsetsRequest,
+    list_partition_reassignments::ListPartitionReassignmentsRequest,
+    metadata::MetadataRequest,
+    offset_commit::OffsetCommitRequest,
+    offset_delete::OffsetDeleteRequest,
+    offset_fetch::OffsetFetchRequest,
+    offset_for_leader_epoch::OffsetForLeaderEpochRequest,
+    produce::ProduceRequest,
+    sync_group::SyncGroupRequest,
+    unregister_broker::UnregisterBrokerRequest,
+    update_features::UpdateFeaturesRequest,
+}
+
+/// The time until which a connection is throttled.
+#[derive(Debug, Default)]
+pub(super) struct Throttle(Mutex<Option<Instant>>);
+
+impl Throttle {
+    pub(super) fn extend(&self, millis: i32) {
+        if let Ok(millis @ 1..) = u64::try_from(millis) {
+            let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            *until = (*until).max(Some(Instant::now() + Duration::from_millis(millis)));
+        }
+    }
+
+    /// Waits until the connection has not been throttled for `quiet`.
+    pub(super) async fn over_for(&self, quiet: Duration) {
+        loop {
+            let until = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            match until.map(|until| until + quiet) {
+                Some(end) if end > Instant::now() => tokio::time::sleep_until(end).await,
+                _ => return,
+            }
+        }
+    }
+
+    /// Runs `work` with a timeout that does not count throttled time.
+    pub(super) async fn timeout<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let expired = async {
+            tokio::time::sleep(limit).await;
+            self.over_for(limit).await;
+        };
+        tokio::select! {
+            biased;
+            value = work => Some(value),
+            () = expired => None,
+        }
+    }
+}
