@@ -8,6 +8,7 @@ use crate::admin::Admin;
 use crate::config::{ClientConfig, ConfigError, Settings};
 use crate::consumer::ConsumerBuilder;
 use crate::error::Error;
+use crate::group::GroupConsumerBuilder;
 use crate::metadata::ClusterView;
 use crate::producer::Producer;
 use crate::shared::Shared;
@@ -152,6 +153,11 @@ impl Client {
     /// Returns a builder for a consumer with manually assigned partitions.
     pub fn consumer(&self) -> ConsumerBuilder {
         ConsumerBuilder::new(self.shared.clone())
+    }
+
+    /// Returns a builder for a consumer that joins the group `group.id`.
+    pub fn group_consumer(&self) -> GroupConsumerBuilder {
+        GroupConsumerBuilder::new(self.shared.clone())
     }
 
     #[cfg(test)]

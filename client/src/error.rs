@@ -158,6 +158,15 @@ pub enum Error {
         /// The last skipped offset.
         last: i64,
     },
+    /// The group has no offset for an assigned partition and `auto.offset.reset` is `none`. The partition
+    /// waits for a seek.
+    #[error("{topic}-{partition}: the group has no committed offset, and auto.offset.reset is none")]
+    NoCommittedOffset {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: i32,
+    },
     /// The client was closed.
     #[error("the client is closed")]
     Closed,

@@ -1,8 +1,7 @@
-//! An asynchronous client for minikafka and Apache Kafka, with a producer, a consumer of assigned partitions
-//! and an admin client.
+//! An asynchronous client for minikafka and Apache Kafka, with a producer, consumers and an admin client.
 //!
 //! A [`Client`] holds the configuration, connections and metadata, and creates each [`Producer`],
-//! [`Consumer`] and [`Admin`]. Configuration uses the keys and defaults of the Java client; see [`KEYS`].
+//! [`Consumer`], [`GroupConsumer`] and [`Admin`]. Configuration uses the Java client's [`KEYS`] and defaults.
 //! When a write fails, its [`ProduceError`] reports the attempts, the last broker error (even after a
 //! timeout) and whether the record may have been stored.
 //!
@@ -30,7 +29,9 @@ mod client;
 mod config;
 mod connection;
 mod consumer;
+mod coordinator;
 mod error;
+mod group;
 mod metadata;
 mod producer;
 mod shared;
@@ -43,16 +44,20 @@ mod tests;
 pub use admin::{
     Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource, ConfigSource,
     ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange, FeatureUpdate,
-    FoundOffset, LogDir, LogDirReplica, MorePartitions, NewTopic, OffsetSpec, QuorumDescription,
-    QuorumReplica, Reassignment, TopicDescription, VoterEndpoint,
+    FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica, MorePartitions,
+    NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, Reassignment, ResetTo,
+    TopicDescription, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
 pub use config::{
-    Acks, Address, ClientConfig, Compression, ConfigError, ConfigKey, IsolationLevel, KEYS, OffsetReset,
+    Acks, Address, ClientConfig, Compression, ConfigError, ConfigKey, GroupProtocol, IsolationLevel, KEYS,
+    OffsetReset,
 };
 pub use connection::OfferedVersions;
 pub use consumer::{Consumer, ConsumerBuilder, ConsumerRecord, Positions, Start};
+pub use coordinator::{CommittedOffset, TopicPartition};
 pub use error::{BrokerError, Error};
+pub use group::{Group, GroupConsumer, GroupConsumerBuilder, Rebalance, RebalanceKind};
 pub use metadata::{Broker, ClusterView, PartitionView, TopicView};
 pub use minikafka_model::batch::Header;
 pub use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMs};

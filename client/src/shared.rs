@@ -1,6 +1,7 @@
 //! The configuration, connections and metadata that the producer, consumer and admin client share.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, PartitionIndex};
@@ -16,6 +17,8 @@ pub(crate) struct Shared {
     pub(crate) config: Arc<ClientConfig>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
+    /// The last known coordinator of each group.
+    pub(crate) coordinators: Mutex<HashMap<String, Broker>>,
     _stop_on_drop: DropGuard,
 }
 
@@ -27,7 +30,7 @@ impl Shared {
         let stop = CancellationToken::new();
         tokio::spawn(metadata_cache.clone().run(stop.clone()));
         let guard = stop.drop_guard();
-        Shared { config, pool, metadata_cache, _stop_on_drop: guard }
+        Shared { config, pool, metadata_cache, coordinators: Mutex::default(), _stop_on_drop: guard }
     }
 
     /// Connects to a broker at its cached address.

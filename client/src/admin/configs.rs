@@ -1,4 +1,4 @@
-//! Describes and alters topic and broker configs.
+//! Describes and alters topic, broker and group configs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::describe_configs::{self, DescribeConfigsRequest};
 use minikafka_wire::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
+use minikafka_wire::list_config_resources::ListConfigResourcesRequest;
 
 use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Connection, Lane};
@@ -25,13 +26,44 @@ pub enum ConfigResource {
     BrokerLogger(BrokerId),
 }
 
-impl ConfigResource {
-    fn to_wire(&self) -> (i8, String) {
-        match self {
-            ConfigResource::Topic(name) => (2, name.clone()),
-            ConfigResource::Broker(id) => (4, id.to_string()),
-            ConfigResource::ClusterDefault => (4, String::new()),
-            ConfigResource::BrokerLogger(id) => (8, id.to_string()),
+/// The resource type of a group.
+const GROUP: i8 = 32;
+
+/// The addressing of a config request.
+struct Target {
+    resource_type: i8,
+    name: String,
+    /// The only broker that knows the resource.
+    owner: Option<BrokerId>,
+    subject: String,
+}
+
+impl Target {
+    fn of(resource: &ConfigResource) -> Target {
+        let (resource_type, name, owner) = match resource {
+            ConfigResource::Topic(name) => (2, name.clone(), None),
+            ConfigResource::Broker(id) => (4, id.to_string(), Some(*id)),
+            ConfigResource::ClusterDefault => (4, String::new(), None),
+            ConfigResource::BrokerLogger(id) => (8, id.to_string(), Some(*id)),
+        };
+        Target { resource_type, name, owner, subject: resource.to_string() }
+    }
+
+    fn group(id: &str) -> Target {
+        Target { resource_type: GROUP, name: id.to_owned(), owner: None, subject: format!("group {id}") }
+    }
+
+    async fn route(&self, shared: &Shared, any: Arc<Connection>) -> Result<Arc<Connection>, Error> {
+        match self.owner {
+            Some(id) => shared.find_broker(id, Lane::Control).await,
+            None => Ok(any),
+        }
+    }
+
+    fn omitted(&self, connection: &Connection) -> Error {
+        Error::Protocol {
+            address: connection.address().clone(),
+            reason: format!("the response omits {}", self.subject),
         }
     }
 }
@@ -67,6 +99,9 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
+    /// Set on the group.
+    pub const GROUP: ConfigSource = ConfigSource::Other(8);
+
     fn from_wire(code: i8) -> ConfigSource {
         match code {
             1 => ConfigSource::Topic,
@@ -156,24 +191,40 @@ impl Admin {
         changes: &[(String, ConfigChange)],
         validate_only: bool,
     ) -> Result<(), Error> {
-        let (resource_type, resource_name) = resource.to_wire();
-        let wanted = incremental_alter_configs::ConfigResource {
-            resource_type,
-            resource_name,
+        self.alter(&Target::of(resource), changes, validate_only).await
+    }
+
+    /// Like [`Admin::alter_configs`], for a group. The group need not exist.
+    ///
+    /// # Errors
+    /// As [`Admin::alter_configs`].
+    pub async fn alter_group_configs(
+        &self,
+        group: &str,
+        changes: &[(String, ConfigChange)],
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        self.alter(&Target::group(group), changes, validate_only).await
+    }
+
+    async fn alter(
+        &self,
+        target: &Target,
+        changes: &[(String, ConfigChange)],
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let resource = incremental_alter_configs::ConfigResource {
+            resource_type: target.resource_type,
+            resource_name: target.name.clone(),
             configs: changes.iter().map(|(key, change)| change.to_wire(key)).collect(),
         };
-        let shared = self.shared.clone();
-        self.any_broker("changing configs", RetryPolicy::Mutating, |connection, left| {
-            let (shared, resource) = (shared.clone(), resource.clone());
-            let request = IncrementalAlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
-            async move {
-                let connection = route_to_owner(&shared, &resource, connection).await?;
-                let response = connection.call(&request, left).await?;
-                let result =
-                    response.responses.into_iter().next().ok_or_else(|| silent(&connection, &resource))?;
-                BrokerError::check(result.error_code, result.error_message)
-                    .map_err(|error| Error::broker(resource, error))
-            }
+        let request = &IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
+        self.any_broker("changing configs", RetryPolicy::Mutating, |connection, left| async move {
+            let connection = target.route(&self.shared, connection).await?;
+            let response = connection.call(request, left).await?;
+            let result = response.responses.into_iter().next().ok_or_else(|| target.omitted(&connection))?;
+            BrokerError::check(result.error_code, result.error_message)
+                .map_err(|error| Error::broker(&target.subject, error))
         })
         .await
     }
@@ -187,47 +238,49 @@ impl Admin {
         resource: &ConfigResource,
         keys: Option<&[String]>,
     ) -> Result<Vec<ConfigEntry>, Error> {
-        let shared = self.shared.clone();
-        self.any_broker("describing configs", RetryPolicy::ReadOnly, |connection, left| {
-            let (shared, resource) = (shared.clone(), resource.clone());
-            let keys = keys.map(<[String]>::to_vec);
-            async move {
-                let connection = route_to_owner(&shared, &resource, connection).await?;
-                ask(&connection, &resource, keys, left).await
-            }
+        self.describe(&Target::of(resource), keys).await
+    }
+
+    /// Returns all configs of a group.
+    ///
+    /// # Errors
+    /// The request fails or is rejected.
+    pub async fn describe_group_configs(&self, group: &str) -> Result<Vec<ConfigEntry>, Error> {
+        self.describe(&Target::group(group), None).await
+    }
+
+    /// Returns the ids of the groups that have a config set, whether or not they exist (KIP-1142).
+    ///
+    /// # Errors
+    /// The request fails or is rejected. It requires Kafka 4.1.
+    pub async fn list_configured_groups(&self) -> Result<Vec<String>, Error> {
+        self.any_broker("listing group configs", RetryPolicy::ReadOnly, |connection, left| async move {
+            let version = connection.version_in::<ListConfigResourcesRequest>(1, i16::MAX)?;
+            let request = ListConfigResourcesRequest { resource_types: vec![GROUP] };
+            let response = connection.exchange(version, &request, left).await?;
+            BrokerError::check(response.error_code, None)
+                .map_err(|error| Error::broker("group configs", error))?;
+            Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
+        })
+        .await
+    }
+
+    async fn describe(&self, target: &Target, keys: Option<&[String]>) -> Result<Vec<ConfigEntry>, Error> {
+        self.any_broker("describing configs", RetryPolicy::ReadOnly, |connection, left| async move {
+            let connection = target.route(&self.shared, connection).await?;
+            request_configs(&connection, target, keys.map(<[String]>::to_vec), left).await
         })
         .await
     }
 }
 
-/// Routes requests about a broker to that broker, because no other knows its configs.
-async fn route_to_owner(
-    shared: &Shared,
-    resource: &ConfigResource,
-    any: Arc<Connection>,
-) -> Result<Arc<Connection>, Error> {
-    match resource {
-        ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => {
-            shared.find_broker(*id, Lane::Control).await
-        }
-        ConfigResource::Topic(_) | ConfigResource::ClusterDefault => Ok(any),
-    }
-}
-
-fn silent(connection: &Connection, resource: &ConfigResource) -> Error {
-    Error::Protocol {
-        address: connection.address().clone(),
-        reason: format!("the response omits {resource}"),
-    }
-}
-
-async fn ask(
+async fn request_configs(
     connection: &Connection,
-    resource: &ConfigResource,
+    target: &Target,
     keys: Option<Vec<String>>,
     wait: Duration,
 ) -> Result<Vec<ConfigEntry>, Error> {
-    let (resource_type, resource_name) = resource.to_wire();
+    let (resource_type, resource_name) = (target.resource_type, target.name.clone());
     let asked = describe_configs::ConfigResource { resource_type, resource_name, configuration_keys: keys };
     let request = DescribeConfigsRequest {
         resources: vec![asked],
@@ -235,9 +288,9 @@ async fn ask(
         include_documentation: false,
     };
     let response = connection.call(&request, wait).await?;
-    let result = response.results.into_iter().next().ok_or_else(|| silent(connection, resource))?;
+    let result = response.results.into_iter().next().ok_or_else(|| target.omitted(connection))?;
     BrokerError::check(result.error_code, result.error_message)
-        .map_err(|error| Error::broker(resource, error))?;
+        .map_err(|error| Error::broker(&target.subject, error))?;
     Ok(result.configs.into_iter().map(ConfigEntry::from_wire).collect())
 }
 
@@ -246,8 +299,13 @@ pub(crate) async fn min_insync_replicas(shared: &Shared, topic: &str) -> Result<
     const KEY: &str = "min.insync.replicas";
     let connection = shared.metadata_cache.any().await?;
     let resource = ConfigResource::Topic(topic.to_owned());
-    let entries =
-        ask(&connection, &resource, Some(vec![KEY.to_owned()]), shared.config.request_timeout).await?;
+    let entries = request_configs(
+        &connection,
+        &Target::of(&resource),
+        Some(vec![KEY.to_owned()]),
+        shared.config.request_timeout,
+    )
+    .await?;
     let value = entries.into_iter().find(|entry| entry.name == KEY).and_then(|entry| entry.value);
     value.and_then(|text| text.parse().ok()).ok_or_else(|| {
         let message = Some(format!("the response omits {KEY}"));

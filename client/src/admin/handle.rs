@@ -109,7 +109,7 @@ impl Admin {
 }
 
 /// Converts a timeout to the protocol's milliseconds.
-pub(super) fn millis(limit: Duration) -> i32 {
+pub(crate) fn millis(limit: Duration) -> i32 {
     i32::try_from(limit.as_millis()).unwrap_or(i32::MAX)
 }
 

@@ -1,8 +1,10 @@
-//! Admin calls for topics, configs, offsets and brokers. Batch calls return one result per item.
+//! Admin calls for topics, configs, offsets, groups and brokers. Batch calls return one result per item.
 
 mod cluster;
 mod configs;
 mod features;
+mod group_offsets;
+mod groups;
 mod handle;
 mod log_dirs;
 mod offsets;
@@ -15,7 +17,10 @@ pub use cluster::{ClusterDescription, ClusterNode};
 pub(crate) use configs::min_insync_replicas;
 pub use configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym};
 pub use features::{FeatureChange, FeatureUpdate};
+pub use group_offsets::{PartitionLag, ResetTo};
+pub use groups::{GroupDescription, GroupListing, GroupMember};
 pub use handle::Admin;
+pub(crate) use handle::millis;
 pub use log_dirs::{LogDir, LogDirReplica};
 pub use offsets::{EpochEnd, FoundOffset, OffsetSpec};
 pub(crate) use offsets::{request_epoch_ends, request_offsets};

@@ -204,7 +204,7 @@ impl Admin {
         Ok(self.look(None).await?.topics.into_keys().collect())
     }
 
-    async fn look(&self, names: Option<Vec<String>>) -> Result<ClusterView, Error> {
+    pub(super) async fn look(&self, names: Option<Vec<String>>) -> Result<ClusterView, Error> {
         let metadata_cache = self.shared.metadata_cache.clone();
         self.any_broker("fetching metadata", RetryPolicy::ReadOnly, |_, _| {
             let (metadata_cache, names) = (metadata_cache.clone(), names.clone());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::address::Address;
-use super::value::{Acks, Compression, IsolationLevel, OffsetReset, Value};
+use super::value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset, Value};
 
 /// One configuration key.
 #[derive(Debug, Clone, Copy)]
@@ -111,30 +111,45 @@ keys! {
     max_partition_fetch_bytes: usize = "max.partition.fetch.bytes", "1048576";
     /// Which records are visible: `read_uncommitted` or `read_committed`.
     isolation_level: IsolationLevel = "isolation.level", "read_uncommitted";
-    /// Where to resume when the position is out of range: `earliest`, `latest` or `none`.
+    /// Where to start without a valid position or commit: `earliest`, `latest` or `none`.
     auto_offset_reset: OffsetReset = "auto.offset.reset", "latest";
     /// Check the CRC of every batch read.
     check_crcs: bool = "check.crcs", "true";
+    /// The group that `subscribe` joins.
+    group_id: String = "group.id", "";
+    /// The rebalance protocol: `classic`, or `consumer` (KIP-848).
+    group_protocol: GroupProtocol = "group.protocol", "classic";
+    /// Makes the consumer a static member, which keeps its partitions across a restart.
+    group_instance_id: String = "group.instance.id", "";
+    /// The server-side assignor of the `consumer` protocol.
+    group_remote_assignor: String = "group.remote.assignor", "";
+    /// Classic assignors in order of preference: `range`, `roundrobin`, `cooperative-sticky`.
+    assignment_strategy: String = "partition.assignment.strategy", "range,cooperative-sticky";
+    /// Time without a heartbeat after which a classic member is removed.
+    session_timeout: Duration = "session.timeout.ms", "45000";
+    /// Interval between the heartbeats of a classic member.
+    heartbeat_interval: Duration = "heartbeat.interval.ms", "3000";
+    /// A member leaves its group if its stream is not polled for this long.
+    max_poll_interval: Duration = "max.poll.interval.ms", "300000";
+    /// Commit processed records periodically, before a revocation and on close.
+    enable_auto_commit: bool = "enable.auto.commit", "true";
+    /// Interval between automatic commits.
+    auto_commit_interval: Duration = "auto.commit.interval.ms", "5000";
 }
 
 /// Keys of the Java client that this client accepts without effect, each with the reason.
 pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
-    ("auto.commit.interval.ms", "there are no consumer groups yet"),
     ("auto.include.jmx.reporter", "there is no JMX"),
     ("client.dns.lookup", "every address of a name is tried"),
     ("compression.gzip.level", "the codec's default level is used"),
     ("compression.lz4.level", "the codec's default level is used"),
     ("compression.zstd.level", "the codec's default level is used"),
     ("connections.max.idle.ms", "connections stay open"),
-    ("enable.auto.commit", "there are no consumer groups yet"),
     ("enable.metrics.push", "there is no telemetry API"),
-    ("exclude.internal.topics", "there are no topic patterns yet"),
-    ("group.id", "there are no consumer groups yet: partitions are assigned manually"),
-    ("heartbeat.interval.ms", "there are no consumer groups yet"),
+    ("exclude.internal.topics", "a topic filter never matches internal topics"),
     ("interceptor.classes", "there are no Java classes"),
     ("key.deserializer", "keys and values are bytes"),
     ("key.serializer", "keys and values are bytes"),
-    ("max.poll.interval.ms", "there are no consumer groups yet"),
     ("max.poll.records", "records are returned one at a time"),
     ("metadata.max.idle.ms", "topic metadata is not evicted"),
     (
@@ -150,7 +165,6 @@ pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("partitioner.availability.timeout.ms", "all partitions that have a leader are used equally"),
     ("receive.buffer.bytes", "the kernel sizes its buffers"),
     ("send.buffer.bytes", "the kernel sizes its buffers"),
-    ("session.timeout.ms", "there are no consumer groups yet"),
     ("socket.connection.setup.timeout.max.ms", "the setup timeout does not grow"),
     ("value.deserializer", "keys and values are bytes"),
     ("value.serializer", "keys and values are bytes"),

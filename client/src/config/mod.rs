@@ -11,7 +11,7 @@ use minikafka_model::properties;
 
 pub use address::Address;
 pub use keys::{ClientConfig, ConfigKey, KEYS};
-pub use value::{Acks, Compression, IsolationLevel, OffsetReset};
+pub use value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset};
 
 use keys::WITHOUT_EFFECT;
 pub(crate) use value::Value;

@@ -209,6 +209,17 @@ choice! {
     }
 }
 
+choice! {
+    /// How the members of a group agree on an assignment.
+    #[non_exhaustive]
+    GroupProtocol {
+        /// JoinGroup and SyncGroup. One member computes the assignment.
+        Classic = "classic",
+        /// ConsumerGroupHeartbeat (KIP-848). The coordinator computes the assignment.
+        Consumer = "consumer",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -92,7 +92,7 @@ impl Fetched {
     ) -> Result<Option<(Fetched, Reach)>, Error> {
         let damaged = |reason: String| damaged(&place, from, reason);
         let mut batches = VecDeque::new();
-        let (legacy_end, legacy_bytes) = legacy_prefix(&bytes, from).unzip();
+        let (legacy_end, legacy_bytes) = legacy_prefix(bytes, from).unzip();
         let mut reach = legacy_end.map(|last| Reach { next: last.next(), epoch: None });
         for batch in split_batches(bytes.slice(legacy_bytes.unwrap_or(0)..)) {
             let (header, batch) = match batch.and_then(|batch| Ok((BatchHeader::parse(&batch)?, batch))) {

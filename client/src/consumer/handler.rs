@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::decode::Fetched;
 use super::positions::{Positions, Start};
 use crate::backoff::Backoff;
-use crate::config::OffsetReset;
 use crate::error::Error;
 use crate::shared::Shared;
 
@@ -26,10 +25,6 @@ pub(super) struct ResponseHandler {
 impl ResponseHandler {
     /// The reset target for an out-of-range position. `None` leaves it to the application.
     pub(super) fn reset(&self) -> Option<Start> {
-        match self.shared.config.auto_offset_reset {
-            OffsetReset::Earliest => Some(Start::Earliest),
-            OffsetReset::Latest => Some(Start::Latest),
-            OffsetReset::None => None,
-        }
+        Start::of_policy(self.shared.config.auto_offset_reset)
     }
 }

@@ -108,7 +108,7 @@ impl Consumer {
                     return Some(Ok(record));
                 }
                 Ok(Step::Passed(reach)) => {
-                    (position.next, position.last_epoch) = (Some(reach.next), reach.epoch)
+                    (position.next, position.last_epoch) = (Some(reach.next), reach.epoch);
                 }
                 // Later batches can still be read.
                 Err(error) => return Some(Err(error)),

@@ -8,6 +8,9 @@ use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, WallMs};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::config::OffsetReset;
+use crate::coordinator::{CommittedOffset, Offsets, TopicPartition};
+
 /// Fetching of a partition pauses while this many of its responses are buffered.
 pub(super) const MAX_BUFFERED: usize = 2;
 
@@ -22,6 +25,17 @@ pub enum Start {
     At(Offset),
     /// At the first record with this timestamp or a later one.
     Time(WallMs),
+}
+
+impl Start {
+    /// Where `auto.offset.reset` starts. `None` leaves it to the application.
+    pub(crate) fn of_policy(policy: OffsetReset) -> Option<Start> {
+        match policy {
+            OffsetReset::Earliest => Some(Start::Earliest),
+            OffsetReset::Latest => Some(Start::Latest),
+            OffsetReset::None => None,
+        }
+    }
 }
 
 /// A topic name and partition index.
@@ -147,6 +161,13 @@ impl Table {
         Some(position)
     }
 
+    /// Replaces a partition's state, except that it stays paused.
+    fn restart(&mut self, place: PartitionKey, start: Start) -> &mut Position {
+        let paused = self.partitions.remove(&place).is_some_and(|before| before.paused);
+        let position = Position { paused, ..Position::new(self.next_generation(), start) };
+        self.partitions.entry(place).or_insert(position)
+    }
+
     pub(super) fn next_generation(&mut self) -> u64 {
         self.generation += 1;
         self.generation
@@ -182,28 +203,59 @@ impl Positions {
 
     /// Assigns a partition, or seeks if it is already assigned.
     pub fn assign(&self, topic: &str, partition: i32, start: Start) {
-        let mut table = self.table();
-        let generation = table.next_generation();
-        let place = (Arc::from(topic), PartitionIndex(partition));
-        let paused = table.partitions.get(&place).is_some_and(|before| before.paused);
-        let position = Position { paused, ..Position::new(generation, start) };
-        table.partitions.insert(place, position);
-        drop(table);
+        self.table().restart((Arc::from(topic), PartitionIndex(partition)), start);
         self.shared.wake.notify_one();
+    }
+
+    /// Assigns a partition at its committed offset, or else according to `policy`.
+    pub(crate) fn assign_committed(
+        &self,
+        (topic, partition): &TopicPartition,
+        committed: Option<&CommittedOffset>,
+        policy: OffsetReset,
+    ) {
+        let mut table = self.table();
+        let position = table.restart((Arc::from(topic.as_str()), PartitionIndex(*partition)), Start::Latest);
+        position.start = Start::of_policy(policy);
+        match committed {
+            Some(committed) => position.move_to(committed.offset, committed.leader_epoch),
+            None => position.lost = position.start.is_none(),
+        }
+        self.shared.wake.notify_one();
+    }
+
+    /// Whether a partition has neither a position nor a start to resolve.
+    pub(crate) fn is_unset(&self, (topic, partition): &TopicPartition) -> bool {
+        self.change(topic, *partition, |position| position.next.is_none() && position.start.is_none())
+            == Some(true)
+    }
+
+    /// Returns the known positions in the form of a commit.
+    pub(crate) fn to_offsets(&self) -> Offsets {
+        let table = self.table();
+        let known = table.partitions.iter().filter_map(|((topic, partition), position)| {
+            let committed = CommittedOffset { leader_epoch: position.last_epoch, ..position.next?.into() };
+            Some(((topic.to_string(), partition.0), committed))
+        });
+        known.collect()
     }
 
     /// Removes a partition. Returns `false` if it was not assigned.
     pub fn unassign(&self, topic: &str, partition: i32) -> bool {
         let place = (Arc::from(topic), PartitionIndex(partition));
-        self.table().partitions.remove(&place).is_some()
+        let removed = self.table().partitions.remove(&place).is_some();
+        self.shared.progress.notify_waiters();
+        removed
     }
 
     /// Moves the position. Returns `false` if the partition is not assigned.
     pub fn seek(&self, topic: &str, partition: i32, to: Start) -> bool {
         let place = (Arc::from(topic), PartitionIndex(partition));
-        let assigned = self.table().partitions.contains_key(&place);
+        let mut table = self.table();
+        let assigned = table.partitions.contains_key(&place);
         if assigned {
-            self.assign(topic, partition, to);
+            table.restart(place, to);
+            self.shared.wake.notify_one();
         }
         assigned
     }
@@ -264,11 +316,19 @@ impl Positions {
 
     /// Waits until every assigned partition has been read to its last reported end offset.
     pub async fn caught_up(&self) {
+        self.caught_up_with(0).await;
+    }
+
+    /// Like [`Positions::caught_up`], but also waits until this many partitions are assigned.
+    pub(crate) async fn caught_up_with(&self, least: usize) {
+        let at_end = |table: &Table| {
+            table.partitions.len() >= least && table.partitions.values().all(Position::is_at_end)
+        };
         loop {
             let progress = self.shared.progress.notified();
             tokio::pin!(progress);
             progress.as_mut().enable();
-            if self.table().partitions.values().all(Position::is_at_end) {
+            if at_end(&self.table()) {
                 return;
             }
             progress.await;

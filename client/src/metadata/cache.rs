@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::view::{Broker, ClusterView, LeaderHint};
 use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
-use crate::connection::{Connection, Lane, Pool};
+use crate::connection::{Connection, Lane, Pool, Request};
 use crate::error::{BrokerError, Error};
 
 /// How long to wait for one broker before trying another. A paused broker accepts connections but never
@@ -256,10 +256,10 @@ impl MetadataCache {
 
     /// Sends the request to one more broker whenever a response is overdue. A slow broker gets the whole
     /// request timeout, and a paused one causes only a short delay.
-    async fn first_response(
+    pub(crate) async fn first_response<R: Request>(
         &self,
-        request: &MetadataRequest,
-    ) -> Result<(Arc<Connection>, MetadataResponse), Error> {
+        request: &R,
+    ) -> Result<(Arc<Connection>, R::Response), Error> {
         let call = |index: usize, connection: Arc<Connection>| async move {
             (index, connection.call(request, self.config.request_timeout).await)
         };
@@ -273,11 +273,11 @@ impl MetadataCache {
             tokio::select! {
                 Some((index, result)) = calls.next() => match result {
                     Ok(response) => {
-                        tried[..index].iter().for_each(|slow| slow.close("no response to Metadata"));
+                        tried[..index].iter().for_each(|slow| slow.close("a response is overdue"));
                         return Ok((tried.swap_remove(index), response));
                     }
                     Err(error) if calls.is_empty() => return Err(error),
-                    Err(error) => tracing::debug!("metadata: {error}"),
+                    Err(error) => tracing::debug!("{}: {error}", R::KEY),
                 },
                 connected = another => if let Ok(connection) = connected {
                     calls.push(call(tried.len(), connection.clone()));

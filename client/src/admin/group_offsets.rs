@@ -1,0 +1,197 @@
+//! Reads, resets and deletes the offsets of a group, and computes its lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_model::{ErrorCode, Offset, PartitionIndex, WallMs};
+use minikafka_wire::offset_delete::{OffsetDeleteRequest, RequestPartition, RequestTopic};
+
+use super::groups::GroupDescription;
+use super::handle::Admin;
+use super::offsets::OffsetSpec;
+use crate::coordinator::{
+    CommittedOffset, Coordinator, Identity, Partitions, TopicPartition, by_topic, flatten,
+};
+use crate::error::{BrokerError, Error};
+use crate::metadata::ClusterView;
+
+/// A group's progress in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionLag {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The group's offset, if it has committed one.
+    pub committed: Option<CommittedOffset>,
+    /// The end offset, or `None` if the partition is unavailable.
+    pub end_offset: Option<Offset>,
+    /// The id of the member that owns the partition.
+    pub member_id: Option<String>,
+}
+
+impl PartitionLag {
+    /// The end offset minus the committed offset. It is negative for a commit beyond the end.
+    pub fn lag(&self) -> Option<i64> {
+        Some(self.end_offset?.since(self.committed.as_ref()?.offset))
+    }
+}
+
+/// The target of an offset reset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResetTo {
+    /// The log start offset.
+    Earliest,
+    /// This many offsets before the end.
+    BeforeEnd(i64),
+    /// The committed offset, or the end if there is none.
+    Current,
+    /// This offset.
+    Offset(Offset),
+    /// The committed offset plus this number.
+    Shift(i64),
+    /// The first record at or after this time, or the end if there is none.
+    Time(WallMs),
+}
+
+impl Admin {
+    /// Returns the committed offsets of a group. A missing group has none.
+    ///
+    /// # Errors
+    /// The request times out or is rejected.
+    pub async fn group_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        Coordinator::new(&self.shared, group).fetch_offsets(None, false).await
+    }
+
+    /// Returns the lag of every partition that is assigned or has a committed offset, in sorted order.
+    ///
+    /// # Errors
+    /// The group's offsets or the metadata cannot be fetched.
+    pub async fn group_lag(&self, group: &GroupDescription) -> Result<Vec<PartitionLag>, Error> {
+        let mut offsets = self.group_offsets(&group.id).await?;
+        let mut owners: BTreeMap<_, _> = offsets.keys().map(|key| (key.clone(), None)).collect();
+        for member in &group.members {
+            owners.extend(member.assignment.iter().map(|key| (key.clone(), Some(member.id.clone()))));
+        }
+        let mut available: Partitions = owners.keys().cloned().collect();
+        let view = self.view_of(&available).await?;
+        available.retain(|(topic, index)| view.leader(topic, PartitionIndex(*index)).is_some());
+        let lookups: Vec<_> =
+            available.into_iter().map(|(topic, index)| (topic, index, OffsetSpec::Latest)).collect();
+        let mut ends: BTreeMap<_, _> = self.list_offsets(&lookups).await.into_iter().collect();
+        let lags = owners.into_iter().map(|(key, member_id)| PartitionLag {
+            committed: offsets.remove(&key),
+            end_offset: ends.remove(&key).and_then(|found| found.ok()?.offset),
+            topic: key.0,
+            partition: key.1,
+            member_id,
+        });
+        Ok(lags.collect())
+    }
+
+    /// Computes the offsets of a reset without committing them. Each is limited to the range of its log.
+    ///
+    /// # Errors
+    /// A partition is missing or unavailable, or has no committed offset to shift.
+    pub async fn plan_offset_reset(
+        &self,
+        group: &str,
+        targets: &BTreeMap<TopicPartition, ResetTo>,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        let view = self.view_of(&targets.keys().cloned().collect()).await?;
+        let current = self.group_offsets(group).await?;
+        let mut plan = BTreeMap::new();
+        for (key @ (topic, index), target) in targets {
+            let invalid = |code, text| Error::local(format!("partition {topic}-{index}"), code, text);
+            if view.partition(topic, PartitionIndex(*index)).is_none() {
+                return Err(invalid(ErrorCode::UnknownTopicOrPartition, "it does not exist"));
+            }
+            let start = self.offset_of(key, OffsetSpec::Earliest).await?.unwrap_or(Offset::ZERO);
+            let end = self.offset_of(key, OffsetSpec::Latest).await?.unwrap_or(start);
+            let offset = match (*target, current.get(key).map(|committed| committed.offset)) {
+                (ResetTo::Earliest, _) => start,
+                (ResetTo::BeforeEnd(count), _) => Offset(end.0.saturating_sub(count)),
+                (ResetTo::Current, current) => current.unwrap_or(end),
+                (ResetTo::Offset(offset), _) => offset,
+                (ResetTo::Shift(by), Some(current)) => Offset(current.0.saturating_add(by)),
+                (ResetTo::Shift(_), None) => {
+                    return Err(invalid(ErrorCode::InvalidRequest, "there is no committed offset to shift"));
+                }
+                // Negative timestamps have special meanings on the wire.
+                (ResetTo::Time(time), _) => {
+                    self.offset_of(key, OffsetSpec::Time(WallMs(time.0.max(0)))).await?.unwrap_or(end)
+                }
+            };
+            plan.insert(key.clone(), offset.min(end).max(start).into());
+        }
+        Ok(plan)
+    }
+
+    /// Commits offsets for a group without members, and creates the group if it is missing.
+    ///
+    /// # Errors
+    /// The first partition that failed, with `UNKNOWN_MEMBER_ID` if the group has members.
+    pub async fn alter_group_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> Result<(), Error> {
+        let (coordinator, identity) = (Coordinator::new(&self.shared, group), Identity::default());
+        coordinator
+            .retry("committing the offsets of", |connection| {
+                coordinator.commit(connection, &identity, offsets)
+            })
+            .await
+    }
+
+    /// Deletes committed offsets. A partition fails with `GROUP_SUBSCRIBED_TO_TOPIC` if its topic is in use.
+    ///
+    /// # Errors
+    /// The request fails or is rejected, with `GROUP_ID_NOT_FOUND` for a missing group.
+    pub async fn delete_group_offsets(
+        &self,
+        group: &str,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<Vec<(TopicPartition, Result<(), BrokerError>)>, Error> {
+        let coordinator = &Coordinator::new(&self.shared, group);
+        let topics = by_topic(
+            partitions
+                .iter()
+                .map(|(topic, index)| (topic.clone(), RequestPartition { partition_index: *index })),
+        )
+        .map(|(name, partitions)| RequestTopic { name, partitions })
+        .collect();
+        let request = &OffsetDeleteRequest { group_id: group.to_owned(), topics };
+        coordinator
+            .retry("deleting offsets of", |connection| async move {
+                let response = connection.call(request, coordinator.request_timeout()).await?;
+                coordinator.check(response.error_code, None)?;
+                let results =
+                    flatten(response.topics.into_iter().map(|topic| (topic.name, topic.partitions)));
+                Ok(results
+                    .map(|(topic, result)| {
+                        ((topic, result.partition_index), BrokerError::check(result.error_code, None))
+                    })
+                    .collect())
+            })
+            .await
+    }
+
+    async fn view_of(&self, partitions: &Partitions) -> Result<ClusterView, Error> {
+        let topics = by_topic(partitions.iter().cloned()).map(|(topic, _)| topic).collect();
+        self.look(Some(topics)).await
+    }
+
+    async fn offset_of(
+        &self,
+        (topic, index): &TopicPartition,
+        spec: OffsetSpec,
+    ) -> Result<Option<Offset>, Error> {
+        let found = self.list_offsets(&[(topic.clone(), *index, spec)]).await.pop();
+        found.map_or(Ok(None), |(_, found)| Ok(found?.offset))
+    }
+}

@@ -1,0 +1,146 @@
+//! OffsetCommit and OffsetFetch.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minikafka_model::{LeaderEpoch, Offset};
+use minikafka_wire::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
+use minikafka_wire::offset_fetch::{OffsetFetchRequest, RequestGroup, RequestGroupTopic, RequestTopic};
+
+use super::link::Coordinator;
+use super::partitions::{Partitions, TopicPartition, by_topic, flatten};
+use crate::connection::Connection;
+use crate::error::{BrokerError, Error};
+
+/// The last version of both APIs that identifies topics by name.
+const LAST_WITH_NAMES: i16 = 9;
+/// The first OffsetFetch version that can return all offsets of a group.
+const FIRST_WITH_ALL: i16 = 2;
+
+/// A group's position in a partition. Build one with `Offset(7).into()`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommittedOffset {
+    /// The offset of the next record to process.
+    pub offset: Offset,
+    /// The leader epoch of the last processed record, with which the next owner detects truncation.
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// Text that the application stores with the offset.
+    pub metadata: String,
+}
+
+impl From<Offset> for CommittedOffset {
+    fn from(offset: Offset) -> CommittedOffset {
+        CommittedOffset { offset, leader_epoch: None, metadata: String::new() }
+    }
+}
+
+pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+
+/// Who commits. The default is a client outside the group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) member_id: String,
+    pub(crate) instance_id: Option<String>,
+    /// The classic generation or the member epoch.
+    pub(crate) generation: Option<i32>,
+    /// Whether a classic rebalance is about to replace the generation.
+    pub(crate) rejoining: bool,
+}
+
+impl Coordinator {
+    /// Sends one commit and returns the first error. Other partitions may have been committed.
+    pub(crate) async fn commit(
+        &self,
+        connection: Arc<Connection>,
+        identity: &Identity,
+        offsets: &Offsets,
+    ) -> Result<(), Error> {
+        let partitions = offsets.iter().map(|((topic, index), committed)| {
+            let partition = CommitPartition {
+                partition_index: *index,
+                committed_offset: committed.offset.0,
+                committed_leader_epoch: committed.leader_epoch.map_or(-1, |epoch| epoch.0),
+                committed_metadata: Some(committed.metadata.clone()),
+            };
+            (topic, partition)
+        });
+        let topics = by_topic(partitions).map(|(name, partitions)| CommitTopic {
+            name: name.clone(),
+            partitions,
+            ..Default::default()
+        });
+        let request = OffsetCommitRequest {
+            group_id: self.group.clone(),
+            generation_id_or_member_epoch: identity.generation.unwrap_or(-1),
+            member_id: identity.member_id.clone(),
+            group_instance_id: identity.instance_id.clone(),
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let version = connection.version_of::<OffsetCommitRequest>(LAST_WITH_NAMES)?;
+        for topic in connection.exchange(version, &request, self.request_timeout()).await?.topics {
+            for partition in topic.partitions {
+                self.check_partition(&topic.name, partition.partition_index, partition.error_code)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches the offsets of some or all partitions. With `require_stable`, it waits for pending commits.
+    pub(crate) async fn fetch_offsets(
+        &self,
+        partitions: Option<&Partitions>,
+        require_stable: bool,
+    ) -> Result<Offsets, Error> {
+        let topics = || partitions.map(|partitions| by_topic(partitions.iter().cloned()));
+        // The request and the response have one form up to version 7 and another from version 8.
+        let old = |(name, partition_indexes)| RequestTopic { name, partition_indexes };
+        let new =
+            |(name, partition_indexes)| RequestGroupTopic { name, partition_indexes, ..Default::default() };
+        let request = &OffsetFetchRequest {
+            group_id: self.group.clone(),
+            topics: topics().map(|topics| topics.map(old).collect()),
+            groups: vec![RequestGroup {
+                group_id: self.group.clone(),
+                topics: topics().map(|topics| topics.map(new).collect()),
+                ..Default::default()
+            }],
+            require_stable,
+        };
+        self.retry("fetching the offsets of", |connection| async move {
+            let version = connection.version_in::<OffsetFetchRequest>(FIRST_WITH_ALL, LAST_WITH_NAMES)?;
+            let response = connection.exchange(version, request, self.request_timeout()).await?;
+            let mut offsets = Offsets::new();
+            macro_rules! collect {
+                ($group:expr) => {
+                    self.check($group.error_code, None)?;
+                    for (topic, found) in flatten($group.topics.into_iter().map(|t| (t.name, t.partitions))) {
+                        self.check_partition(&topic, found.partition_index, found.error_code)?;
+                        let epoch = found.committed_leader_epoch;
+                        let committed = CommittedOffset {
+                            offset: Offset(found.committed_offset),
+                            leader_epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)),
+                            metadata: found.metadata.unwrap_or_default(),
+                        };
+                        if found.committed_offset >= 0 {
+                            offsets.insert((topic, found.partition_index), committed);
+                        }
+                    }
+                };
+            }
+            collect!(response);
+            for group in response.groups {
+                collect!(group);
+            }
+            Ok(offsets)
+        })
+        .await
+    }
+
+    fn check_partition(&self, topic: &str, partition: i32, code: i16) -> Result<(), Error> {
+        BrokerError::check(code, None).map_err(|error| {
+            Error::broker(format!("{}, partition {topic}-{partition}", self.subject()), error)
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! The assignors that the leader of a classic group runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::coordinator::{Partitions, TopicPartition};
+
+pub(super) type PartitionCounts = BTreeMap<String, usize>;
+
+/// A member's subscription.
+#[derive(Debug, Default)]
+pub(super) struct Subscriber {
+    pub(super) topics: BTreeSet<String>,
+    pub(super) owned: Partitions,
+    /// The generation in which it owned those partitions, or -1.
+    pub(super) generation: i32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Assignor {
+    Range,
+    RoundRobin,
+    CooperativeSticky,
+}
+
+impl Assignor {
+    /// Accepts a protocol name or the class name of the Java client.
+    pub(super) fn named(name: &str) -> Option<Assignor> {
+        match name.trim().trim_start_matches("org.apache.kafka.clients.consumer.") {
+            "range" | "RangeAssignor" => Some(Assignor::Range),
+            "roundrobin" | "RoundRobinAssignor" => Some(Assignor::RoundRobin),
+            "cooperative-sticky" | "CooperativeStickyAssignor" => Some(Assignor::CooperativeSticky),
+            _ => None,
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Assignor::Range => "range",
+            Assignor::RoundRobin => "roundrobin",
+            Assignor::CooperativeSticky => "cooperative-sticky",
+        }
+    }
+
+    /// Returns the partitions of each member, in the order of `members`.
+    pub(super) fn assign(self, members: &[Subscriber], counts: &PartitionCounts) -> Vec<Partitions> {
+        let mut shares = vec![Vec::new(); members.len()];
+        match self {
+            Assignor::Range => range(members, counts, &mut shares),
+            Assignor::RoundRobin => round_robin(members, counts, &mut shares),
+            Assignor::CooperativeSticky => cooperative_sticky(members, counts, &mut shares),
+        }
+        shares.into_iter().map(Partitions::from_iter).collect()
+    }
+}
+
+fn partitions((topic, count): (&String, &usize)) -> impl Iterator<Item = TopicPartition> {
+    (0..).take(*count).map(|index| (topic.clone(), index))
+}
+
+fn subscribers(members: &[Subscriber], topic: &str) -> impl Iterator<Item = usize> {
+    (0..members.len()).filter(move |index| members[*index].topics.contains(topic))
+}
+
+fn range(members: &[Subscriber], counts: &PartitionCounts, shares: &mut [Vec<TopicPartition>]) {
+    for (topic, count) in counts {
+        let (mut rest, readers) = (partitions((topic, count)), subscribers(members, topic).count());
+        for (rank, member) in subscribers(members, topic).enumerate() {
+            shares[member].extend(rest.by_ref().take(count / readers + usize::from(rank < count % readers)));
+        }
+    }
+}
+
+fn round_robin(members: &[Subscriber], counts: &PartitionCounts, shares: &mut [Vec<TopicPartition>]) {
+    let mut turns = (0..members.len()).cycle();
+    for partition in counts.iter().flat_map(partitions) {
+        if let Some(member) =
+            turns.by_ref().take(members.len()).find(|member| members[*member].topics.contains(&partition.0))
+        {
+            shares[member].push(partition);
+        }
+    }
+}
+
+fn cooperative_sticky(members: &[Subscriber], counts: &PartitionCounts, shares: &mut [Vec<TopicPartition>]) {
+    // Of conflicting claims, the one from the latest generation wins.
+    let mut by_generation: Vec<usize> = (0..members.len()).collect();
+    by_generation.sort_by_key(|member| members[*member].generation);
+    let mut owners = BTreeMap::new();
+    for member in by_generation {
+        owners.extend(members[member].owned.iter().map(|partition| (partition, member)));
+    }
+    let mut free = Vec::new();
+    for partition in counts.iter().flat_map(partitions) {
+        match owners.get(&partition) {
+            Some(&owner) if members[owner].topics.contains(&partition.0) => shares[owner].push(partition),
+            _ => free.push(partition),
+        }
+    }
+    for partition in free {
+        if let Some(member) = subscribers(members, &partition.0).min_by_key(|member| shares[*member].len()) {
+            shares[member].push(partition);
+        }
+    }
+    while let Some((from, index, to)) = balancing_move(members, shares) {
+        let partition = shares[from].remove(index);
+        shares[to].push(partition);
+    }
+    // A partition that moves stays unassigned until its owner has revoked it.
+    for (member, share) in shares.iter_mut().enumerate() {
+        share.retain(|partition| owners.get(partition).is_none_or(|owner| *owner == member));
+    }
+}
+
+/// Finds a donor, the index of one of its partitions, and a subscriber that has at least two fewer.
+fn balancing_move(members: &[Subscriber], shares: &[Vec<TopicPartition>]) -> Option<(usize, usize, usize)> {
+    let mut by_load: Vec<usize> = (0..members.len()).collect();
+    by_load.sort_by_key(|member| shares[*member].len());
+    by_load.iter().rev().find_map(|&from| {
+        by_load.iter().take_while(|to| shares[**to].len() + 1 < shares[from].len()).find_map(|&to| {
+            Some((from, shares[from].iter().rposition(|(topic, _)| members[to].topics.contains(topic))?, to))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Assigns topics `a` and `b` of three partitions. A member is its topics and its partitions of `a`.
+    fn assign(assignor: Assignor, members: &[(&str, &[i32])]) -> Vec<String> {
+        let members = (0..).zip(members).map(|(generation, (topics, owned))| Subscriber {
+            topics: topics.chars().map(String::from).collect(),
+            owned: owned.iter().map(|index| ("a".to_owned(), *index)).collect(),
+            generation,
+        });
+        let shares =
+            assignor.assign(&members.collect::<Vec<_>>(), &[("a".to_owned(), 3), ("b".to_owned(), 3)].into());
+        shares
+            .iter()
+            .map(|share| share.iter().map(|(topic, index)| format!("{topic}{index}")).collect())
+            .collect()
+    }
+
+    #[test]
+    fn range_keeps_equal_indexes_together_and_round_robin_alternates() {
+        let members: [(&str, &[i32]); 3] = [("ab", &[]), ("", &[]), ("ab", &[])];
+        assert_eq!(assign(Assignor::Range, &members), ["a0a1b0b1", "", "a2b2"]);
+        assert_eq!(assign(Assignor::RoundRobin, &members), ["a0a2b1", "", "a1b0b2"]);
+    }
+
+    #[test]
+    fn a_cooperative_move_takes_two_rebalances() {
+        let sticky = |members: &[(&str, &[i32])]| assign(Assignor::CooperativeSticky, members);
+        assert_eq!(sticky(&[("a", &[0, 1, 2]), ("a", &[])]), ["a0a1", ""]);
+        assert_eq!(sticky(&[("a", &[0, 1]), ("a", &[])]), ["a0a1", "a2"]);
+        assert_eq!(sticky(&[("b", &[0]), ("a", &[])]), ["b0b1b2", "a1a2"], "the owner has unsubscribed");
+        assert_eq!(sticky(&[("a", &[0, 1]), ("a", &[1, 2, 9])]), ["a0", "a1a2"], "the later claim wins");
+        assert_eq!(sticky(&[("ab", &[]), ("a", &[])]), ["b0b1b2", "a0a1a2"]);
+    }
+}

@@ -1,0 +1,277 @@
+//! The classic rebalance protocol, eager or cooperative (KIP-429), with static membership (KIP-345).
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use minikafka_model::ErrorCode;
+use minikafka_wire::consumer_protocol::{Assignment, LATEST_VERSION, PROTOCOL_TYPE, Subscription};
+use minikafka_wire::embedded;
+use minikafka_wire::heartbeat::HeartbeatRequest;
+use minikafka_wire::join_group::{self, JoinGroupRequest, JoinGroupResponse};
+use minikafka_wire::leave_group::{LeaveGroupRequest, LeavingMember};
+use minikafka_wire::sync_group::{MemberAssignment, SyncGroupRequest};
+use tokio::time::sleep;
+
+use super::assignor::{Assignor, PartitionCounts, Subscriber};
+use super::handle::non_empty;
+use super::membership::{Member, Protocol};
+use super::subscription::Topics;
+use crate::admin::millis;
+use crate::connection::Connection;
+use crate::coordinator::{Identity, Partitions, decode_assignment, from_protocol, to_protocol};
+use crate::error::Error;
+use crate::metadata::{ClusterView, METADATA_PROPAGATION};
+
+/// The first JoinGroup version with static membership.
+const FIRST_WITH_INSTANCE_ID: i16 = 5;
+
+pub(super) struct Classic {
+    pub(super) assignors: Vec<Assignor>,
+}
+
+/// The result of a rebalance.
+struct Generation {
+    id: i32,
+    partitions: Partitions,
+    /// The metadata that the assignment is based on. Only the leader has any.
+    counts: PartitionCounts,
+}
+
+impl Protocol for Classic {
+    async fn participate(&mut self, member: &Member) -> Result<Infallible, Error> {
+        let cooperative = self.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky);
+        let (mut subscription, mut owned) = (member.topics.subscribe(), Partitions::new());
+        loop {
+            let topics = subscription.borrow_and_update().clone();
+            member.group.identity().rejoining = true;
+            let generation = match member
+                .attempt(|connection| self.rebalance(member, connection, &topics, &owned))
+                .await
+            {
+                Ok(Some(generation)) => generation,
+                Err(error) if !requires_rejoin(&error) => return Err(error),
+                _ => continue,
+            };
+            member.group.identity().rejoining = false;
+            let revokes = !owned.is_subset(&generation.partitions);
+            owned = generation.partitions;
+            if revokes {
+                self.retain(member, &owned).await?;
+            }
+            member.assign(owned.clone(), generation.id);
+            // After a revocation, an immediate second rebalance passes the partitions on.
+            if !revokes {
+                tokio::select! {
+                    result = heartbeat_until_rebalance(member) => result?,
+                    _ = subscription.changed() => {}
+                    () = metadata_changed(member, &generation.counts), if !generation.counts.is_empty() => {}
+                }
+            }
+            if !cooperative {
+                owned.clear();
+                self.retain(member, &owned).await?;
+            }
+        }
+    }
+
+    async fn keep_alive(&mut self, member: &Member) -> Result<Infallible, Error> {
+        loop {
+            heartbeat_until_rebalance(member).await?;
+        }
+    }
+
+    async fn leave(member: &Member, identity: &Identity, connection: Arc<Connection>) -> Result<(), Error> {
+        // A static member keeps its partitions until its session expires.
+        if identity.instance_id.is_some() {
+            return Ok(());
+        }
+        let request = LeaveGroupRequest {
+            group_id: member.coordinator.group.clone(),
+            member_id: identity.member_id.clone(),
+            members: vec![LeavingMember { member_id: identity.member_id.clone(), ..Default::default() }],
+        };
+        member
+            .coordinator
+            .check(connection.call(&request, member.coordinator.request_timeout()).await?.error_code, None)
+    }
+}
+
+impl Classic {
+    async fn retain(&mut self, member: &Member, partitions: &Partitions) -> Result<(), Error> {
+        tokio::select! {
+            _ = member.retain(partitions.clone()) => Ok(()),
+            Err(error) = self.keep_alive(member) => Err(error),
+        }
+    }
+
+    async fn rebalance(
+        &self,
+        member: &Member,
+        connection: Arc<Connection>,
+        topics: &Topics,
+        owned: &Partitions,
+    ) -> Result<Generation, Error> {
+        let config = member.group.config();
+        let wait = config.max_poll_interval + config.request_timeout;
+        let request =
+            self.join_request(member, topics, owned).map_err(|error| malformed(&connection, error))?;
+        let least = if request.group_instance_id.is_some() { FIRST_WITH_INSTANCE_ID } else { 0 };
+        let version = connection.version_in::<JoinGroupRequest>(least, i16::MAX)?;
+        let joined = connection.exchange(version, &request, wait).await?;
+        if joined.error_code == 0 || joined.error_code == ErrorCode::MemberIdRequired.code() {
+            member.group.identity().member_id.clone_from(&joined.member_id);
+        }
+        member.coordinator.check(joined.error_code, None)?;
+        member.group.identity().generation = Some(joined.generation_id);
+
+        let (assignments, counts) = if joined.leader == joined.member_id {
+            lead(member, &connection, &joined).await?
+        } else {
+            Default::default()
+        };
+        let request = SyncGroupRequest {
+            group_id: request.group_id,
+            generation_id: joined.generation_id,
+            member_id: joined.member_id,
+            group_instance_id: request.group_instance_id,
+            protocol_type: Some(request.protocol_type),
+            protocol_name: joined.protocol_name,
+            assignments,
+        };
+        let synced = connection.call(&request, wait).await?;
+        member.coordinator.check(synced.error_code, None)?;
+        let partitions =
+            decode_assignment(&synced.assignment).map_err(|error| malformed(&connection, error))?;
+        // A static member that restarts with other topics receives its old assignment and must rejoin.
+        if partitions.iter().any(|(topic, _)| !topics.contains(topic)) {
+            sleep(member.coordinator.backoff(0)).await;
+            member.coordinator.check(ErrorCode::RebalanceInProgress.code(), None)?;
+        }
+        Ok(Generation { id: joined.generation_id, partitions, counts })
+    }
+
+    fn join_request(
+        &self,
+        member: &Member,
+        topics: &Topics,
+        owned: &Partitions,
+    ) -> Result<JoinGroupRequest, minikafka_wire::WireError> {
+        let (config, identity) = (member.group.config(), member.group.identity().clone());
+        let subscription = Subscription {
+            topics: topics.iter().cloned().collect(),
+            user_data: None,
+            owned_partitions: to_protocol(owned),
+            generation_id: identity.generation.unwrap_or(-1),
+            rack_id: non_empty(&config.client_rack),
+        };
+        let metadata = embedded::encode(&subscription, LATEST_VERSION, false)?;
+        let protocol = |assignor: &Assignor| join_group::Protocol {
+            name: assignor.name().to_owned(),
+            metadata: metadata.clone(),
+        };
+        Ok(JoinGroupRequest {
+            group_id: config.group_id.clone(),
+            session_timeout_ms: millis(config.session_timeout),
+            rebalance_timeout_ms: millis(config.max_poll_interval),
+            member_id: identity.member_id,
+            group_instance_id: identity.instance_id,
+            protocol_type: PROTOCOL_TYPE.to_owned(),
+            protocols: self.assignors.iter().map(protocol).collect(),
+            reason: None,
+        })
+    }
+}
+
+/// Computes the assignments of all members.
+async fn lead(
+    member: &Member,
+    connection: &Connection,
+    joined: &JoinGroupResponse,
+) -> Result<(Vec<MemberAssignment>, PartitionCounts), Error> {
+    let name = joined.protocol_name.as_deref().unwrap_or_default();
+    let assignor =
+        Assignor::named(name).ok_or_else(|| malformed(connection, format!("unknown assignor {name}")))?;
+    let mut members = joined.members.clone();
+    // Static members are ordered by instance id, so that a restart does not move partitions.
+    members.sort_by_cached_key(|it| {
+        (it.group_instance_id.is_none(), it.group_instance_id.clone(), it.member_id.clone())
+    });
+    let mut subscribers = Vec::new();
+    for joined in &members {
+        // A member with a malformed subscription gets no partitions and does not stop the others.
+        let subscription = embedded::decode::<Subscription>(&joined.metadata, false).unwrap_or_default();
+        subscribers.push(Subscriber {
+            topics: subscription.topics.into_iter().collect(),
+            owned: from_protocol(subscription.owned_partitions),
+            generation: subscription.generation_id,
+        });
+    }
+    let topics = subscribers.iter().flat_map(|subscriber| &subscriber.topics).cloned().collect();
+    let counts = partition_counts(member, topics).await?;
+    let mut assignments = Vec::new();
+    if !joined.skip_assignment {
+        for (joined, partitions) in members.into_iter().zip(assignor.assign(&subscribers, &counts)) {
+            let assignment = Assignment { assigned_partitions: to_protocol(&partitions), user_data: None };
+            // Later versions add nothing, and every client reads version 0.
+            let assignment =
+                embedded::encode(&assignment, 0, false).map_err(|error| malformed(connection, error))?;
+            assignments.push(MemberAssignment { member_id: joined.member_id, assignment });
+        }
+    }
+    Ok((assignments, counts))
+}
+
+async fn partition_counts(member: &Member, topics: Topics) -> Result<PartitionCounts, Error> {
+    let names = topics.iter().cloned().collect();
+    let view =
+        ClusterView::from_wire(&member.coordinator.shared.metadata_cache.metadata(Some(names), false).await?);
+    let count = |name: &str| view.topic(name).map_or(0, |topic| topic.partitions.len());
+    Ok(topics.iter().map(|name| (name.clone(), count(name))).collect())
+}
+
+/// Returns when a topic of the group has been created, deleted or extended.
+async fn metadata_changed(member: &Member, counts: &PartitionCounts) {
+    let config = member.group.config();
+    let incomplete = counts.values().any(|count| *count == 0);
+    loop {
+        sleep(if incomplete {
+            METADATA_PROPAGATION
+        } else {
+            config.metadata_max_age.max(config.retry_backoff)
+        })
+        .await;
+        if partition_counts(member, counts.keys().cloned().collect()).await.is_ok_and(|now| now != *counts) {
+            return;
+        }
+    }
+}
+
+async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
+    let (config, identity) = (member.group.config(), member.group.identity().clone());
+    let request = &HeartbeatRequest {
+        group_id: config.group_id.clone(),
+        generation_id: identity.generation.unwrap_or(-1),
+        member_id: identity.member_id,
+        group_instance_id: identity.instance_id,
+    };
+    let send = |connection: Arc<Connection>| async move {
+        member.coordinator.check(connection.call(request, config.request_timeout).await?.error_code, None)
+    };
+    sleep(config.heartbeat_interval).await;
+    loop {
+        match member.attempt(send).await {
+            Ok(Some(())) => sleep(config.heartbeat_interval).await,
+            Ok(None) => {}
+            Err(error) if requires_rejoin(&error) => return Ok(()),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn requires_rejoin(error: &Error) -> bool {
+    matches!(error.kafka_code(), Some(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired))
+}
+
+fn malformed(connection: &Connection, reason: impl std::fmt::Display) -> Error {
+    Error::Protocol { address: connection.address().clone(), reason: format!("consumer protocol: {reason}") }
+}

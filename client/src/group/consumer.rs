@@ -1,0 +1,188 @@
+//! The public group consumer and its builder.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::Stream;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::assignor::Assignor;
+use super::classic::Classic;
+use super::consumer_protocol::ConsumerProtocol;
+use super::handle::Group;
+use super::membership::Member;
+use super::rebalancer::{Callback, Rebalance, Rebalancer};
+use super::subscription::{Subscription, Topics};
+use crate::config::{ClientConfig, ConfigError, GroupProtocol};
+use crate::consumer::{Consumer, ConsumerBuilder, ConsumerRecord};
+use crate::error::Error;
+use crate::shared::Shared;
+
+const MAX_QUEUED_ERRORS: usize = 16;
+
+/// Configures a [`GroupConsumer`].
+///
+/// ```no_run
+/// # async fn example() -> Result<(), minikafka_client::Error> {
+/// use futures::StreamExt;
+/// use minikafka_client::Client;
+///
+/// let client = Client::builder().bootstrap("127.0.0.1:9092").set("group.id", "billing")?.build()?;
+/// let mut consumer = client.group_consumer().subscribe(["orders"])?;
+/// while let Some(record) = consumer.next().await {
+///     println!("{:?}", record?.value);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[must_use]
+pub struct GroupConsumerBuilder {
+    shared: Arc<Shared>,
+    callback: Option<Callback>,
+}
+
+impl GroupConsumerBuilder {
+    pub(crate) fn new(shared: Arc<Shared>) -> GroupConsumerBuilder {
+        GroupConsumerBuilder { shared, callback: None }
+    }
+
+    /// Sets a callback for changes of the assignment. It runs on a background task after the application
+    /// has polled for another record, and no record is delivered until it completes.
+    pub fn on_rebalance<F>(
+        mut self,
+        mut callback: impl FnMut(Rebalance, Group) -> F + Send + 'static,
+    ) -> GroupConsumerBuilder
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.callback = Some(Box::new(move |event, group| Box::pin(callback(event, group))));
+        self
+    }
+
+    /// Joins the group in the background. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// There is no topic, `group.id` is missing, or the group settings are invalid.
+    pub fn subscribe(
+        self,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<GroupConsumer, Error> {
+        let topics: Topics = topics.into_iter().map(Into::into).collect();
+        require(!topics.is_empty(), "a subscription needs at least one topic")?;
+        self.start(Subscription::Names(topics))
+    }
+
+    /// Subscribes to the topics whose names pass `filter`, except internal topics. New topics are found
+    /// within `metadata.max.age.ms`.
+    ///
+    /// # Errors
+    /// As [`GroupConsumerBuilder::subscribe`].
+    pub fn subscribe_matching(
+        self,
+        filter: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Result<GroupConsumer, Error> {
+        self.start(Subscription::Filter(Box::new(filter)))
+    }
+
+    fn start(self, subscription: Subscription) -> Result<GroupConsumer, Error> {
+        let config = &self.shared.config;
+        require(!config.group_id.is_empty(), "group.id is missing: a subscription needs a group")?;
+        require(!config.max_poll_interval.is_zero(), "max.poll.interval.ms must be at least 1")?;
+        let classic =
+            (config.group_protocol == GroupProtocol::Classic).then(|| classic(config)).transpose()?;
+
+        let consumer = ConsumerBuilder::new(self.shared.clone()).start();
+        let group = Group::new(&self.shared, consumer.positions());
+        let (error_sender, errors) = mpsc::channel(MAX_QUEUED_ERRORS);
+        let (command_sender, commands) = mpsc::unbounded_channel();
+        tokio::spawn(Rebalancer::new(group.clone(), self.callback, error_sender.clone()).run(commands));
+        let (member, stop) =
+            (Member::new(group.clone(), command_sender, error_sender), CancellationToken::new());
+        let task = match classic {
+            Some(classic) => tokio::spawn(member.run(classic, subscription, stop.clone())),
+            None => tokio::spawn(member.run(ConsumerProtocol::default(), subscription, stop.clone())),
+        };
+        Ok(GroupConsumer { consumer, group, errors, stop, task })
+    }
+}
+
+fn require(condition: bool, problem: &str) -> Result<(), ConfigError> {
+    if condition { Ok(()) } else { Err(ConfigError::Conflict(problem.to_owned())) }
+}
+
+fn classic(config: &ClientConfig) -> Result<Classic, ConfigError> {
+    require(
+        config.heartbeat_interval < config.session_timeout,
+        "heartbeat.interval.ms must be less than session.timeout.ms",
+    )?;
+    require(config.group_remote_assignor.is_empty(), "group.remote.assignor needs group.protocol=consumer")?;
+    let assignors = config.assignment_strategy.split(',').map(Assignor::named).collect::<Option<_>>();
+    assignors.map(|assignors| Classic { assignors }).ok_or_else(|| ConfigError::BadValue {
+        key: "partition.assignment.strategy".to_owned(),
+        value: config.assignment_strategy.clone(),
+        problem: "expected a list of range, roundrobin or cooperative-sticky".to_owned(),
+    })
+}
+
+/// A stream of records from the partitions that a group assigns to this member.
+///
+/// A record counts as processed when the stream is polled again. Automatic commits cover only processed
+/// records, so delivery is at least once. `next()` is cancel safe.
+///
+/// Most errors do not end the stream, as with [`Consumer`]. It ends after an error that rules out membership,
+/// such as `FENCED_INSTANCE_ID`. Dropping the consumer leaves the group in the background.
+pub struct GroupConsumer {
+    consumer: Consumer,
+    group: Group,
+    errors: mpsc::Receiver<Error>,
+    stop: CancellationToken,
+    task: JoinHandle<Result<(), Error>>,
+}
+
+impl GroupConsumer {
+    /// Returns a handle to commit offsets and to reach the positions.
+    pub fn group(&self) -> Group {
+        self.group.clone()
+    }
+
+    /// Marks the last record as processed, revokes all partitions and leaves the group.
+    ///
+    /// # Errors
+    /// The final automatic commit failed, or an error had already ended the membership.
+    pub async fn close(mut self) -> Result<(), Error> {
+        self.group.0.gate.mark_processed();
+        self.errors.close();
+        self.stop.cancel();
+        (&mut self.task).await.unwrap_or(Err(Error::Closed))
+    }
+}
+
+impl Stream for GroupConsumer {
+    type Item = Result<ConsumerRecord, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let GroupConsumer { consumer, group, errors, .. } = self.get_mut();
+        // Yield periodically, or buffered records would starve the heartbeats on a single-threaded runtime.
+        std::task::ready!(tokio::task::coop::poll_proceed(context)).made_progress();
+        match errors.poll_recv(context) {
+            Poll::Ready(error) => Poll::Ready(error.map(Err)),
+            Poll::Pending => group.0.gate.poll(consumer, context),
+        }
+    }
+}
+
+impl Drop for GroupConsumer {
+    fn drop(&mut self) {
+        self.group.0.gate.mark_dropped();
+        self.stop.cancel();
+    }
+}
+
+impl std::fmt::Debug for GroupConsumer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("GroupConsumer").field(&self.group).finish()
+    }
+}

@@ -1,0 +1,170 @@
+//! The consumer rebalance protocol (KIP-848). Every heartbeat carries the member's complete state, so a lost
+//! request or response needs no special handling.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_model::Uuid;
+use minikafka_wire::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use tokio::time::sleep;
+
+use super::handle::non_empty;
+use super::membership::{Member, Protocol};
+use crate::admin::millis;
+use crate::connection::Connection;
+use crate::coordinator::{Identity, Partitions, by_topic, flatten};
+use crate::error::Error;
+
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+/// A static member leaves with this epoch and keeps its partitions until its session expires.
+const STATIC_LEAVE_EPOCH: i32 = -2;
+
+/// Partitions by topic id, with the topic's name.
+type Named = BTreeMap<(Uuid, i32), String>;
+
+#[derive(Default)]
+pub(super) struct ConsumerProtocol {
+    /// The latest assignment from the coordinator.
+    target: BTreeSet<(Uuid, i32)>,
+    /// What heartbeats report. A partition stays here until its revocation is complete.
+    owned: Named,
+    epoch: i32,
+    interval: Duration,
+}
+
+impl Protocol for ConsumerProtocol {
+    async fn participate(&mut self, member: &Member) -> Result<Infallible, Error> {
+        *self = ConsumerProtocol::default();
+        let cache = &member.coordinator.shared.metadata_cache;
+        let (mut subscription, mut metadata) = (member.topics.subscribe(), cache.subscribe());
+        let mut announced = None;
+        loop {
+            self.heartbeat(member).await?;
+            metadata.mark_unchanged();
+            let mut next = self.owned.clone();
+            next.retain(|key, _| self.target.contains(key));
+            if next.len() < self.owned.len() {
+                self.retain(member, next).await?;
+                announced = None;
+                continue;
+            }
+            let view = cache.view();
+            let names: BTreeMap<Uuid, &String> =
+                view.topics.values().filter_map(|topic| Some((topic.id?.0, &topic.name))).collect();
+            next.extend(self.target.iter().filter_map(|key| Some((*key, (*names.get(&key.0)?).clone()))));
+            let (grown, unresolved) = (next != self.owned, next.len() < self.target.len());
+            if grown || announced != Some(self.epoch) {
+                member.assign(by_name(&next), self.epoch);
+                (self.owned, announced) = (next, Some(self.epoch));
+            }
+            if unresolved {
+                cache.refresh();
+            }
+            // A new assignment is acknowledged immediately.
+            if !grown {
+                tokio::select! {
+                    () = sleep(self.interval) => {}
+                    _ = subscription.changed() => {}
+                    _ = metadata.changed(), if unresolved => {}
+                }
+            }
+        }
+    }
+
+    async fn keep_alive(&mut self, member: &Member) -> Result<Infallible, Error> {
+        // A cancelled heartbeat may have advanced the epoch, which a commit needs, so the first is early.
+        sleep(member.coordinator.backoff(0)).await;
+        loop {
+            self.heartbeat(member).await?;
+            sleep(self.interval).await;
+        }
+    }
+
+    async fn leave(member: &Member, identity: &Identity, connection: Arc<Connection>) -> Result<(), Error> {
+        let epoch = if identity.instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+        let response =
+            connection.call(&request(member, identity, epoch), member.coordinator.request_timeout()).await?;
+        member.coordinator.check(response.error_code, response.error_message)
+    }
+}
+
+impl ConsumerProtocol {
+    async fn retain(&mut self, member: &Member, partitions: Named) -> Result<(), Error> {
+        tokio::select! {
+            _ = member.retain(by_name(&partitions)) => self.owned = partitions,
+            Err(error) = self.keep_alive(member) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Sends a heartbeat, with retries, and records the response.
+    async fn heartbeat(&mut self, member: &Member) -> Result<(), Error> {
+        let state = &*self;
+        let send = |connection: Arc<Connection>| async move {
+            let mut response =
+                connection.call(&state.full_request(member), member.coordinator.request_timeout()).await?;
+            member.coordinator.check(response.error_code, response.error_message.take()).map(|()| response)
+        };
+        let response = loop {
+            if let Some(response) = member.attempt(send).await? {
+                break response;
+            }
+        };
+        self.epoch = response.member_epoch;
+        self.interval = Duration::from_millis(response.heartbeat_interval_ms.max(1).unsigned_abs().into());
+        if let Some(assignment) = response.assignment {
+            self.target = flatten(
+                assignment.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)),
+            )
+            .collect();
+        }
+        let mut identity = member.group.identity();
+        identity.generation = Some(self.epoch);
+        if let Some(id) = response.member_id {
+            identity.member_id = id;
+        }
+        Ok(())
+    }
+
+    fn full_request(&self, member: &Member) -> ConsumerGroupHeartbeatRequest {
+        let (config, mut identity) = (member.group.config(), member.group.identity());
+        if identity.member_id.is_empty() {
+            identity.member_id = Uuid(random_id()).to_string();
+        }
+        let owned = by_topic(self.owned.keys().copied())
+            .map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
+        ConsumerGroupHeartbeatRequest {
+            rack_id: non_empty(&config.client_rack),
+            rebalance_timeout_ms: millis(config.max_poll_interval),
+            subscribed_topic_names: Some(member.topics.borrow().iter().cloned().collect()),
+            server_assignor: non_empty(&config.group_remote_assignor),
+            topic_partitions: Some(owned.collect()),
+            ..request(member, &identity, identity.generation.unwrap_or(JOIN_EPOCH))
+        }
+    }
+}
+
+/// Uses the operating system's randomness, because `fastrand` is seeded by the clock and may repeat on
+/// another host.
+fn random_id() -> u128 {
+    let half = || u128::from(RandomState::new().hash_one(0));
+    half() << 64 | half()
+}
+
+fn request(member: &Member, identity: &Identity, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        group_id: member.coordinator.group.clone(),
+        member_id: identity.member_id.clone(),
+        member_epoch,
+        instance_id: identity.instance_id.clone(),
+        ..Default::default()
+    }
+}
+
+fn by_name(partitions: &Named) -> Partitions {
+    partitions.iter().map(|((_, index), name)| (name.clone(), *index)).collect()
+}

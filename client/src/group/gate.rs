@@ -1,0 +1,124 @@
+//! Synchronizes the application with the background tasks. A record counts as processed once the application
+//! polls for the next one, and partitions change only while no record is being processed.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::task::AtomicWaker;
+use minikafka_model::Offset;
+use tokio::sync::Notify;
+
+use crate::consumer::{Consumer, ConsumerRecord, Positions};
+use crate::coordinator::Offsets;
+use crate::error::Error;
+
+/// How often liveness is checked within `max.poll.interval.ms`.
+const CHECKS_PER_INTERVAL: u32 = 10;
+
+#[derive(Default)]
+struct State {
+    closed: bool,
+    /// The topic, partition and offset of the record that is being processed.
+    processing: Option<(Arc<str>, i32, Offset)>,
+    /// Whether the stream was polled since the last liveness check.
+    polled: bool,
+    /// Whether the stream was dropped.
+    dropped: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Gate {
+    state: Mutex<State>,
+    application: AtomicWaker,
+    changed: Notify,
+}
+
+impl Gate {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Marks the previous record as processed and returns the next, unless the gate is closed.
+    pub(super) fn poll(
+        &self,
+        consumer: &mut Consumer,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<ConsumerRecord, Error>>> {
+        let mut state = self.state();
+        if state.closed || !state.polled {
+            self.changed.notify_waiters();
+        }
+        (state.processing, state.polled) = (None, true);
+        let item = if state.closed { Poll::Pending } else { consumer.poll_next_unpin(context) };
+        match &item {
+            Poll::Ready(Some(Ok(record))) => {
+                state.processing = Some((record.topic.clone(), record.partition.0, record.offset));
+            }
+            Poll::Ready(_) => {}
+            Poll::Pending => self.application.register(context.waker()),
+        }
+        item
+    }
+
+    pub(super) fn mark_processed(&self) {
+        self.state().processing = None;
+        self.changed.notify_waiters();
+    }
+
+    pub(super) fn mark_dropped(&self) {
+        self.state().dropped = true;
+        self.changed.notify_waiters();
+    }
+
+    /// Stops delivery and waits until the current record is processed.
+    pub(super) async fn close(&self) {
+        self.state().closed = true;
+        self.wait_for(|state| state.processing.is_none() || state.dropped).await;
+    }
+
+    pub(super) fn open(&self) {
+        self.state().closed = false;
+        self.application.wake();
+    }
+
+    /// Returns the positions, without the record that is being processed.
+    pub(super) fn processed(&self, positions: &Positions) -> Offsets {
+        let state = self.state();
+        let mut offsets = positions.to_offsets();
+        if let Some((topic, partition, offset)) = &state.processing
+            && let Some(position) = offsets.get_mut(&(topic.to_string(), *partition))
+        {
+            position.offset = position.offset.min(*offset);
+        }
+        offsets
+    }
+
+    /// Returns when the application has not polled for `limit`.
+    pub(super) async fn stalled(&self, limit: Duration) {
+        let mut missed = 0;
+        while missed < CHECKS_PER_INTERVAL {
+            self.state().polled = false;
+            // An application that is waiting for a record polls again when it is woken.
+            self.application.wake();
+            tokio::time::sleep(limit / CHECKS_PER_INTERVAL).await;
+            missed = if self.state().polled { 0 } else { missed + 1 };
+        }
+    }
+
+    /// Waits for the first poll after [`Gate::stalled`].
+    pub(super) async fn resumed(&self) {
+        self.wait_for(|state| state.polled).await;
+    }
+
+    async fn wait_for(&self, condition: fn(&State) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if condition(&self.state()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}

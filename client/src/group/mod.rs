@@ -1,0 +1,19 @@
+//! The group consumer. It wraps a plain consumer and runs two tasks.
+//!
+//! The membership task speaks the `classic` or the `consumer_protocol` and decides which partitions are
+//! owned. The `rebalancer` task applies those decisions: it pauses delivery at the `gate`, commits, runs the
+//! callback and changes the consumer's partitions. Heartbeats therefore continue during slow processing.
+
+mod assignor;
+mod classic;
+mod consumer;
+mod consumer_protocol;
+mod gate;
+mod handle;
+mod membership;
+mod rebalancer;
+mod subscription;
+
+pub use consumer::{GroupConsumer, GroupConsumerBuilder};
+pub use handle::Group;
+pub use rebalancer::{Rebalance, RebalanceKind};

@@ -1,0 +1,177 @@
+//! The task that applies assignment changes, runs the rebalance callback and commits periodically.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+
+use super::handle::Group;
+use crate::coordinator::{Offsets, Partitions, TopicPartition};
+use crate::error::Error;
+
+/// A change of a member's partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rebalance {
+    /// What happens to the partitions.
+    pub kind: RebalanceKind,
+    /// The partitions that are added or removed. An assignment may add none.
+    pub partitions: BTreeSet<TopicPartition>,
+    /// The generation, or with KIP-848 the member epoch, of the latest assignment.
+    pub generation: i32,
+}
+
+/// What happens to the partitions of a [`Rebalance`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RebalanceKind {
+    /// They were added at their committed offsets. The callback can seek before any record is delivered.
+    Assigned,
+    /// They are about to be removed. The callback can still commit them.
+    Revoked,
+    /// The membership has ended and they may already have another owner. Commits fail.
+    Lost,
+}
+
+pub(super) type Callback = Box<dyn FnMut(Rebalance, Group) -> BoxFuture<'static, ()> + Send>;
+
+pub(super) enum Command {
+    /// Adds the partitions that are not assigned yet.
+    Assign { partitions: Partitions, generation: i32 },
+    /// Removes all other partitions and responds with the result of the automatic commit.
+    Retain { partitions: Partitions, done: oneshot::Sender<Result<(), Error>> },
+}
+
+pub(super) struct Rebalancer {
+    group: Group,
+    callback: Option<Callback>,
+    errors: mpsc::Sender<Error>,
+    /// New partitions whose offsets are being fetched.
+    starting: Option<Partitions>,
+    generation: i32,
+}
+
+impl Rebalancer {
+    pub(super) fn new(group: Group, callback: Option<Callback>, errors: mpsc::Sender<Error>) -> Rebalancer {
+        Rebalancer { group, callback, errors, starting: None, generation: -1 }
+    }
+
+    /// Runs until the membership task exits.
+    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
+        let (group, errors) = (self.group.clone(), self.errors.clone());
+        let apply = async {
+            loop {
+                tokio::select! {
+                    biased;
+                    command = commands.recv() => match command {
+                        Some(command) => self.apply(command).await,
+                        None => return,
+                    },
+                    offsets = start_offsets(&group, self.starting.clone(), &errors) => {
+                        self.start(&offsets).await;
+                    }
+                }
+            }
+        };
+        tokio::select! {
+            () = Box::pin(apply) => {}
+            () = commit_periodically(&group), if group.config().enable_auto_commit => {}
+        }
+    }
+
+    async fn apply(&mut self, command: Command) {
+        match command {
+            Command::Assign { partitions, generation } => {
+                self.starting = Some(&partitions - &self.group.assigned());
+                self.generation = generation;
+            }
+            Command::Retain { partitions, done } => {
+                // An `Assign` follows for the partitions that remain.
+                self.starting = None;
+                let result = self.remove(&(&self.group.assigned() - &partitions)).await;
+                // The membership task may have stopped waiting.
+                let _ = done.send(result);
+            }
+        }
+    }
+
+    async fn start(&mut self, offsets: &Offsets) {
+        let (group, partitions) = (self.group.clone(), self.starting.take().unwrap_or_default());
+        group.0.gate.close().await;
+        // The membership may have ended while a record was being processed.
+        if group.member_id().is_some() {
+            for key in &partitions {
+                group.0.positions.assign_committed(key, offsets.get(key), group.config().auto_offset_reset);
+            }
+            self.notify(RebalanceKind::Assigned, &partitions).await;
+        }
+        for (topic, partition) in partitions.into_iter().filter(|key| group.0.positions.is_unset(key)) {
+            // Fails only if the application has stopped reading.
+            let _ = self.errors.send(Error::NoCommittedOffset { topic, partition }).await;
+        }
+        group.0.gate.open();
+    }
+
+    async fn remove(&mut self, partitions: &Partitions) -> Result<(), Error> {
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let group = self.group.clone();
+        group.0.gate.close().await;
+        let kind = if group.member_id().is_some() { RebalanceKind::Revoked } else { RebalanceKind::Lost };
+        self.notify(kind, partitions).await;
+        let committed = group.auto_commit().await.inspect_err(log_failed_commit);
+        let _lock = group.0.commit_lock.lock().await;
+        for (topic, partition) in partitions {
+            group.0.positions.unassign(topic, *partition);
+        }
+        group.0.gate.open();
+        committed
+    }
+
+    async fn notify(&mut self, kind: RebalanceKind, partitions: &Partitions) {
+        let event = Rebalance { kind, partitions: partitions.clone(), generation: self.generation };
+        tracing::info!("{}: {event:?}", self.group.0.coordinator.subject());
+        if let Some(callback) = &mut self.callback {
+            callback(event, self.group.clone()).await;
+        }
+    }
+}
+
+/// Fetches the committed offsets of new partitions. Never completes for `None`.
+async fn start_offsets(
+    group: &Group,
+    partitions: Option<Partitions>,
+    errors: &mpsc::Sender<Error>,
+) -> Offsets {
+    let Some(partitions) = partitions else { return std::future::pending().await };
+    if partitions.is_empty() {
+        return Offsets::new();
+    }
+    loop {
+        match group.0.coordinator.fetch_offsets(Some(&partitions), true).await {
+            Ok(offsets) => return offsets,
+            // The error recurs, so it can be dropped if the queue is full.
+            Err(error) => drop(errors.try_send(error)),
+        }
+        sleep(group.config().retry_backoff_max).await;
+    }
+}
+
+async fn commit_periodically(group: &Group) {
+    let period = group.config().auto_commit_interval.max(Duration::from_millis(1));
+    let mut timer = interval_at(Instant::now() + period, period);
+    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        timer.tick().await;
+        if let Err(error) = group.auto_commit().await {
+            log_failed_commit(&error);
+        }
+    }
+}
+
+fn log_failed_commit(error: &Error) {
+    tracing::warn!("the automatic commit failed: {error}");
+}
