@@ -20,6 +20,7 @@ const DATA: &str = "/var/lib/kafka/data";
 const KAFKA_PORT: &str = "9092";
 const CONTROLLER_PORT: &str = "9093";
 const ADVERTISED: &str = "advertised.listeners";
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
 /// Matches a listener without a host, such as `PLAINTEXT://:9092`.
@@ -154,9 +155,9 @@ pub(crate) fn complete(
     consumed_variables.extend(unused);
     consumed_variables.extend(CLUSTER_NAMES.iter().map(|name| (*name).to_owned()));
     consumed_variables.extend(["KAFKA_BROKER_ID", "KAFKA_CFG_BROKER_ID"].map(str::to_owned));
-    if lines.iter().any(|(key, _)| *key == ADVERTISED) {
+    for (key, _) in lines.iter().filter(|(key, _)| [ADVERTISED, PROTOCOL_MAP, "listeners"].contains(key)) {
         // The variable would override the value derived above.
-        consumed_variables.extend(variables(ADVERTISED));
+        consumed_variables.extend(variables(key));
     }
     Ok(Settings { role, properties, consumed_variables: consumed_variables.into_iter().collect(), warnings })
 }
@@ -171,7 +172,7 @@ fn listeners(
     lines: &mut Vec<(&str, String)>,
 ) -> String {
     let advertised = sources.key(ADVERTISED);
-    let listeners = sources.key("listeners").unwrap_or_else(|| {
+    let mut listeners = sources.key("listeners").unwrap_or_else(|| {
         let mut listeners: Vec<String> = Vec::new();
         match &advertised {
             Some(advertised) => {
@@ -190,6 +191,21 @@ fn listeners(
         lines.push(("listeners", listeners.clone()));
         listeners
     });
+    // A configuration for ZooKeeper mode, which Testcontainers uses by default, has no controller listener.
+    if sources.key("process.roles").is_none()
+        && !split(&listeners).any(|(name, _, _)| is_one_of(controllers, name))
+    {
+        let name = controllers.split(',').next().unwrap_or(controllers).trim();
+        let mut port = 9093;
+        while split(&listeners).any(|(_, _, used)| used == port.to_string()) {
+            port += 1;
+        }
+        listeners = format!("{listeners},{name}://localhost:{port}");
+        lines.push(("listeners", listeners.clone()));
+        if let Some(map) = sources.key(PROTOCOL_MAP).filter(|map| !map.contains(&format!("{name}:"))) {
+            lines.push((PROTOCOL_MAP, format!("{map},{name}:PLAINTEXT")));
+        }
+    }
     let of_broker: Vec<(&str, &str, &str)> =
         split(&listeners).filter(|(name, _, _)| !is_one_of(controllers, name)).collect();
     if role.is_broker() {
@@ -209,11 +225,11 @@ fn listeners(
             lines.push((ADVERTISED, addresses.replace(NO_HOST, &format!("://{host}:"))));
         }
     }
-    if sources.key("listener.security.protocol.map").is_none() {
+    if sources.key(PROTOCOL_MAP).is_none() {
         let names: BTreeSet<&str> =
             split(&listeners).map(|(name, _, _)| name).chain(controllers.split(',').map(str::trim)).collect();
         let map: Vec<String> = names.into_iter().map(|name| format!("{name}:PLAINTEXT")).collect();
-        lines.push(("listener.security.protocol.map", map.join(",")));
+        lines.push((PROTOCOL_MAP, map.join(",")));
     }
     let chosen =
         sources.key("inter.broker.listener.name").or_else(|| sources.key("security.inter.broker.protocol"));
@@ -455,5 +471,20 @@ mod tests {
         let env = BTreeMap::from([("KAFKA_PROCESS_ROLES".to_owned(), "zookeeper".to_owned())]);
         let refusal = complete(&env, None, "box").expect_err("no role");
         assert!(refusal.contains("zookeeper") && refusal.contains("KAFKA_PROCESS_ROLES"), "{refusal}");
+    }
+
+    #[test]
+    fn a_configuration_for_zookeeper_gets_a_controller_listener() {
+        let env = [
+            ("KAFKA_ZOOKEEPER_CONNECT", "localhost:2181"),
+            ("KAFKA_LISTENERS", "PLAINTEXT://0.0.0.0:9093,BROKER://0.0.0.0:9092"),
+            ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT"),
+        ];
+        let settings = completed(&env, None);
+        let keys = keys_of(&settings.properties);
+        assert_eq!(keys["listeners"], format!("{},CONTROLLER://localhost:9094", env[1].1));
+        assert_eq!(keys[PROTOCOL_MAP], format!("{},CONTROLLER:PLAINTEXT", env[2].1));
+        assert_eq!(keys[VOTERS], "1@localhost:9094");
+        assert!(env.iter().all(|(name, _)| settings.consumed_variables.iter().any(|it| it == name)));
     }
 }
