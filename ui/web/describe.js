@@ -1,0 +1,118 @@
+// Turns rows into the names, sentences and tones that several views share.
+
+/** @import { ActionRequest, ClusterEvent, ClusterNode, State } from "./schema.js" */
+import { hasMessage, printable, t, term } from "./i18n.js";
+
+/** @typedef {"ok" | "warn" | "bad" | "info" | "idle"} Tone */
+
+/** Partition statuses, worst first. */
+export const STATUSES = [
+  "no_leader",
+  "leader_silent",
+  "below_min_isr",
+  "waiting",
+  "under_replicated",
+  "healthy",
+];
+
+/** @param {string} status Of a partition or of the cluster. @returns {Tone} */
+export function statusTone(status) {
+  if (status === "healthy") return "ok";
+  return ["waiting", "under_replicated", "node_down"].includes(status) ? "warn" : "bad";
+}
+
+/** @param {string} outcome @returns {Tone} */
+export function outcomeTone(outcome) {
+  if (outcome === "ok") return "ok";
+  return outcome === "pending" ? "warn" : "bad";
+}
+
+/**
+ * Returns the age of a node's last report in milliseconds, or 0 while it is fresh.
+ * @param {State} state
+ * @param {ClusterNode | undefined} node
+ */
+export function staleness(state, node) {
+  const age = state.time - (node?.seen_at_ms ?? state.time);
+  return age > 1000 ? age : 0;
+}
+
+/** @param {{topic: string, partition: number}} it */
+export const partitionName = (it) => `${printable(it.topic)}-${it.partition}`;
+
+/** @param {State} state @param {number} id */
+export function nodeName(state, id) {
+  return t(state.nodes.get(String(id))?.role === "controller" ? "node.controller" : "node.broker", { id });
+}
+
+/** @param {ActionRequest} request */
+export function actionCode({ action, node, peer }) {
+  if (action === "cut" && peer == null) return "isolate";
+  return action === "heal" && node == null ? "heal_all" : action;
+}
+
+/** @param {State} state @param {ActionRequest} request */
+export function actionTitle(state, request) {
+  const label = term("action", actionCode(request), request);
+  return request.node == null ? label : `${nodeName(state, request.node)} · ${label}`;
+}
+
+/** @param {State} state */
+export function healthSentence({ meta: { health, cluster } }) {
+  if (!health) return t("health.connecting");
+  const status = health.status === "healthy" && !health.partitions ? "empty" : health.status;
+  return term("health", status, { ...cluster?.quorum, ...health });
+}
+
+/**
+ * Classifies the events that change leadership, membership or data. Brokers and controllers both report
+ * most of these; only the controller's committed decision counts.
+ * @param {ClusterEvent} event
+ * @returns {{code: string, tone: Tone, letter: string} | null}
+ */
+export function keyEvent(event) {
+  const code = event.kind;
+  switch (code) {
+    case "election":
+      if (!("to" in event)) return null;
+      if (event.to === null) return { code: "no_leader", tone: "bad", letter: "L" };
+      return event.unclean
+        ? { code: "unclean", tone: "bad", letter: "U" }
+        : { code, tone: "info", letter: "L" };
+    case "isr_shrink":
+      return "partition_epoch" in event ? { code, tone: "warn", letter: "−" } : null;
+    case "isr_expand":
+      return "partition_epoch" in event ? { code, tone: "ok", letter: "+" } : null;
+    case "fencing":
+      return "silent_ms" in event ? { code, tone: "bad", letter: "F" } : null;
+    case "unfencing":
+      return { code, tone: "ok", letter: "R" };
+    case "truncation":
+      return { code, tone: "bad", letter: "T" };
+    case "replica_damaged":
+      return { code, tone: "bad", letter: "D" };
+    case "quorum_election":
+      return event.reason === "elected" ? { code, tone: "info", letter: "Q" } : null;
+    case "topic_created":
+    case "config_change":
+      return { code, tone: "idle", letter: "C" };
+    default:
+      return null;
+  }
+}
+
+/** @param {ClusterEvent} event */
+export function eventTitle(event) {
+  const key = keyEvent(event);
+  return key ? term("change", key.code, event) : term("event", event.kind);
+}
+
+/** @param {ClusterEvent} event @returns {string | null} The translated reason, if it is a known code. */
+export function eventReason({ reason }) {
+  const key = typeof reason === "string" ? `reason.${reason}` : "";
+  return hasMessage(key) ? t(key) : null;
+}
+
+/** @param {State} state @returns {ClusterEvent[]} */
+export const newestEvents = (state) =>
+  [...state.events.values()].reverse().sort((a, b) => b.time_ms - a.time_ms);

@@ -1,0 +1,113 @@
+// Requests to the lab: actions, predictions, the producer and scenarios.
+
+/** @import { ActionRequest, ClusterNode, State } from "./schema.js" */
+import { t } from "./i18n.js";
+import { ui, update } from "./store.js";
+
+const TIMEOUT_MS = 60_000;
+
+/**
+ * Returns the response body, or shows the error and returns null.
+ * @param {string} method
+ * @param {string} path
+ * @param {object} body
+ */
+async function request(method, path, body) {
+  try {
+    const response = await fetch(`v1/lab/${path}`, {
+      method,
+      headers: { "Content-Type": "application/json", "X-Minikafka-Key": ui.key ?? "" },
+      body: JSON.stringify(body),
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    });
+    const result = await response.json();
+    if (response.ok) return result;
+    if (result.code === "bad_key") update({ key: null, dialog: null, error: t("error.key") });
+    else update({ error: t("error.rejected", { problem: result.error }) });
+  } catch {
+    update({ error: t("error.network") });
+  }
+  return null;
+}
+
+/** @param {string} method @param {string} path @param {object} body */
+async function change(method, path, body = {}) {
+  update({ busy: true, error: null });
+  const result = await request(method, path, body);
+  update({ busy: false });
+  return result;
+}
+
+/**
+ * Lists what can be done to a node in its present state.
+ * @param {State} state
+ * @param {ClusterNode} target
+ * @returns {ActionRequest[]}
+ */
+export function actionsFor(state, target) {
+  const node = target.id;
+  /** @param {string[]} names */
+  const plain = (...names) => names.map((action) => ({ action, node }));
+  if (target.state === "exited") return plain("start");
+  if (target.state === "paused") return plain("resume", "kill");
+  const common = plain(...(target.faults.length ? ["heal"] : []), "kill", "stop", "pause", "restart");
+  if (target.role === "controller") return common;
+  const peers = [...state.nodes.values()].filter((it) => it.role !== "controller" && it.id !== node);
+  return [
+    ...common,
+    { action: "slow_disk", node, delay_ms: 1000 },
+    ...plain("stop_fetching"),
+    ...peers.map((peer) => ({ action: "cut", node, peer: peer.id })),
+    ...plain("cut"),
+  ];
+}
+
+/**
+ * Shows an action with its predictions, without running it.
+ * @param {ActionRequest} draft
+ */
+export async function previewAction(draft) {
+  update({ dialog: "action", draft, preview: null, guess: null, error: null });
+  const result = await request("POST", "predictions", draft);
+  if (ui.draft === draft) update({ preview: result?.predictions ?? [] });
+}
+
+/** @param {ActionRequest} action @param {string | null} guess The write outcome that the user expects. */
+export async function runAction(action, guess = null) {
+  const result = await change("POST", "actions", action);
+  if (result)
+    update({ dialog: null, submittedGuess: guess ? { time: result.time_ms, outcome: guess } : null });
+}
+
+/**
+ * Returns the producer's settings with the user's edits. It defaults to a topic of its own, so that it never
+ * writes to the user's topics unless asked.
+ * @param {State} state
+ */
+export function producerSettings(state) {
+  const {
+    topic = "lab",
+    partition = 0,
+    acks = "all",
+    timeout_ms = 5000,
+    per_second = 2,
+  } = state.meta.producer ?? {};
+  return { topic, partition, acks, timeout_ms, per_second, ...(ui.cursor === null && ui.producerDraft) };
+}
+
+/** Starts the producer, or applies the edited settings to the running one. */
+export async function startProducer() {
+  const result = await change("PUT", "producer", producerSettings(ui.live.latest));
+  if (result) update({ producerDraft: {}, selected: null });
+}
+
+export const stopProducer = () => change("DELETE", "producer");
+
+/** @param {string} name */
+export async function startScenario(name) {
+  const result = await change("POST", `scenarios/${name}`);
+  if (result)
+    update({ dialog: null, selected: null, producerDraft: {}, heldTrace: null, dismissedScenario: "" });
+}
+
+export const cancelScenario = () => change("DELETE", "scenarios");

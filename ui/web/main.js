@@ -1,0 +1,56 @@
+// The entry point: connects browser events to the store, and the store to the views.
+
+import { startAnnouncer } from "./announcer.js";
+import { byId, render } from "./dom.js";
+import { language } from "./i18n.js";
+import { onKey } from "./keyboard.js";
+import { openFile } from "./playback.js";
+import { settings, takeKey } from "./settings.js";
+import { changes, shownState, ui, update } from "./store.js";
+import { connect } from "./stream.js";
+import { dialogView } from "./views/dialogs.js";
+import { pageView } from "./views/page.js";
+
+const dialog = /** @type {HTMLDialogElement} */ (byId("dialog"));
+const picker = /** @type {HTMLInputElement} */ (byId("file"));
+
+function draw() {
+  const root = document.documentElement;
+  const attributes = {
+    lang: language() === "zh" ? "zh-Hans" : "en",
+    "data-theme": settings.theme,
+    "data-display": settings.display,
+  };
+  for (const [name, value] of Object.entries(attributes)) {
+    if (root.getAttribute(name) !== value) root.setAttribute(name, value);
+  }
+  const state = shownState();
+  render(byId("app"), [pageView(state)]);
+  if (!ui.dialog && dialog.open) dialog.close();
+  render(dialog, ui.dialog ? [dialogView(state, ui.dialog)] : []);
+  if (ui.dialog && !dialog.open) dialog.showModal();
+}
+
+changes.addEventListener("change", draw);
+dialog.addEventListener("cancel", () => update({ dialog: null, error: null }));
+dialog.addEventListener("mousedown", (event) => {
+  if (event.target === dialog) update({ dialog: null, error: null });
+});
+picker.addEventListener("change", () => {
+  if (picker.files?.[0]) openFile(picker.files[0]);
+  picker.value = "";
+});
+document.addEventListener("dragover", (event) => event.preventDefault());
+document.addEventListener("drop", (event) => {
+  if (!event.dataTransfer?.files[0]) return;
+  event.preventDefault();
+  openFile(event.dataTransfer.files[0]);
+});
+document.addEventListener("keydown", onKey);
+document.addEventListener("visibilitychange", connect);
+window.addEventListener("resize", () => update());
+window.addEventListener("hashchange", () => update({ key: takeKey(), error: null }));
+
+draw();
+connect();
+startAnnouncer();

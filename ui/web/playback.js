@@ -1,0 +1,64 @@
+// Moving through time, and saving and opening recordings.
+
+import { t } from "./i18n.js";
+import { FILE_BYTES, Recording } from "./recording.js";
+import { recording, ui, update } from "./store.js";
+import { watch } from "./stream.js";
+
+const TICK_MS = 250;
+let timer = 0;
+
+/** @param {number} time */
+export function seek(time) {
+  const { start, end } = recording();
+  update({ cursor: Math.min(end, Math.max(start, time)), playing: false, heldTrace: null });
+}
+
+export function goLive() {
+  const { file } = ui;
+  update({ cursor: null, playing: false, file: null, heldTrace: null });
+  if (file) watch({ selected: null, pinned: [] });
+}
+
+export function togglePlayback() {
+  const { start, end } = recording();
+  if (ui.cursor === null || ui.playing) return seek(ui.cursor ?? end);
+  update({ playing: true, cursor: ui.file && ui.cursor >= end ? start : ui.cursor });
+  clearInterval(timer);
+  timer = setInterval(advance, TICK_MS);
+}
+
+function advance() {
+  if (!ui.playing || ui.cursor === null) return clearInterval(timer);
+  const cursor = recording().skipGap(ui.cursor + TICK_MS);
+  if (cursor < recording().end) update({ cursor });
+  else if (ui.file) seek(cursor);
+  else goLive();
+}
+
+/** Saves from the page's memory, so that it also works after the cluster has stopped. */
+export function save() {
+  const link = document.createElement("a");
+  const stamp = new Date(recording().end).toISOString().slice(0, 19).replaceAll(":", "");
+  link.download = `minikafka-${stamp}Z.jsonl`;
+  link.href = URL.createObjectURL(new Blob(recording().lines(), { type: "application/x-ndjson" }));
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+/**
+ * Shows a saved recording. After an error the page keeps what it was showing.
+ * @param {File} file
+ */
+export async function openFile(file) {
+  const { name } = file;
+  try {
+    if (file.size > FILE_BYTES) throw new Error(t("file.size", { limit: FILE_BYTES >> 20 }));
+    const loaded = Recording.parse(await file.text());
+    update({ file: { name, recording: loaded }, error: null, dialog: null });
+    seek(loaded.start);
+    watch({ selected: null, pinned: [] });
+  } catch (error) {
+    update({ error: t("file.error", { name, problem: /** @type {Error} */ (error).message }) });
+  }
+}

@@ -1,0 +1,102 @@
+// The state of the page. Every change goes through `update`, which schedules one redraw.
+
+/** @import { ActionRequest, Prediction, Scenario, State, Trace } from "./schema.js" */
+import { Recording } from "./recording.js";
+import { saveSetting, takeKey } from "./settings.js";
+
+export const ui = {
+  key: takeKey(),
+  /** @type {"connecting" | "live" | "lost"} */
+  connection: "connecting",
+  live: new Recording(),
+  /** @type {{name: string, recording: Recording} | null} */
+  file: null,
+  /** @type {number | null} The time shown, or null to follow the cluster. */
+  cursor: null,
+  playing: false,
+  /** @type {string | null} The chosen partition, or null to follow the producer. */
+  selected: null,
+  /** @type {string[]} */
+  pinned: [],
+  search: "",
+  problemsOnly: false,
+  allEvents: false,
+  /** @type {"action" | "scenarios" | "explain" | "help" | null} */
+  dialog: null,
+  /** The partition of the explain dialog. */
+  explained: "",
+  /** @type {ActionRequest} The choice in the action dialog. */
+  draft: { action: "kill" },
+  /** @type {Prediction[] | null} */
+  preview: null,
+  /** Whether predictions are hidden until the user has guessed. */
+  quiz: false,
+  /** @type {string | null} */
+  guess: null,
+  /** @type {{time: number, outcome: string} | null} The guess for the action at that time. */
+  submittedGuess: null,
+  /** @type {Scenario[]} */
+  scenarios: [],
+  /** The finished scenario whose panel was closed, as JSON. */
+  dismissedScenario: "",
+  /** @type {Record<string, string | number>} Producer settings that the server has not received yet. */
+  producerDraft: {},
+  /** @type {Trace | null} The trace that is held for slow motion. */
+  heldTrace: null,
+  /** Whether a lab request is in flight. */
+  busy: false,
+  /** @type {string | null} */
+  error: null,
+};
+
+export const changes = new EventTarget();
+let scheduled = false;
+
+/** @param {Partial<typeof ui>} values */
+export function update(values = {}) {
+  Object.assign(ui, values);
+  if (scheduled) return;
+  scheduled = true;
+  queueMicrotask(() => {
+    scheduled = false;
+    changes.dispatchEvent(new Event("change"));
+  });
+}
+
+/** @type {typeof saveSetting} */
+export function prefer(name, value) {
+  saveSetting(name, value);
+  update();
+}
+
+export const recording = () => ui.file?.recording ?? ui.live;
+
+export const shownState = () => (ui.cursor === null ? ui.live.latest : recording().stateAt(ui.cursor));
+
+/** Whether the page follows the cluster but no longer receives records. */
+export const outdated = () => ui.cursor === null && ui.connection === "lost";
+
+/** @param {{topic: string, partition: number}} it */
+export const keyOf = (it) => `${it.topic}:${it.partition}`;
+
+/**
+ * Returns the keys of the partitions to draw in detail, the selected one first.
+ * @param {State} state
+ */
+export function shownPartitions(state) {
+  const { producer } = state.meta;
+  const [first] = state.partitions.keys();
+  const candidates = [ui.selected, producer && keyOf(producer), ...[...state.details.keys()].sort(), first];
+  const selected = candidates.find((key) => key && state.partitions.has(key)) ?? "";
+  return [...new Set([selected, ...ui.pinned])].filter((key) => state.partitions.has(key));
+}
+
+/** Returns the reason that the lab's controls are disabled, or null. */
+export function labLock() {
+  const { cluster } = ui.live.latest.meta;
+  if (ui.cursor !== null) return "past";
+  if (ui.connection !== "live") return "offline";
+  if (!cluster?.lab) return "no_lab";
+  if (!ui.key) return cluster.launcher === "compose" ? "no_key_compose" : "no_key";
+  return null;
+}

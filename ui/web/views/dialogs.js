@@ -1,0 +1,93 @@
+// The frame of all dialogs, and the content of the explain and help dialogs.
+
+/** @import { State } from "../schema.js" */
+import { nodeName } from "../describe.js";
+import { h } from "../dom.js";
+import { printable, t, term } from "../i18n.js";
+import { settings } from "../settings.js";
+import { prefer, ui, update } from "../store.js";
+import { actionDialog } from "./predictions.js";
+import { scenariosDialog } from "./scenarios.js";
+import { badge, checkbox, empty, errorView, iconButton, nodeText } from "./widgets.js";
+
+const KEYS = {
+  break: "B",
+  scenarios: "S",
+  pause: "Space",
+  skip: "[ ]",
+  live: "L",
+  search: "/",
+  arrows: "← →",
+  help: "?",
+};
+
+/** @param {import("../dom.js").Child[][]} pairs */
+const definitions = (pairs) =>
+  h(
+    "dl.definitions",
+    {},
+    pairs.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]),
+  );
+
+/** @param {State} state */
+function explainDialog(state) {
+  const verdict = state.details.get(ui.explained)?.verdict;
+  if (!verdict) return empty(t("writes.unknown"));
+  const tone = verdict.cause === "nothing" ? "ok" : verdict.outcome === "accepted" ? "warn" : "bad";
+  return h(
+    "div.panel-body",
+    {},
+    h(
+      "div.notice",
+      { class: tone },
+      h("p", {}, h("b", {}, term("cause", verdict.cause))),
+      verdict.error && badge(tone, printable(verdict.error)),
+    ),
+    h("p", {}, nodeText(verdict.text)),
+    verdict.details.map((detail) => h("p.muted", {}, nodeText(detail))),
+    verdict.clients.length > 0 && [
+      h("h3", {}, t("explain.clients")),
+      definitions(verdict.clients.map((pair) => pair.map(nodeText))),
+    ],
+    verdict.commands.length > 0 && h("h3", {}, t("explain.commands")),
+    verdict.commands.map((command) => h("code", {}, nodeText(command))),
+  );
+}
+
+function helpDialog() {
+  const terms = {
+    isr: "ISR",
+    min_isr: t("fact.min_isr"),
+    leo: "LEO",
+    watermark: t("column.high_watermark"),
+    epoch: t("fact.epoch"),
+    fenced: t("state.fenced"),
+    elr: "ELR",
+    preferred: t("member.preferred"),
+  };
+  return h(
+    "div.panel-body",
+    {},
+    definitions(Object.entries(terms).map(([id, name]) => [name, term("glossary", id)])),
+    checkbox(t("keys"), settings.shortcuts === "on", (on) => prefer("shortcuts", on ? "on" : "off")),
+    definitions(Object.entries(KEYS).map(([id, key]) => [h("kbd", {}, key), term("key", id)])),
+  );
+}
+
+/** @param {State} state @param {NonNullable<typeof ui.dialog>} name */
+export function dialogView(state, name) {
+  const { title, body } = {
+    action: { title: nodeName(state, ui.draft.node ?? 0), body: actionDialog },
+    scenarios: { title: t("scenarios"), body: scenariosDialog },
+    explain: { title: t("explain.title", { name: ui.explained.replace(":", "-") }), body: explainDialog },
+    help: { title: t("help"), body: helpDialog },
+  }[name];
+  const close = iconButton("close", t("close"), () => update({ dialog: null, error: null }));
+  return h(
+    "div",
+    { key: name },
+    h("div.panel-head", {}, h("h2", { id: "dialog-title" }, title), close),
+    errorView(),
+    body(state),
+  );
+}

@@ -1,0 +1,107 @@
+// The two headlines: the cluster's health, and whether writes succeed.
+
+/** @import { State } from "../schema.js" */
+/** @import { Tone } from "../describe.js" */
+import { healthSentence, nodeName, partitionName, statusTone } from "../describe.js";
+import { h } from "../dom.js";
+import { clock, duration, seconds, t, term } from "../i18n.js";
+import { keyOf, outdated, shownPartitions, update } from "../store.js";
+import { button, icon } from "./widgets.js";
+
+/** @typedef {{tone: Tone, title: string, detail: string}} Headline */
+
+/** A write that has been pending for longer than this counts as waiting. */
+const WAITING_MS = 700;
+
+/** @param {State} state @returns {Headline} */
+function clusterHeadline(state) {
+  if (outdated()) {
+    const detail = state.time ? t("health.lost_since", { time: clock(state.time) }) : t("health.retrying");
+    return { tone: "bad", title: t("health.lost"), detail };
+  }
+  const { health } = state.meta;
+  if (!health) return { tone: "idle", title: t("health.connecting"), detail: "" };
+  const problems = [...state.nodes.values()].flatMap((node) => {
+    const name = nodeName(state, node.id);
+    if (node.state !== "running") return term("node_is", node.state, { name });
+    return node.faults.length ? t("health.fault", { name }) : [];
+  });
+  const detail = problems.join(" ") || t("health.nodes", { n: state.nodes.size });
+  return { tone: statusTone(health.status), title: healthSentence(state), detail };
+}
+
+/**
+ * Reports the producer's real results, or without them the diagnosis of the selected partition.
+ * @param {State} state
+ * @returns {Headline}
+ */
+function writesHeadline(state) {
+  const { producer } = state.meta;
+  const key = producer?.running ? keyOf(producer) : shownPartitions(state)[0];
+  const partition = state.partitions.get(key);
+  const verdict = state.details.get(key)?.verdict;
+  if (!partition) return { tone: "idle", title: t("writes.none"), detail: t("writes.no_topic") };
+  const target = `${partitionName(partition)} · acks=${producer && keyOf(producer) === key ? producer.acks : "all"}`;
+  /** @param {string | null | undefined} cause */
+  const because = (cause) => (cause && cause !== "nothing" ? term("cause", cause) : target);
+
+  const writes = producer?.running ? [...state.writes.values()] : [];
+  const last = writes.findLast((write) => write.outcome !== "pending");
+  const pending = writes.find((write) => write.outcome === "pending" && write.id > (last?.id ?? -1));
+  const waited = state.time - (pending?.sent_at_ms ?? state.time);
+  if (last && last.outcome !== "ok") {
+    return {
+      tone: "bad",
+      title: t("writes.fail", { error: term("outcome", last.outcome) }),
+      detail: because(last.cause),
+    };
+  }
+  if (waited > WAITING_MS)
+    return {
+      tone: "warn",
+      title: t("writes.wait", { time: seconds(waited) }),
+      detail: because(verdict?.cause),
+    };
+  if (last && producer?.lost)
+    return { tone: "warn", title: t("writes.ok"), detail: t("producer.lost", producer) };
+  if (last)
+    return { tone: "ok", title: t("writes.ok"), detail: `${target} · ${duration(last.took_ms ?? 0)}` };
+
+  if (!verdict) return { tone: "idle", title: t("writes.unknown"), detail: target };
+  const detail = because(verdict.cause);
+  if (verdict.cause === "nothing") return { tone: "ok", title: t("writes.would_succeed"), detail };
+  if (verdict.outcome === "accepted") return { tone: "warn", title: t("writes.would_wait"), detail };
+  return { tone: "bad", title: t("writes.would_fail"), detail };
+}
+
+function showAffected() {
+  update({ problemsOnly: true, search: "" });
+  document.getElementById("partitions")?.scrollIntoView({ block: "center" });
+  document.getElementById("search")?.focus();
+}
+
+/** @param {string} id @param {Headline} content @param {import("../dom.js").Child} [link] */
+function headline(id, { tone, title, detail }, link) {
+  return h(
+    "div.headline",
+    { id, class: tone },
+    icon(tone),
+    h("div", {}, h("strong", {}, title), h("p", {}, detail, " ", link)),
+  );
+}
+
+/** @param {State} state */
+export function healthView(state) {
+  const health = outdated() ? null : state.meta.health;
+  const affected = health && health.status !== "healthy" && health.count > 0 && health.partitions > 1;
+  return h(
+    "section.headlines",
+    { "aria-label": t("health") },
+    headline(
+      "health",
+      clusterHeadline(state),
+      affected && button(t("health.show"), showAffected, { class: "link" }),
+    ),
+    health && headline("writes", writesHeadline(state)),
+  );
+}

@@ -1,0 +1,139 @@
+// The page layout and the top bar.
+
+/** @import { State } from "../schema.js" */
+import { h } from "../dom.js";
+import { clock, language, seconds, t, term } from "../i18n.js";
+import { runAction, startScenario } from "../lab.js";
+import { goLive } from "../playback.js";
+import { GAP_MS } from "../recording.js";
+import { settings } from "../settings.js";
+import { labLock, outdated, prefer, ui, update } from "../store.js";
+import { eventsView } from "./events.js";
+import { healthView } from "./health.js";
+import { nodesView } from "./nodes.js";
+import { partitionsView } from "./partitions.js";
+import { predictionsView } from "./predictions.js";
+import { producerView } from "./producer.js";
+import { replicasView } from "./replicas.js";
+import { scenarioView, welcomeView } from "./scenarios.js";
+import { timelineView } from "./timeline.js";
+import { traceView } from "./trace.js";
+import { fetchersView, groupsView } from "./traffic.js";
+import { button, errorView, icon, iconButton, labButton, withCode } from "./widgets.js";
+
+function labTools() {
+  /** @param {string} error @param {string} scenario */
+  const reproduce = (error, scenario) =>
+    labButton(error, () => startScenario(scenario), {
+      class: "mono",
+      "aria-label": `${t("reproduce")} ${error}`,
+    });
+  return h(
+    "div.lab-tools",
+    {},
+    h("span.muted", {}, t("reproduce")),
+    reproduce("NOT_ENOUGH_REPLICAS", "not-enough-replicas"),
+    reproduce("REQUEST_TIMED_OUT", "request-timed-out"),
+    button([icon("list"), t("scenarios")], () => update({ dialog: "scenarios" })),
+    labButton([icon("heal"), t("action.heal_all")], () => runAction({ action: "heal" })),
+  );
+}
+
+function preferences() {
+  const other = language() === "en" ? "zh" : "en";
+  const dark = settings.theme === "dark";
+  const projector = settings.display === "projector";
+  return h(
+    "div.preferences",
+    {},
+    button({ en: "English", zh: "中文" }[other], () => prefer("language", other), {
+      class: "quiet",
+      lang: other,
+    }),
+    iconButton("moon", t("dark"), () => prefer("theme", dark ? "light" : "dark"), { "aria-pressed": dark }),
+    iconButton("screen", t("projector"), () => prefer("display", projector ? "normal" : "projector"), {
+      "aria-pressed": projector,
+      id: "projector",
+    }),
+    iconButton("help", t("help"), () => update({ dialog: "help" })),
+  );
+}
+
+/** @param {State} state */
+function topBar(state) {
+  const mode = ui.cursor === null ? ui.connection : "replay";
+  const tone = { live: "ok", connecting: "idle", lost: "bad", replay: "info" }[mode];
+  return h(
+    "header",
+    {},
+    h("h1", {}, h("img", { src: "icon.svg", alt: "" }), "minikafka"),
+    h("span.badge", { id: "connection", class: tone }, h("span.dot"), term("connection", mode)),
+    h(
+      "span.print-only",
+      {},
+      t("printed", { id: state.meta.cluster?.id, time: new Date(state.time).toISOString() }),
+    ),
+    labTools(),
+    preferences(),
+  );
+}
+
+/** @param {State} state */
+function notice(state) {
+  if (ui.cursor !== null) {
+    const values = { time: clock(state.time), age: seconds(ui.live.end - state.time), name: ui.file?.name };
+    const gap = ui.cursor - state.time > GAP_MS && t("past.gap", { time: clock(ui.cursor) });
+    const text = h("p", {}, gap, " ", t(ui.file ? "past.file" : "past.live", values));
+    return h("div.notice.info", { id: "past" }, icon("info"), text, button(t("past.leave"), goLive));
+  }
+  const lock = labLock();
+  return (
+    lock &&
+    lock !== "offline" &&
+    h("div.notice.idle", { id: "locked" }, h("p", {}, withCode(term("lock", lock))))
+  );
+}
+
+/** @param {State} state */
+function dashboard(state) {
+  return h(
+    "div.dashboard",
+    { class: outdated() && "outdated" },
+    h(
+      "div.column",
+      {},
+      nodesView(state),
+      replicasView(state),
+      producerView(state),
+      partitionsView(state),
+      h("div.pair", {}, fetchersView(state), groupsView(state)),
+    ),
+    h(
+      "div.column",
+      {},
+      welcomeView(state),
+      scenarioView(state),
+      predictionsView(state),
+      eventsView(state),
+      traceView(state),
+    ),
+  );
+}
+
+/** @param {State} state */
+export function pageView(state) {
+  return h(
+    "div.page",
+    { class: ui.busy && "busy" },
+    topBar(state),
+    h(
+      "main",
+      {},
+      notice(state),
+      healthView(state),
+      state.meta.cluster && dashboard(state),
+      !ui.dialog && errorView(),
+    ),
+    timelineView(state),
+  );
+}

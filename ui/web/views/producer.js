@@ -1,0 +1,152 @@
+// The built-in producer: its settings and the outcome of each write.
+
+/** @import { State, Write } from "../schema.js" */
+import { outcomeTone } from "../describe.js";
+import { h } from "../dom.js";
+import { count, duration, language, t, term } from "../i18n.js";
+import { producerSettings, startProducer, stopProducer } from "../lab.js";
+import { keyOf, labLock, ui, update } from "../store.js";
+import { badge, icon, labButton, nodeText, onValue, panel, percent } from "./widgets.js";
+
+const MAX_RUNS = 4;
+/** Writes that are pending for less than this are not listed, or the list would flicker at every write. */
+const SETTLE_MS = 500;
+
+/** @param {State} state */
+function form(state) {
+  const current = producerSettings(state);
+  /** @type {Record<string, string | number>} */
+  const values = { min_isr: state.partitions.get(keyOf(current))?.min_isr ?? 2, ...current };
+  /** @param {string} name @param {import("../dom.js").Props} props @param {string[]} [options] */
+  const field = (name, props, options) => {
+    const oninput = onValue((text) => {
+      const value = props.type === "number" && text ? Number(text) : text;
+      update({ producerDraft: { ...ui.producerDraft, [name]: value } });
+    });
+    const control = h(
+      options ? "select" : "input",
+      { ...props, name, required: true, disabled: !!labLock(), value: values[name], oninput },
+      options?.map((it) => h("option", {}, it)),
+    );
+    return h("label", {}, term("field", name), control);
+  };
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    startProducer();
+  };
+  const running = state.meta.producer?.running;
+  const pending = !running || Object.keys(ui.producerDraft).length > 0;
+  return h(
+    "form.producer-form",
+    { onsubmit },
+    field("topic", { maxlength: 249, spellcheck: "false" }),
+    field("partition", { type: "number", min: 0 }),
+    field("acks", {}, ["all", "1"]),
+    field("min_isr", { type: "number", min: 1 }),
+    field("timeout_ms", { type: "number", min: 100, max: 60_000 }),
+    field("per_second", { type: "number", min: 1, max: 50 }),
+    labButton(t(running ? "producer.apply" : "producer.start"), null, {
+      type: "submit",
+      class: pending && "primary",
+    }),
+    running && labButton(t("producer.stop"), stopProducer),
+  );
+}
+
+/**
+ * Splits a list into runs of neighbours that belong together.
+ * @template T
+ * @param {T[]} items
+ * @param {(previous: T, next: T) => boolean} together
+ */
+function runs(items, together) {
+  /** @type {{first: T, last: T}[]} */
+  const result = [];
+  for (const item of items) {
+    const run = result.at(-1);
+    if (run && together(run.last, item)) run.last = item;
+    else result.push({ first: item, last: item });
+  }
+  return result;
+}
+
+/** @param {unknown} first @param {unknown} last */
+const range = (first, last) => (first === last ? `${first}` : `${first}–${last}`);
+
+/** @param {State} state @param {Write} write */
+const elapsed = (state, write) => write.took_ms ?? Math.max(0, state.time - write.sent_at_ms);
+
+/** @param {State} state @param {{first: Write, last: Write}} run */
+function runRow(state, { first, last }) {
+  const { producer } = state.meta;
+  const waiting = last.outcome === "pending";
+  const cause = waiting && producer ? state.details.get(keyOf(producer))?.verdict?.cause : last.cause;
+  const summary =
+    cause && cause !== "nothing" && (!last.reason || language() !== "en") && term("cause", cause);
+  const detail =
+    last.outcome === "ok"
+      ? t("producer.offsets", { offsets: range(first.offset, last.offset) })
+      : [summary, " ", last.reason && nodeText(last.reason)];
+  return h(
+    "li",
+    {},
+    h("span.muted", {}, `#${range(first.id, last.id)}`),
+    badge(outcomeTone(last.outcome), term("outcome", last.outcome)),
+    h("p", {}, detail),
+    h("span.muted", {}, duration(elapsed(state, waiting ? first : last))),
+  );
+}
+
+/** @param {State} state @param {Write[]} writes */
+function latencyChart(state, writes) {
+  const bars = writes.map((write) => {
+    const ms = elapsed(state, write);
+    const title = `#${write.id} · ${term("outcome", write.outcome)} · ${duration(ms)}`;
+    return h("span", {
+      class: outcomeTone(write.outcome),
+      title,
+      style: { height: percent(0.15 + Math.log10(1 + ms) / 4.5) },
+    });
+  });
+  return h(
+    "div.latency",
+    { "aria-hidden": true },
+    h("p.small.muted", {}, t("producer.latency")),
+    h("div", {}, bars),
+  );
+}
+
+/** @param {State} state */
+export function producerView(state) {
+  const { producer, cluster } = state.meta;
+  if (!cluster?.lab) return null;
+  const writes = [...state.writes.values()].filter(
+    (it) => it.outcome !== "pending" || elapsed(state, it) > SETTLE_MS,
+  );
+  const rows = runs(writes, (a, b) => a.outcome === b.outcome && (b.offset ?? 0) >= (a.offset ?? 0))
+    .slice(-MAX_RUNS)
+    .reverse()
+    .map((run) => runRow(state, run));
+  const totals = Object.entries(producer?.counts ?? {}).map(([outcome, n]) =>
+    badge(outcomeTone(outcome), `${term("outcome", outcome)} ${count(n)}`),
+  );
+  const lost = runs(producer?.lost_offsets ?? [], (a, b) => a + 1 === b).map((it) =>
+    range(it.first, it.last),
+  );
+  if (producer && producer.lost > producer.lost_offsets.length) lost.push("…");
+  return panel(
+    "producer",
+    t("producer"),
+    [...totals, producer && badge(producer.lost ? "bad" : "idle", t("producer.lost_count", producer))],
+    form(state),
+    lost.length > 0 &&
+      h(
+        "div.notice.bad",
+        { id: "lost" },
+        icon("bad"),
+        h("p", {}, h("b", {}, t("producer.lost", producer)), " · ", t("producer.offsets", { offsets: lost })),
+      ),
+    writes.length > 0 && [latencyChart(state, writes), h("ol.write-runs", {}, rows)],
+  );
+}

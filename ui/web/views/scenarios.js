@@ -1,0 +1,103 @@
+// Guided scenarios: suggestions for a first visit, the catalogue, and the progress of the running one.
+
+/** @import { State } from "../schema.js" */
+import { h } from "../dom.js";
+import { localized, printable, seconds, t, term } from "../i18n.js";
+import { cancelScenario, runAction, startProducer, startScenario } from "../lab.js";
+import { labLock, prefer, ui, update } from "../store.js";
+import { badge, icon, iconButton, labButton, nodeText, panel, withCode } from "./widgets.js";
+
+/** @param {string} title @param {string} summary @param {() => unknown} start @param {string} [name] */
+function card(title, summary, start, name) {
+  const text = h("span", {}, h("b", {}, title), h("span.muted", {}, summary));
+  return labButton([text, icon("play")], start, { class: "card", "data-scenario": name });
+}
+
+function teach() {
+  prefer("display", "projector");
+  update({ quiz: true });
+  startProducer();
+}
+
+/** @param {State} state */
+export function welcomeView(state) {
+  if (labLock() || state.meta.scenario || state.actions.size) return null;
+  const starts = {
+    isr: () => startScenario("watch-isr"),
+    errors: () => startScenario("min-isr"),
+    fetchers: () => startScenario("fetcher-threads"),
+    teach,
+  };
+  const cards = Object.entries(starts).map(([name, start]) =>
+    card(term("welcome", name), term("welcome", `${name}_detail`), start),
+  );
+  return panel("welcome", t("welcome"), null, h("div.cards", {}, cards));
+}
+
+/** @param {State} state */
+export function scenariosDialog(state) {
+  const timers = state.meta.cluster?.timers;
+  const lock = labLock();
+  const cards = ui.scenarios.map((it) =>
+    card(localized(it.title), localized(it.summary), () => startScenario(it.name), it.name),
+  );
+  return h(
+    "div",
+    {},
+    h("p.intro", {}, lock ? withCode(term("lock", lock)) : t("scenarios.intro")),
+    h("div.cards.catalogue", {}, cards),
+    timers &&
+      h(
+        "p.footnote",
+        {},
+        t("scenarios.timers", { session: seconds(timers.session_ms), lag: seconds(timers.lag_ms) }),
+      ),
+  );
+}
+
+/** @param {State} state */
+export function scenarioView(state) {
+  const run = state.meta.scenario;
+  if (!run || JSON.stringify(run) === ui.dismissedScenario) return null;
+  const scenario = ui.scenarios.find((it) => it.name === run.name);
+  const running = run.status === "running";
+  const passed = run.status === "passed";
+  const tone = running ? "info" : passed ? "ok" : run.status === "failed" ? "bad" : "idle";
+  const steps = scenario?.steps.map((text, index) => {
+    const done = passed || index < run.step;
+    const current = !done && index === run.step;
+    return h(
+      "li",
+      { class: done ? "ok" : current ? tone : "idle", "aria-current": current && "step" },
+      h("span.marker", {}, done ? "✓" : index + 1),
+      h("p", {}, withCode(localized(text))),
+    );
+  });
+  const close = iconButton("close", t("dismiss"), () => update({ dismissedScenario: JSON.stringify(run) }));
+  const broken = state.meta.health?.status !== "healthy";
+  return panel(
+    "scenario",
+    scenario ? localized(scenario.title) : printable(run.name),
+    !running && close,
+    h(
+      "div.panel-body",
+      { "data-status": run.status },
+      h("ol.steps", {}, steps),
+      h(
+        "div",
+        {},
+        run.notes.map((note) => h("p.note", {}, localized(note))),
+      ),
+      run.error && h("p.notice.bad", {}, nodeText(run.error)),
+      passed && scenario && h("p.conclusion", {}, withCode(localized(scenario.conclusion))),
+      h(
+        "div.spread",
+        {},
+        badge(tone, term("scenario", run.status)),
+        running
+          ? labButton(t("scenario.cancel"), cancelScenario)
+          : broken && labButton([icon("heal"), t("scenario.heal")], () => runAction({ action: "heal" })),
+      ),
+    ),
+  );
+}

@@ -1,0 +1,143 @@
+// The timeline: key events, health and write outcomes over the whole recording, with a slider on top.
+
+/** @import { State } from "../schema.js" */
+/** @import { Recording } from "../recording.js" */
+import { actionTitle, eventTitle, healthSentence, keyEvent, outcomeTone, statusTone } from "../describe.js";
+import { byId, h } from "../dom.js";
+import { clock, t } from "../i18n.js";
+import { goLive, save, seek, togglePlayback } from "../playback.js";
+import { GAP_MS } from "../recording.js";
+import { recording, ui } from "../store.js";
+import { button, icon, iconButton, onValue, percent } from "./widgets.js";
+
+const SLOTS = 400;
+const STEP_MS = 250;
+/** When several things fall in one slot, the later tone in this list is drawn. */
+const PRIORITY = ["", "idle", "ok", "info", "warn", "bad", "action-mark"];
+
+/** @param {string} tone @param {string} other */
+const outranks = (tone, other = "") => PRIORITY.indexOf(tone) > PRIORITY.indexOf(other);
+
+/** @param {Recording} source @param {number} markerSlots */
+function summarize({ entries, start, end, latest }, markerSlots) {
+  /** @param {number} time */
+  const slot = (time, slots = SLOTS) =>
+    Math.max(0, Math.min(slots - 1, Math.floor(((time - start) / (end - start || 1)) * slots)));
+  /** @type {string[][]} */
+  const [health, writes] = [Array(SLOTS).fill(""), Array(SLOTS).fill("")];
+  /** @param {string[]} band @param {number} from @param {number} to @param {string} tone */
+  const paint = (band, from, to, tone) => {
+    for (let at = slot(from); at <= slot(to); at++) if (outranks(tone, band[at])) band[at] = tone;
+  };
+  /** @type {Map<number, {time: number, tone: string, letter: string, title: () => string}>} */
+  const markers = new Map();
+  /** @param {number} time @param {string} tone @param {string} letter @param {() => string} title */
+  const mark = (time, tone, letter, title) => {
+    const at = slot(time, markerSlots);
+    if (time >= start && outranks(tone, markers.get(at)?.tone))
+      markers.set(at, { time, tone, letter, title });
+  };
+  entries.forEach(({ record: { time_ms: time, type, tables }, health: status }, index) => {
+    const next = entries[index + 1]?.record.time_ms ?? time;
+    paint(health, time, next - time > GAP_MS ? time : next, statusTone(status));
+    for (const write of type === "update" ? Object.values(tables.writes ?? {}) : []) {
+      if (write && write.outcome !== "pending")
+        paint(writes, time, time + STEP_MS, outcomeTone(write.outcome));
+    }
+    for (const event of Object.values(tables.events ?? {})) {
+      const key = event && keyEvent(event);
+      if (key) mark(event.time_ms, key.tone, key.letter, () => eventTitle(event));
+    }
+    for (const action of Object.values(tables.actions ?? {})) {
+      if (action) mark(action.time_ms, "action-mark", "", () => actionTitle(latest, action));
+    }
+  });
+  return { health, writes, markers };
+}
+
+/** @param {string[]} tones Worse tones are drawn taller. */
+function bandView(tones) {
+  const paths = Object.entries({ ok: 4, warn: 7, bad: 10 }).map(([tone, height]) => {
+    const d = tones.map((it, x) => (it === tone ? `M${x} 10h1v-${height}h-1z` : "")).join("");
+    return h("path", { class: tone, d });
+  });
+  return h(
+    "svg.band",
+    { viewBox: `0 0 ${SLOTS} 10`, preserveAspectRatio: "none", "aria-hidden": true },
+    paths,
+  );
+}
+
+/** @param {"save" | "open"} name @param {() => void} onclick */
+function fileButton(name, onclick, disabled = false) {
+  const props = { class: "quiet", "aria-label": t(`timeline.${name}`), disabled };
+  return button([icon(name), h("span", {}, t(`timeline.${name}_short`))], onclick, props);
+}
+
+/** @param {State} state */
+export function timelineView(state) {
+  const { start, end, entries } = recording();
+  const markerSlots = innerWidth < 700 ? 16 : innerWidth < 1100 ? 20 : 40;
+  const { health, writes, markers } = summarize(recording(), markerSlots);
+  const marks = [...markers].map(([slot, { time, tone, letter, title }]) =>
+    h(
+      "span.marker",
+      {
+        class: tone,
+        title: `${clock(time)} ${title()}`,
+        style: { left: percent((slot + 0.5) / markerSlots) },
+        onclick: () => seek(time + 2 * STEP_MS),
+      },
+      letter || icon("bolt"),
+    ),
+  );
+  const moving = ui.cursor === null || ui.playing;
+  const disabled = !entries.length;
+  /** @param {number} time */
+  const steps = (time) => Math.ceil((time - start) / STEP_MS);
+  const slider = h("input", {
+    type: "range",
+    min: 0,
+    max: steps(end),
+    value: steps(ui.cursor ?? end),
+    disabled,
+    "aria-label": t("timeline"),
+    "aria-valuetext":
+      ui.cursor === null ? t("connection.live") : `${clock(state.time)} ${healthSentence(state)}`,
+    oninput: onValue((value) => seek(start + Number(value) * STEP_MS)),
+  });
+  return h(
+    "footer",
+    { id: "timeline" },
+    h(
+      "div.transport",
+      {},
+      iconButton("rewind", t("timeline.start"), () => seek(start), { disabled }),
+      iconButton(moving ? "pause" : "play", t(moving ? "timeline.pause" : "timeline.play"), togglePlayback, {
+        disabled,
+        class: "",
+      }),
+      h("time", {}, !disabled && clock(ui.cursor ?? end)),
+    ),
+    h(
+      "div.band-labels.muted",
+      { "aria-hidden": true },
+      [t("events"), t("health"), t("writes")].map((it) => h("span", {}, it)),
+    ),
+    h(
+      "div.rail",
+      {},
+      h("div.markers", { "aria-hidden": true }, marks),
+      bandView(health),
+      bandView(writes),
+      slider,
+    ),
+    h(
+      "div.transport",
+      {},
+      button(t("connection.live"), goLive, { "aria-pressed": ui.cursor === null }),
+      fileButton("save", save, disabled),
+      fileButton("open", () => byId("file").click()),
+    ),
+  );
+}
