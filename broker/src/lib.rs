@@ -4,11 +4,12 @@
 //!
 //! 1. `run`, `server`: assembly, start-up and shutdown.
 //! 2. `kafka`, `rpc`, `http`, `explain`: request handlers.
-//! 3. `controller_link`, `metadata_publisher`, `fetcher`, `log_maintenance`: background tasks.
+//! 3. `coordinator`, `controller_link`, `metadata_publisher`, `fetcher`, `log_maintenance`: background tasks.
 //! 4. `replica_manager`: appends, reads and replica timers.
 //! 5. `metadata_cache`, `diagnostics`, `partition`, `metrics`, `settings` and the other shared types.
 
 mod controller_link;
+mod coordinator;
 mod diagnostics;
 mod error_code;
 mod event;

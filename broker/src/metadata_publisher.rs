@@ -6,6 +6,7 @@ use minikafka_log_manager::{MetadataWentBack, RegisteredImage};
 use minikafka_metadata::{ConfigResource, Delta, Image};
 use minikafka_model::Mono;
 use minikafka_model::config::Dynamic;
+use tokio::sync::Notify;
 
 use crate::metadata_cache::MetadataCache;
 use crate::partition::Logs;
@@ -18,6 +19,8 @@ pub(crate) struct MetadataPublisher {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) logs: Arc<Logs>,
     pub(crate) replicas: Arc<ReplicaManager>,
+    /// Wakes the group coordinator once the replicas have their new roles.
+    pub(crate) applied: Arc<Notify>,
 }
 
 impl MetadataPublisher {
@@ -50,7 +53,9 @@ impl MetadataPublisher {
             let threads = self.settings.config.int_now("num.replica.fetchers", dynamic);
             self.replicas.fetcher_updates.put_threads(usize::try_from(threads).unwrap_or(1).max(1));
         }
-        self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))
+        self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))?;
+        self.applied.notify_one();
+        Ok(())
     }
 
     /// Records that all committed metadata was applied at `now`.

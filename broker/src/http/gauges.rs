@@ -9,6 +9,7 @@ use minikafka_model::metric::broker as list;
 use minikafka_node::{Clock, Scrape};
 use minikafka_replication::{ReplicaStatus, RoleName};
 
+use crate::coordinator::GroupCoordinator;
 use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::kafka::FetchSessions;
@@ -44,6 +45,7 @@ pub(crate) struct Gauges {
     pub(crate) logs: Arc<Logs>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+    pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) sessions: Arc<FetchSessions>,
 }
 
@@ -71,6 +73,7 @@ impl Gauges {
         scrape.put(&list::SCRUBBED_BYTES, &[], self.logs.scrubbed_bytes());
         self.fetchers(scrape);
         self.waiting(scrape);
+        self.groups.scrape(scrape);
         self.metadata(&image, scrape);
         self.diagnostics.metrics.scrape(scrape);
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use bytes::Bytes;
+use minikafka_group::Caller;
 use minikafka_metadata::Image;
 use minikafka_wire::{ApiKey, Request, RequestFrame, RequestRefusal, encode_api_versions_fallback};
 
@@ -13,11 +14,13 @@ use super::connection::{Client, RequestHandler};
 use super::handlers::{
     alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
     describe_cluster, describe_configs, describe_log_dirs, describe_quorum, describe_topic_partitions,
-    elect_leaders, fetch, init_producer_id, list_config_resources, list_offsets, metadata,
-    offset_for_leader_epoch, produce, reassignments, unregister_broker, update_features,
+    elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets, init_producer_id,
+    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments,
+    unregister_broker, update_features,
 };
 use super::reply::{CloseReason, Reply, Responder};
 use crate::controller_link::{Forwarder, ProducerIds};
+use crate::coordinator::GroupCoordinator;
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::metadata_cache::MetadataCache;
@@ -36,6 +39,7 @@ pub(crate) struct KafkaApis {
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) produce: Arc<produce::ProduceHandler>,
     pub(crate) fetch: Arc<fetch::FetchHandler>,
+    pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) forwarder: Forwarder,
     pub(crate) producer_ids: Arc<ProducerIds>,
 }
@@ -100,7 +104,24 @@ impl KafkaApis {
             ApiKey::Metadata => {
                 let client_image = self.metadata.client_image();
                 let view = ClusterView { image: &client_image, listener: &listener };
-                responder.now(&metadata::handle(&read(frame)?, version, &view, settings, &self.forwarder))
+                responder.now(&metadata::handle(
+                    &read(frame)?,
+                    version,
+                    &view,
+                    settings,
+                    &self.groups,
+                    &self.forwarder,
+                ))
+            }
+            ApiKey::FindCoordinator => {
+                let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
+                responder.now(&find_coordinator::handle(
+                    read(frame)?,
+                    version,
+                    &view,
+                    &self.groups,
+                    &self.forwarder,
+                ))
             }
             ApiKey::ListOffsets => {
                 responder.now(&list_offsets::handle(read(frame)?, version, &view, &self.replicas))
@@ -134,6 +155,45 @@ impl KafkaApis {
                 Some(refused) => responder.now(&refused),
                 None => Ok(responder.later(init_producer_id::handle(Arc::clone(&self.producer_ids)))),
             },
+            _ => self.begin_group(frame, responder, client, image),
+        }
+    }
+
+    /// Routes the requests that the group coordinator serves.
+    fn begin_group(
+        &self,
+        mut frame: RequestFrame,
+        responder: Responder,
+        client: &Client,
+        image: Arc<Image>,
+    ) -> Result<Reply, CloseReason> {
+        let (groups, version) = (&*self.groups, responder.version);
+        let client_id = frame.client_id.take().unwrap_or_default();
+        let caller = Caller { client_id, address: client.address.ip(), version };
+        match frame.key {
+            ApiKey::JoinGroup => responder.when_ready(group_membership::join(read(frame)?, caller, groups)),
+            ApiKey::SyncGroup => responder.when_ready(group_membership::sync(read(frame)?, caller, groups)),
+            ApiKey::Heartbeat => {
+                responder.when_ready(group_membership::heartbeat(read(frame)?, caller, groups))
+            }
+            ApiKey::LeaveGroup => responder.when_ready(group_membership::leave(read(frame)?, caller, groups)),
+            ApiKey::ConsumerGroupHeartbeat => {
+                responder.when_ready(group_membership::consumer_heartbeat(read(frame)?, caller, groups))
+            }
+            ApiKey::OffsetCommit => {
+                let view = ClusterView { image: &image, listener: &client.listener };
+                Ok(responder.later(group_offsets::commit(read(frame)?, caller, &view, groups)))
+            }
+            ApiKey::OffsetFetch => responder.when_ready(group_offsets::fetch(read(frame)?, &caller, groups)),
+            ApiKey::OffsetDelete => responder.when_ready(group_offsets::delete(read(frame)?, caller, groups)),
+            ApiKey::ListGroups => responder.now(&group_admin::list(&read(frame)?, groups)),
+            ApiKey::DescribeGroups => {
+                responder.now(&group_admin::describe_classic(read(frame)?, version, groups))
+            }
+            ApiKey::ConsumerGroupDescribe => {
+                responder.now(&group_admin::describe_consumer(read(frame)?, groups))
+            }
+            ApiKey::DeleteGroups => responder.when_ready(group_admin::delete(read(frame)?, &caller, groups)),
             key => self.begin_command(key, frame, responder, image),
         }
     }

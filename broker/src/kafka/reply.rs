@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::pin::Pin;
 
+use futures::FutureExt;
 use minikafka_wire::{Frame, Response, WireError, encode_response};
 
 /// How the broker responds to a request.
@@ -55,6 +56,20 @@ impl Responder {
     /// Responds immediately.
     pub(crate) fn now<R: Response>(self, response: &R) -> Result<Reply, CloseReason> {
         self.frame(response).map(Reply::Now)
+    }
+
+    /// Responds immediately if the future is ready, so that the response counts towards the connection's
+    /// buffer limit. Otherwise responds when it completes.
+    pub(crate) fn when_ready<R, F>(self, response: F) -> Result<Reply, CloseReason>
+    where
+        R: Response + Send,
+        F: Future<Output = R> + Send + 'static,
+    {
+        let mut frame = Box::pin(async move { self.frame(&response.await) });
+        match tokio::task::unconstrained(frame.as_mut()).now_or_never() {
+            Some(ready) => ready.map(Reply::Now),
+            None => Ok(Reply::Later(frame)),
+        }
     }
 
     /// Responds when the future completes.

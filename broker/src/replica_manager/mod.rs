@@ -4,6 +4,7 @@
 //! supplies the locks and the clock, and performs the effects that the state machines return.
 
 mod append;
+mod coordinator_log;
 mod effects;
 mod fetcher_updates;
 mod isr_queue;
@@ -14,6 +15,7 @@ mod replicas;
 mod timers;
 
 pub(crate) use append::{WriteOutcome, WriteStart};
+pub(crate) use coordinator_log::CoordinatorLog;
 pub(crate) use purgatory::{Purgatory, StreamWakes};
 pub(crate) use read::{ReadRequest, ReadResult};
 pub(crate) use replicas::ReplicaManager;

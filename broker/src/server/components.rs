@@ -8,6 +8,7 @@ use minikafka_node::{Clock, Faults, Shutdown};
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
+use crate::coordinator::GroupCoordinator;
 use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
@@ -32,6 +33,7 @@ pub(super) struct Components {
     pub(super) diagnostics: Arc<Diagnostics>,
     pub(super) logs: Arc<Logs>,
     pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) groups: Arc<GroupCoordinator>,
     pub(super) epoch: Arc<BrokerEpochCell>,
     pub(super) fetchers: Arc<ReplicaFetcherManager>,
     pub(super) sessions: Arc<FetchSessions>,
@@ -50,6 +52,8 @@ impl Components {
             Arc::clone(&diagnostics),
             Arc::clone(&faults),
         ));
+        let groups =
+            Arc::new(GroupCoordinator::new(&settings, clock, Arc::clone(&metadata), Arc::clone(&replicas)));
         let epoch = Arc::new(BrokerEpochCell::default());
         let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::new(FetcherContext {
             id,
@@ -73,6 +77,7 @@ impl Components {
             diagnostics,
             logs,
             replicas,
+            groups,
             epoch,
             fetchers,
             sessions,
@@ -103,6 +108,7 @@ impl Components {
             diagnostics: Arc::clone(&self.diagnostics),
             produce,
             fetch,
+            groups: Arc::clone(&self.groups),
             forwarder,
             producer_ids,
         }
@@ -135,6 +141,7 @@ impl Components {
 
     pub(super) fn metadata_publisher(&self) -> MetadataPublisher {
         MetadataPublisher {
+            applied: Arc::clone(&self.groups.metadata_applied),
             settings: Arc::clone(&self.settings),
             metadata: Arc::clone(&self.metadata),
             logs: Arc::clone(&self.logs),
@@ -165,6 +172,7 @@ impl Components {
 
     pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
         let gauges = Gauges {
+            groups: Arc::clone(&self.groups),
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),
             logs: Arc::clone(&self.logs),

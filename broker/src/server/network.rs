@@ -40,7 +40,9 @@ pub(super) fn start_network(
     let open = open_listeners(bound, dispatch, service, explainer, metadata_ready, sender, stop.clone());
     let (replicas, fetchers) = (Arc::clone(&components.replicas), Arc::clone(&components.fetchers));
     let stop = stop.clone();
+    let groups = Arc::clone(&components.groups);
     let thread = block_on_threads("network", settings.front_threads, move || async move {
+        tokio::spawn(groups.run());
         tokio::spawn(fetchers.retry_unassigned());
         tokio::spawn(open);
         replicas.run_timers(&stop).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record};
-use minikafka_model::config::{EACH_ONCE, check_changed_keys};
+use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys};
 use minikafka_model::{ErrorCode, TopicId};
 
 use crate::command::{
@@ -40,8 +40,9 @@ impl Draft<'_> {
             check_keys(values.iter().map(|(key, value)| (key.as_str(), value.is_none())))
         };
         self.alter_each(it.resources, it.validate_only, keys, |_, _, now, values| {
-            // Keys that the request omits lose their overrides.
-            let mut changes: Changes = now.keys().map(|key| (key.clone(), None)).collect();
+            // Keys that the request omits lose their overrides. Group configs are resources of their own.
+            let own = now.keys().filter(|key| GroupKey::group_of(key).is_none());
+            let mut changes: Changes = own.map(|key| (key.clone(), None)).collect();
             changes.extend(values);
             Ok(changes)
         })

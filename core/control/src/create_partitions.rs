@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{PartitionState, Record};
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicPartition};
 
 use crate::command::{CreatePartitions, NewPartitions};
@@ -62,6 +63,10 @@ impl Draft<'_> {
                     topic.count
                 ),
             ));
+        }
+        if *name == *OFFSETS_TOPIC {
+            let text = format!("Adding partitions to {name} would separate groups from their offsets.");
+            return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
         }
         *left = left.checked_sub(count - has).ok_or_else(too_many_more)?;
         let states = self.new_states(topic, has, count - has, replicas)?;

@@ -129,17 +129,17 @@ apis! {
     Fetch = 1, 4-18, flexible(12+), served, fetch::FetchRequest => FetchResponse;
     ListOffsets = 2, 1-11, flexible(6+), served, list_offsets::ListOffsetsRequest => ListOffsetsResponse;
     Metadata = 3, 0-13, flexible(9+), served, metadata::MetadataRequest => MetadataResponse;
-    OffsetCommit = 8, 2-10, flexible(8+), later, offset_commit::OffsetCommitRequest => OffsetCommitResponse;
-    OffsetFetch = 9, 1-10, flexible(6+), later, offset_fetch::OffsetFetchRequest => OffsetFetchResponse;
-    FindCoordinator = 10, 0-6, flexible(3+), later,
+    OffsetCommit = 8, 2-10, flexible(8+), served, offset_commit::OffsetCommitRequest => OffsetCommitResponse;
+    OffsetFetch = 9, 1-10, flexible(6+), served, offset_fetch::OffsetFetchRequest => OffsetFetchResponse;
+    FindCoordinator = 10, 0-6, flexible(3+), served,
         find_coordinator::FindCoordinatorRequest => FindCoordinatorResponse;
-    JoinGroup = 11, 0-9, flexible(6+), later, join_group::JoinGroupRequest => JoinGroupResponse;
-    Heartbeat = 12, 0-4, flexible(4+), later, heartbeat::HeartbeatRequest => HeartbeatResponse;
-    LeaveGroup = 13, 0-5, flexible(4+), later, leave_group::LeaveGroupRequest => LeaveGroupResponse;
-    SyncGroup = 14, 0-5, flexible(4+), later, sync_group::SyncGroupRequest => SyncGroupResponse;
-    DescribeGroups = 15, 0-6, flexible(5+), later,
+    JoinGroup = 11, 0-9, flexible(6+), served, join_group::JoinGroupRequest => JoinGroupResponse;
+    Heartbeat = 12, 0-4, flexible(4+), served, heartbeat::HeartbeatRequest => HeartbeatResponse;
+    LeaveGroup = 13, 0-5, flexible(4+), served, leave_group::LeaveGroupRequest => LeaveGroupResponse;
+    SyncGroup = 14, 0-5, flexible(4+), served, sync_group::SyncGroupRequest => SyncGroupResponse;
+    DescribeGroups = 15, 0-6, flexible(5+), served,
         describe_groups::DescribeGroupsRequest => DescribeGroupsResponse;
-    ListGroups = 16, 0-5, flexible(3+), later, list_groups::ListGroupsRequest => ListGroupsResponse;
+    ListGroups = 16, 0-5, flexible(3+), served, list_groups::ListGroupsRequest => ListGroupsResponse;
     ApiVersions = 18, 0-5, flexible(3+), served, api_versions::ApiVersionsRequest => ApiVersionsResponse;
     CreateTopics = 19, 2-7, flexible(5+), served, create_topics::CreateTopicsRequest => CreateTopicsResponse;
     DeleteTopics = 20, 1-6, flexible(4+), served, delete_topics::DeleteTopicsRequest => DeleteTopicsResponse;
@@ -155,7 +155,7 @@ apis! {
         describe_log_dirs::DescribeLogDirsRequest => DescribeLogDirsResponse;
     CreatePartitions = 37, 0-3, flexible(2+), served,
         create_partitions::CreatePartitionsRequest => CreatePartitionsResponse;
-    DeleteGroups = 42, 0-3, flexible(2+), later, delete_groups::DeleteGroupsRequest => DeleteGroupsResponse;
+    DeleteGroups = 42, 0-3, flexible(2+), served, delete_groups::DeleteGroupsRequest => DeleteGroupsResponse;
     ElectLeaders = 43, 0-2, flexible(2+), served, elect_leaders::ElectLeadersRequest => ElectLeadersResponse;
     IncrementalAlterConfigs = 44, 0-1, flexible(1+), served,
         incremental_alter_configs::IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse;
@@ -163,7 +163,7 @@ apis! {
         alter_partition_reassignments::AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse;
     ListPartitionReassignments = 46, 0-0, flexible(0+), served,
         list_partition_reassignments::ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
-    OffsetDelete = 47, 0-0, flexible(), later, offset_delete::OffsetDeleteRequest => OffsetDeleteResponse;
+    OffsetDelete = 47, 0-0, flexible(), served, offset_delete::OffsetDeleteRequest => OffsetDeleteResponse;
     DescribeQuorum = 55, 0-2, flexible(0+), served,
         describe_quorum::DescribeQuorumRequest => DescribeQuorumResponse;
     UpdateFeatures = 57, 0-2, flexible(0+), served,
@@ -172,9 +172,9 @@ apis! {
         describe_cluster::DescribeClusterRequest => DescribeClusterResponse;
     UnregisterBroker = 64, 0-0, flexible(0+), served,
         unregister_broker::UnregisterBrokerRequest => UnregisterBrokerResponse;
-    ConsumerGroupHeartbeat = 68, 0-1, flexible(0+), later,
+    ConsumerGroupHeartbeat = 68, 0-1, flexible(0+), served,
         consumer_group_heartbeat::ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
-    ConsumerGroupDescribe = 69, 0-1, flexible(0+), later,
+    ConsumerGroupDescribe = 69, 0-1, flexible(0+), served,
         consumer_group_describe::ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
     ListConfigResources = 74, 0-1, flexible(0+), served,
         list_config_resources::ListConfigResourcesRequest => ListConfigResourcesResponse;

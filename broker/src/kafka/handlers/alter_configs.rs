@@ -17,14 +17,17 @@ use minikafka_wire::{alter_configs as legacy, incremental_alter_configs as wire}
 
 use super::config_warnings::warn_for_resource;
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use super::log_level;
 use super::outcome::{ApiError, of_items};
+use super::{group_configs, log_level};
 use crate::controller_link::Forwarder;
 use crate::settings::BrokerSettings;
 
 /// Thread pool sizes. As in Kafka, one change may at most double or halve them.
 const POOLS: [&str; 4] =
     ["background.threads", "num.io.threads", "num.recovery.threads.per.data.dir", "num.replica.fetchers"];
+
+/// The provisional result of a valid group resource, which is not forwarded with the others.
+const STORED_SEPARATELY: ApiError = (ErrorCode::None, None);
 
 type Values = BTreeMap<String, String>;
 
@@ -37,7 +40,8 @@ pub(crate) async fn incremental(
 ) -> wire::IncrementalAlterConfigsResponse {
     let broker = Broker { image: &image, settings: &settings };
     let count = counted(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
-    let validate = |it: &wire::ConfigResource| {
+    let mut groups = Vec::new();
+    let validate = |(index, it): (usize, &wire::ConfigResource)| {
         check_once(&count, it.resource_type, &it.resource_name)?;
         let delete = ConfigOperation::Delete as i8;
         let lacks = |it: &wire::ConfigChange| it.config_operation != delete && it.value.is_none();
@@ -52,7 +56,7 @@ pub(crate) async fn incremental(
         let Some(changes) = changes else {
             return match resource {
                 Target::Broker(_) => Err((ErrorCode::UnknownServerError, None)),
-                Target::Topic(_) | Target::Unsupported(_) => Ok(None),
+                Target::Topic(_) | Target::Group | Target::ClientMetrics => Ok(None),
             };
         };
         let of = match resource {
@@ -61,9 +65,15 @@ pub(crate) async fn incremental(
                 check_lists(&changes, |key| broker_key(key).is_some())?;
                 of
             }
-            Target::Unsupported(group) => {
-                return Err(unsupported_resource(group, &it.resource_name, &changes));
+            Target::Group => {
+                reject_list_operations(&changes)?;
+                groups.push((
+                    index,
+                    group_configs::translate(&it.resource_name, &changes, false, &image, &settings.config)?,
+                ));
+                return Err(STORED_SEPARATELY);
             }
+            Target::ClientMetrics => return Err(client_metrics(&it.resource_name, &changes)),
         };
         broker.check_pools(&of, |values| {
             for it in &changes {
@@ -76,10 +86,11 @@ pub(crate) async fn incremental(
         })?;
         Ok(Some(ChangedResource { resource: Some(ConfigResource { of: Some(of) }), changes }))
     };
-    let validated = request.resources.iter().map(validate).collect();
+    let validated = request.resources.iter().enumerate().map(validate).collect();
     let validate_only = request.validate_only;
     let command = |resources| IncrementalAlterConfigs { resources, validate_only };
-    let results = forward_remaining(validated, command, &forwarder).await;
+    let mut results = forward_remaining(validated, command, &forwarder).await;
+    group_configs::store(groups, validate_only, &mut results, &forwarder).await;
     let setting = [ConfigOperation::Set as i8, ConfigOperation::Append as i8];
     for (resource, (code, _)) in request.resources.iter().zip(&results) {
         if *code == ErrorCode::None && !validate_only {
@@ -110,22 +121,28 @@ pub(crate) async fn replace(
 ) -> legacy::AlterConfigsResponse {
     let broker = Broker { image: &image, settings: &settings };
     let count = counted(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
-    let validate = |it: &legacy::ConfigResource| {
+    let mut groups = Vec::new();
+    let validate = |(index, it): (usize, &legacy::ConfigResource)| {
         check_once(&count, it.resource_type, &it.resource_name)?;
         check_changed_keys(it.configs.iter().map(|it| (it.name.as_str(), it.value.is_none())))
             .map_err(invalid)?;
         let of = match broker.resource(it.resource_type, &it.resource_name)? {
             Target::Topic(name) => Of::Topic(name),
             Target::Broker(of) => of,
-            Target::Unsupported(group) => {
-                let set = |it: &legacy::ConfigValue| ConfigChange {
-                    key: it.name.clone(),
-                    operation: ConfigOperation::Set.into(),
-                    value: it.value.clone(),
-                };
-                let changes: Vec<ConfigChange> = it.configs.iter().map(set).collect();
-                return Err(unsupported_resource(group, &it.resource_name, &changes));
+            Target::Group => {
+                groups.push((
+                    index,
+                    group_configs::translate(
+                        &it.resource_name,
+                        &as_changes(&it.configs),
+                        true,
+                        &image,
+                        &settings.config,
+                    )?,
+                ));
+                return Err(STORED_SEPARATELY);
             }
+            Target::ClientMetrics => return Err(client_metrics(&it.resource_name, &as_changes(&it.configs))),
         };
         let given = it.configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
         broker.check_pools(&of, |values| *values = given.collect())?;
@@ -136,10 +153,11 @@ pub(crate) async fn replace(
             values: values.collect(),
         }))
     };
-    let validated = request.resources.iter().map(validate).collect();
+    let validated = request.resources.iter().enumerate().map(validate).collect();
     let validate_only = request.validate_only;
-    let results =
+    let mut results =
         forward_remaining(validated, |resources| AlterConfigs { resources, validate_only }, &forwarder).await;
+    group_configs::store(groups, validate_only, &mut results, &forwarder).await;
     for (resource, (code, _)) in request.resources.iter().zip(&results) {
         if *code == ErrorCode::None && !validate_only {
             for config in &resource.configs {
@@ -222,8 +240,16 @@ fn check_lists(changes: &[ConfigChange], known: impl Fn(&str) -> bool) -> Result
     }
 }
 
-/// Returns the result for a group or client metrics resource. Neither is supported, so every key is unknown.
-fn unsupported_resource(kind: Unsupported, name: &str, changes: &[ConfigChange]) -> ApiError {
+fn as_changes(values: &[legacy::ConfigValue]) -> Vec<ConfigChange> {
+    let operation = ConfigOperation::Set.into();
+    values
+        .iter()
+        .map(|it| ConfigChange { key: it.name.clone(), operation, value: it.value.clone() })
+        .collect()
+}
+
+/// Rejects APPEND and SUBTRACT on a resource that has no list keys.
+fn reject_list_operations(changes: &[ConfigChange]) -> Result<(), ApiError> {
     for it in changes {
         let word = match it.operation() {
             ConfigOperation::Append => "APPEND",
@@ -231,23 +257,20 @@ fn unsupported_resource(kind: Unsupported, name: &str, changes: &[ConfigChange])
             ConfigOperation::Set | ConfigOperation::Delete => continue,
         };
         let text = format!("Can't {word} to key {} because its type is not LIST.", it.key);
-        return (ErrorCode::InvalidConfig, Some(text));
+        return Err((ErrorCode::InvalidConfig, Some(text)));
     }
-    // Deleting an unknown key succeeds.
-    match (kind, changes.iter().find(|it| it.operation() != ConfigOperation::Delete)) {
-        (Unsupported::Group, _) if name.is_empty() => {
-            invalid("Default group resources are not allowed.".to_owned())
-        }
-        (Unsupported::ClientMetrics, _) if name.is_empty() => {
-            invalid("Subscription name can't be empty".to_owned())
-        }
-        (_, None) => (ErrorCode::None, None),
-        (Unsupported::Group, Some(it)) => {
-            (ErrorCode::InvalidConfig, Some(format!("Unknown group config name: {}", it.key)))
-        }
-        (Unsupported::ClientMetrics, Some(it)) => {
-            invalid(format!("Unknown client metrics configuration: {}", it.key))
-        }
+    Ok(())
+}
+
+/// Client metrics are not supported, so every key is unknown. Deleting an unknown key succeeds.
+fn client_metrics(name: &str, changes: &[ConfigChange]) -> ApiError {
+    if let Err(error) = reject_list_operations(changes) {
+        return error;
+    }
+    match changes.iter().find(|it| it.operation() != ConfigOperation::Delete) {
+        _ if name.is_empty() => invalid("Subscription name can't be empty".to_owned()),
+        None => (ErrorCode::None, None),
+        Some(it) => invalid(format!("Unknown client metrics configuration: {}", it.key)),
     }
 }
 
@@ -260,12 +283,6 @@ enum Target {
     Topic(String),
     /// One broker or all of them.
     Broker(Of),
-    Unsupported(Unsupported),
-}
-
-/// Kafka resource types that minikafka does not support.
-#[derive(Clone, Copy)]
-enum Unsupported {
     Group,
     ClientMetrics,
 }
@@ -283,8 +300,8 @@ impl Broker<'_> {
             TOPIC => Ok(Target::Topic(name.to_owned())),
             BROKER if name.is_empty() => Ok(Target::Broker(Of::AllBrokers(true))),
             BROKER => self.own_id(name).map(|id| Target::Broker(Of::Broker(id))),
-            GROUP => Ok(Target::Unsupported(Unsupported::Group)),
-            CLIENT_METRICS => Ok(Target::Unsupported(Unsupported::ClientMetrics)),
+            GROUP => Ok(Target::Group),
+            CLIENT_METRICS => Ok(Target::ClientMetrics),
             _ => Err(invalid(format!("Unknown resource type {kind}"))),
         }
     }

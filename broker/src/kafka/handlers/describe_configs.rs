@@ -1,16 +1,18 @@
-//! DescribeConfigs: lists the configs of topics and of this broker, with their sources (KIP-226).
+//! DescribeConfigs: lists the configs of topics, groups and this broker, with their sources (KIP-226).
 
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::ErrorCode;
 use minikafka_model::config::{
-    ConfigSource, Dynamic, KeyDef, Resolved, Synonym, TopicValue, Update, broker_key,
+    ConfigSource, Dynamic, GroupKey, KeyDef, Resolved, Synonym, TopicValue, Update, broker_key,
 };
 use minikafka_wire::describe_configs::{
     self as wire, ConfigEntry, ConfigResult, ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResponse,
 };
 
+use super::group_configs;
+use super::outcome::INVALID_REQUEST_MESSAGE;
 use crate::kafka::cluster_view::check_topic_name;
 use crate::settings::BrokerSettings;
 
@@ -19,10 +21,6 @@ pub(super) const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
-
-/// Kafka's message for an unknown resource type.
-const NOT_A_RESOURCE: &str = "This most likely occurs because of a request being malformed by the client \
-    library or the message was sent to an incompatible broker. See the broker logs for more details.";
 
 type Refused = (ErrorCode, String);
 
@@ -45,7 +43,7 @@ pub(crate) fn handle(
     let all_known = request.resources.iter().all(|resource| known(resource.resource_type));
     let response = |resource: wire::ConfigResource| {
         let entries = match resource.resource_type {
-            _ if !all_known => Err((ErrorCode::InvalidRequest, NOT_A_RESOURCE.to_owned())),
+            _ if !all_known => Err((ErrorCode::InvalidRequest, INVALID_REQUEST_MESSAGE.to_owned())),
             TOPIC => of_topic(&resource.resource_name, image, settings, extras),
             BROKER => of_broker(&resource.resource_name, image, settings, extras),
             BROKER_LOGGER => loggers(&resource.resource_name, settings),
@@ -56,8 +54,9 @@ pub(crate) fn handle(
             GROUP if resource.resource_name.is_empty() => {
                 Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
             }
-            CLIENT_METRICS | GROUP => Ok(Vec::new()),
-            _ => Err((ErrorCode::InvalidRequest, NOT_A_RESOURCE.to_owned())),
+            GROUP => Ok(of_group(&resource.resource_name, image, settings, extras)),
+            CLIENT_METRICS => Ok(Vec::new()),
+            _ => Err((ErrorCode::InvalidRequest, INVALID_REQUEST_MESSAGE.to_owned())),
         };
         let (code, message, mut configs) = match entries {
             Ok(configs) => (ErrorCode::None, String::new(), configs),
@@ -106,6 +105,15 @@ fn of_topic(
     Ok(values.into_iter().map(entry).collect())
 }
 
+fn of_group(name: &str, image: &Image, settings: &BrokerSettings, extras: Extras) -> Vec<ConfigEntry> {
+    let describe = |key: &GroupKey| {
+        let default =
+            of_broker_key(broker_key(key.default)?, &settings.config, dynamic(image, settings), extras);
+        Some(group_configs::describe(key, name, image, default))
+    };
+    GroupKey::ALL.iter().filter_map(describe).collect()
+}
+
 fn of_broker(
     name: &str,
     image: &Image,
@@ -116,6 +124,7 @@ fn of_broker(
         let all = image.configs(ConfigResource::ClusterDefault);
         let set = all.into_iter().flat_map(|values| values.iter());
         return Ok(set
+            .filter(|(key, _)| GroupKey::group_of(key).is_none())
             .map(|(key, value)| set_live(key, value, ConfigSource::DynamicDefaultBroker, extras))
             .collect());
     }

@@ -1,4 +1,4 @@
-//! ListConfigResources: lists brokers, broker loggers and topics. Groups and client metrics are always empty.
+//! ListConfigResources: lists brokers, broker loggers, topics and the groups that have configs.
 
 use minikafka_metadata::Image;
 use minikafka_model::ErrorCode;
@@ -7,6 +7,7 @@ use minikafka_wire::list_config_resources::{
 };
 
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use super::group_configs::configured;
 
 /// The resource types, in Kafka's order.
 const KINDS: [i8; 5] = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
@@ -36,6 +37,7 @@ pub(crate) fn handle(
             TOPIC => {
                 config_resources.extend(image.topics_by_name().map(|topic| resource(topic.name.to_string())));
             }
+            GROUP => config_resources.extend(configured(image).into_iter().map(|id| resource(id.to_owned()))),
             _ => {}
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use minikafka_metadata::{PartitionState, TopicImage};
 use minikafka_model::config::Resolved;
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
 use minikafka_wire::metadata::{
@@ -12,6 +13,7 @@ use minikafka_wire::metadata::{
 };
 
 use crate::controller_link::Forwarder;
+use crate::coordinator::GroupCoordinator;
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
 use crate::settings::BrokerSettings;
 
@@ -28,6 +30,7 @@ pub(crate) fn handle(
     version: i16,
     view: &ClusterView<'_>,
     settings: &BrokerSettings,
+    groups: &GroupCoordinator,
     forwarder: &Forwarder,
 ) -> MetadataResponse {
     let create = settings.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);
@@ -46,6 +49,10 @@ pub(crate) fn handle(
     if request.include_topic_authorized_operations {
         let named = topics.iter_mut().filter(|topic| topic.name.is_some());
         named.for_each(|topic| topic.topic_authorized_operations = TOPIC_OPERATIONS);
+    }
+    if let Some(index) = missing.iter().position(|name| name == OFFSETS_TOPIC) {
+        missing.remove(index);
+        groups.ensure_topic(view.image, forwarder);
     }
     if !missing.is_empty() {
         let topics = missing.into_iter().map(|name| auto_created(name, &settings.config)).collect();

@@ -1,4 +1,4 @@
-//! One module per Kafka API, or per pair of related APIs. A handler receives only what it uses.
+//! One module per Kafka API, or per set of related APIs. A handler receives only what it uses.
 
 pub(crate) mod alter_configs;
 pub(crate) mod api_versions;
@@ -14,6 +14,11 @@ pub(crate) mod describe_quorum;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod elect_leaders;
 pub(crate) mod fetch;
+pub(crate) mod find_coordinator;
+pub(crate) mod group_admin;
+mod group_configs;
+pub(crate) mod group_membership;
+pub(crate) mod group_offsets;
 pub(crate) mod init_producer_id;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_offsets;

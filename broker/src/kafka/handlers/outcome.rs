@@ -6,6 +6,11 @@ use minikafka_proto::cluster::{Outcome, Outcomes};
 use crate::controller_link::ForwardError;
 use crate::error_code::HasErrorCode;
 
+/// Kafka's default message for INVALID_REQUEST.
+pub(super) const INVALID_REQUEST_MESSAGE: &str = "This most likely occurs because of a request being \
+    malformed by the client library or the message was sent to an incompatible broker. See the broker logs \
+    for more details.";
+
 /// An error code, which may be NONE, and an optional message.
 pub(crate) type ApiError = (ErrorCode, Option<String>);
 

@@ -1,0 +1,215 @@
+//! The group coordinator: routes requests to the shards of `__consumer_offsets`, and reports on them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use minikafka_coordinator::ShardConfig;
+use minikafka_group::{Assignor, Body, Caller, GroupConfig, GroupEvent, Groups, Request, Response};
+use minikafka_metadata::Image;
+use minikafka_model::group::{CoordinatorState, CoordinatorStatus, GroupState, GroupType, OFFSETS_TOPIC};
+use minikafka_model::metric::broker as metric;
+use minikafka_model::{ErrorCode, TopicPartition};
+use minikafka_node::{Clock, Count, Scrape};
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+
+use super::internal_topic::InternalTopic;
+use super::runtime::CoordinatorRuntime;
+use crate::controller_link::Forwarder;
+use crate::metadata_cache::MetadataCache;
+use crate::replica_manager::ReplicaManager;
+use crate::settings::BrokerSettings;
+
+pub(crate) struct GroupCoordinator {
+    /// Notified after new metadata has been applied to the replicas.
+    pub(crate) metadata_applied: Arc<Notify>,
+    runtime: Arc<CoordinatorRuntime<Groups>>,
+    topic: InternalTopic,
+    counters: Arc<Counters>,
+}
+
+impl fmt::Debug for GroupCoordinator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupCoordinator").finish_non_exhaustive()
+    }
+}
+
+impl GroupCoordinator {
+    pub(crate) fn new(
+        settings: &BrokerSettings,
+        clock: Clock,
+        metadata: Arc<MetadataCache>,
+        replicas: Arc<ReplicaManager>,
+    ) -> GroupCoordinator {
+        let config = &settings.config;
+        for name in
+            config.list("group.consumer.assignors").into_iter().filter(|it| Assignor::parse(it).is_none())
+        {
+            tracing::warn!(
+                "group.consumer.assignors: ignoring {name:?}; the assignors are uniform and range"
+            );
+        }
+        let counters = Arc::new(Counters::default());
+        let events = Arc::clone(&counters);
+        let runtime = Arc::new(CoordinatorRuntime::<Groups> {
+            broker: settings.id,
+            topic: OFFSETS_TOPIC,
+            config: ShardConfig {
+                machine: Arc::new(GroupConfig::new(settings.id, Arc::clone(config))),
+                write_timeout: config.millis("offsets.commit.timeout.ms"),
+                seed: 0,
+                seeded: None,
+            },
+            clock,
+            metadata,
+            replicas,
+            on_event: Box::new(move |event| events.record(event)),
+            slots: RwLock::default(),
+            longest_load_ms: AtomicU64::new(0),
+        });
+        let topic = InternalTopic::new(OFFSETS_TOPIC, "offsets.topic", Arc::clone(config));
+        GroupCoordinator { metadata_applied: Arc::default(), runtime, topic, counters }
+    }
+
+    /// Follows the metadata until the network threads stop.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            self.metadata_applied.notified().await;
+            self.topic.follow_metadata(&self.runtime.metadata.load());
+            self.runtime.follow_metadata();
+        }
+    }
+
+    pub(crate) fn config(&self) -> &GroupConfig {
+        &self.runtime.config.machine
+    }
+
+    /// Starts to create the offsets topic unless it exists.
+    pub(crate) fn ensure_topic(&self, image: &Image, forwarder: &Forwarder) {
+        self.topic.ensure(image, forwarder);
+    }
+
+    /// Returns the partition that stores a group, if the offsets topic exists.
+    pub(crate) fn partition_of(&self, group_id: &str) -> Option<TopicPartition> {
+        self.runtime.partition_of(group_id, &self.runtime.metadata.load())
+    }
+
+    /// Runs an operation before it returns, so that a connection's requests keep their order. The future only
+    /// waits for the result.
+    pub(crate) fn submit<T: TryFrom<Response, Error = ErrorCode>>(
+        &self,
+        group_id: String,
+        caller: Caller,
+        body: Body,
+    ) -> impl Future<Output = Result<T, ErrorCode>> + use<T> {
+        let at = self.partition_of(&group_id).ok_or(ErrorCode::NotCoordinator);
+        let request = Request { group_id, caller, body };
+        let receiver = request.validate(self.config()).and_then(|()| self.runtime.submit(at?, request));
+        async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator))?.try_into() }
+    }
+
+    /// Reads the latest state of the shard that holds a group.
+    pub(crate) fn read<T>(&self, group_id: &str, read: impl FnOnce(&Groups) -> T) -> Result<T, ErrorCode> {
+        let at = self.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
+        self.runtime.inspect(at, |shard| shard.machine().map(read))?
+    }
+
+    /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
+    pub(crate) fn read_all(&self, mut visit: impl FnMut(&Groups)) -> Vec<ErrorCode> {
+        let mut read = |at| self.runtime.inspect(at, |shard| shard.machine().map(&mut visit))?;
+        self.runtime.led().into_iter().map(|at| read(at).err().unwrap_or(ErrorCode::None)).collect()
+    }
+
+    /// Returns this broker's view of a group.
+    pub(crate) fn status(&self, group_id: &str) -> CoordinatorStatus {
+        let Some(at) = self.partition_of(group_id) else {
+            let image = self.runtime.metadata.load();
+            let (replication_factor, brokers) =
+                (self.topic.replication_factor(&image), image.brokers().len());
+            let state = CoordinatorState::NoTopic { replication_factor, brokers };
+            return CoordinatorStatus { partition: None, state, group: None };
+        };
+        let now = self.runtime.clock.mono();
+        CoordinatorStatus {
+            partition: Some(at.partition),
+            state: self
+                .runtime
+                .inspect(at, |shard| shard.state(now))
+                .unwrap_or(CoordinatorState::NotCoordinator),
+            group: self.read(group_id, |groups| groups.status(group_id, now)).ok().flatten(),
+        }
+    }
+
+    pub(crate) fn scrape(&self, scrape: &mut Scrape) {
+        let (mut offsets, mut states) = (0, BTreeMap::<_, usize>::new());
+        let shards = self.read_all(|groups| {
+            offsets += groups.offset_count();
+            groups.list().for_each(|(_, (kind, state, _))| *states.entry((kind, state)).or_default() += 1);
+        });
+        for (label, code) in [
+            ("active", ErrorCode::None),
+            ("loading", ErrorCode::CoordinatorLoadInProgress),
+            ("failed", ErrorCode::NotCoordinator),
+        ] {
+            scrape.put(&metric::GROUP_PARTITIONS, &[&label], shards.iter().filter(|it| **it == code).count());
+        }
+        for (kind, rebalancing) in [
+            (GroupType::Classic, [GroupState::PreparingRebalance, GroupState::CompletingRebalance]),
+            (GroupType::Consumer, [GroupState::Assigning, GroupState::Reconciling]),
+        ] {
+            let mut total = 0;
+            for state in rebalancing.into_iter().chain([GroupState::Empty, GroupState::Stable]) {
+                let count = states.get(&(kind, state)).copied().unwrap_or(0);
+                scrape.put(&metric::GROUPS, &[&kind, &state], count);
+                total += count;
+            }
+            scrape.put(&metric::GROUP_COUNT, &[&kind], total);
+        }
+        scrape.put(&metric::GROUP_OFFSETS, &[], offsets);
+        scrape.put(&metric::GROUP_LOAD_TIME, &[], self.runtime.longest_load_ms.load(Ordering::Relaxed));
+        scrape.put(&metric::OFFSET_COMMITS, &[], self.counters.commits.get());
+        scrape.put(&metric::OFFSET_EXPIRATIONS, &[], self.counters.expirations.get());
+        scrape.put(&metric::OFFSET_DELETIONS, &[], self.counters.deletions.get());
+        scrape.put(&metric::CLASSIC_REBALANCES, &[], self.counters.classic_rebalances.get());
+        scrape.put(&metric::CONSUMER_REBALANCES, &[], self.counters.consumer_rebalances.get());
+    }
+}
+
+#[derive(Default)]
+struct Counters {
+    commits: Count,
+    expirations: Count,
+    deletions: Count,
+    classic_rebalances: Count,
+    consumer_rebalances: Count,
+}
+
+impl Counters {
+    /// Counts or logs an event. Text from clients is quoted, so that it cannot forge a log line.
+    fn record(&self, event: GroupEvent) {
+        match event {
+            GroupEvent::OffsetsCommitted(count) => self.commits.add(count as u64),
+            GroupEvent::OffsetsExpired(count) => self.expirations.add(count as u64),
+            GroupEvent::OffsetsDeleted(count) => self.deletions.add(count as u64),
+            GroupEvent::Rebalancing(group, it) => {
+                let member = it.member_id.map(|id| format!(", member {id:?}")).unwrap_or_default();
+                let reason =
+                    it.client_reason.map(|text| format!(", client reason {text:?}")).unwrap_or_default();
+                tracing::info!(
+                    "Rebalancing group {group:?} after epoch {}: {:?}{member}{reason}",
+                    it.epoch,
+                    it.cause
+                );
+            }
+            GroupEvent::Assigned { group, group_type, epoch, members } => {
+                match group_type {
+                    GroupType::Classic => self.classic_rebalances.one(),
+                    GroupType::Consumer => self.consumer_rebalances.one(),
+                }
+                tracing::info!("Assigned epoch {epoch} of {group_type} group {group:?} to {members} members");
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Drives one shard for each partition of an internal topic that this broker leads.
+//!
+//! A request runs on its connection's task, under the shard's lock. The shard's own task appends the records.
+//! It is scheduled behind the other ready connections, so batches grow with the load and no timer delays them.
+//! A shard's lock is taken before its replica's lock, never after it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+use minikafka_coordinator::{Output, Shard, ShardConfig, ShardError, StateMachine};
+use minikafka_metadata::Image;
+use minikafka_model::group::coordinator_partition;
+use minikafka_model::{BrokerId, ErrorCode, TopicPartition};
+use minikafka_node::Clock;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, oneshot};
+
+use crate::metadata_cache::MetadataCache;
+use crate::replica_manager::{CoordinatorLog, ReplicaManager};
+
+/// How often a shard checks a replica that the metadata names as the leader but that cannot lead yet.
+const LEADER_CHECK: Duration = Duration::from_millis(100);
+
+type Answer<S> = Result<<S as StateMachine>::Response, ErrorCode>;
+type LocalShard<S> = Shard<S, oneshot::Sender<Answer<S>>>;
+
+pub(super) struct Slot<S: StateMachine> {
+    shard: Mutex<LocalShard<S>>,
+    wake: Notify,
+}
+
+pub(super) struct CoordinatorRuntime<S: StateMachine> {
+    pub(super) broker: BrokerId,
+    pub(super) topic: &'static str,
+    pub(super) config: ShardConfig<S::Config>,
+    pub(super) clock: Clock,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) on_event: Box<dyn Fn(S::Event) + Send + Sync>,
+    pub(super) slots: RwLock<BTreeMap<TopicPartition, Arc<Slot<S>>>>,
+    pub(super) longest_load_ms: AtomicU64,
+}
+
+impl<S> CoordinatorRuntime<S>
+where
+    S: StateMachine<Config: Clone + Send + Sync, Loader: Send, Response: Send, Event: Send> + Send + 'static,
+{
+    /// Returns the partition that stores `key`, if the topic exists.
+    pub(super) fn partition_of(&self, key: &str, image: &Image) -> Option<TopicPartition> {
+        let topic = image.topic_by_name(self.topic)?;
+        Some(TopicPartition {
+            topic: topic.id,
+            partition: coordinator_partition(key, topic.partitions.len()),
+        })
+    }
+
+    /// Returns the partitions that this broker leads according to the metadata.
+    pub(super) fn led(&self) -> Vec<TopicPartition> {
+        let image = self.metadata.load();
+        let Some(topic) = image.topic_by_name(self.topic) else { return Vec::new() };
+        let led = topic.partitions.iter().filter(|(_, state)| state.leader == Some(self.broker));
+        led.map(|(index, _)| TopicPartition { topic: topic.id, partition: *index }).collect()
+    }
+
+    fn slot(&self, at: TopicPartition) -> Result<Arc<Slot<S>>, ErrorCode> {
+        match self.slots.read().get(&at) {
+            Some(slot) => Ok(Arc::clone(slot)),
+            None if self.led().contains(&at) => Err(ErrorCode::CoordinatorLoadInProgress),
+            None => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    pub(super) fn inspect<T>(
+        &self,
+        at: TopicPartition,
+        read: impl FnOnce(&LocalShard<S>) -> T,
+    ) -> Result<T, ErrorCode> {
+        Ok(read(&self.slot(at)?.shard.lock()))
+    }
+
+    /// Runs an operation, and returns the receiver of its result.
+    pub(super) fn submit(
+        &self,
+        at: TopicPartition,
+        request: S::Request,
+    ) -> Result<oneshot::Receiver<Answer<S>>, ErrorCode> {
+        let slot = self.slot(at)?;
+        let (sender, receiver) = oneshot::channel();
+        let mut shard = slot.shard.lock();
+        let wake = shard.next_wake();
+        shard.submit(self.clock.now(), &self.metadata.load(), sender, request);
+        self.deliver(at, &mut shard);
+        if shard.next_wake() != wake {
+            slot.wake.notify_one();
+        }
+        Ok(receiver)
+    }
+
+    /// Starts and stops shards after a metadata change, and lets the others see it.
+    pub(super) fn follow_metadata(self: &Arc<Self>) {
+        let led = self.led();
+        let mut slots = self.slots.write();
+        slots.retain(|at, slot| {
+            slot.wake.notify_one();
+            led.binary_search(at).is_ok()
+        });
+        for at in led {
+            slots.entry(at).or_insert_with(|| {
+                let shard = Shard::new(ShardConfig { seed: rand::random(), ..self.config.clone() });
+                let slot = Arc::new(Slot { shard: Mutex::new(shard), wake: Notify::new() });
+                tokio::spawn(Arc::clone(self).drive(at, Arc::clone(&slot)));
+                slot
+            });
+        }
+    }
+
+    /// Polls a shard until its slot is removed.
+    async fn drive(self: Arc<Self>, at: TopicPartition, slot: Arc<Slot<S>>) {
+        let mut log = CoordinatorLog { replicas: &self.replicas, at };
+        let mut watcher = None;
+        let mut timer = std::pin::pin!(tokio::time::sleep(LEADER_CHECK));
+        while self.slot(at).is_ok_and(|current| Arc::ptr_eq(&current, &slot)) {
+            let now = self.clock.now();
+            let (wake, awaited) = {
+                let mut shard = slot.shard.lock();
+                shard.poll(now, &self.metadata.load(), &mut log);
+                self.deliver(at, &mut shard);
+                (shard.next_wake().unwrap_or(now.mono.after(LEADER_CHECK)), shard.lagging_high_watermark())
+            };
+            if let Some(high_watermark) = awaited.filter(|_| watcher.is_none()) {
+                let mut new = self.replicas.watch_partitions();
+                watcher = new.park(at, high_watermark).then_some(new);
+            }
+            if wake <= now.mono || (awaited.is_some() && watcher.is_none()) {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            // An early poll is harmless, and cheaper than moving the timer after every write.
+            let wake = self.clock.instant(wake);
+            if timer.is_elapsed() || wake < timer.deadline() {
+                timer.as_mut().reset(wake);
+            }
+            tokio::select! {
+                biased;
+                Some(()) = OptionFuture::from(watcher.as_mut().map(|it| it.changed())) => watcher = None,
+                () = slot.wake.notified() => {}
+                () = &mut timer => {}
+            }
+        }
+        let mut shard = slot.shard.lock();
+        shard.resign();
+        self.deliver(at, &mut shard);
+    }
+
+    fn deliver(&self, at: TopicPartition, shard: &mut LocalShard<S>) {
+        let (topic, index) = (self.topic, at.partition);
+        for output in shard.outputs() {
+            match output {
+                // The client may have disconnected.
+                Output::Respond(sender, answer) => drop(sender.send(answer)),
+                Output::Event(event) => (self.on_event)(event),
+                Output::Loaded(took) => {
+                    self.longest_load_ms.fetch_max(took.as_millis() as u64, Ordering::Relaxed);
+                    tracing::info!("Loaded the coordinator of {topic}-{index} in {} ms", took.as_millis());
+                }
+                Output::Unloaded(ShardError::NotLeader) => {
+                    tracing::info!("Unloaded the coordinator of {topic}-{index}");
+                }
+                Output::Unloaded(error) => {
+                    tracing::error!("The coordinator of {topic}-{index} failed and will reload: {error}");
+                }
+            }
+        }
+    }
+}

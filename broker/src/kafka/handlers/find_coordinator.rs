@@ -1,0 +1,55 @@
+//! FindCoordinator: returns the leader of the offsets partition that stores a group.
+
+use minikafka_model::ErrorCode;
+use minikafka_wire::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
+
+use super::outcome::INVALID_REQUEST_MESSAGE;
+use crate::controller_link::Forwarder;
+use crate::coordinator::GroupCoordinator;
+use crate::kafka::cluster_view::ClusterView;
+
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+
+/// The first version with several keys.
+const BATCHED: i16 = 4;
+
+pub(crate) fn handle(
+    request: FindCoordinatorRequest,
+    version: i16,
+    view: &ClusterView<'_>,
+    groups: &GroupCoordinator,
+    forwarder: &Forwarder,
+) -> FindCoordinatorResponse {
+    if request.key_type == GROUP {
+        groups.ensure_topic(view.image, forwarder);
+    }
+    let leader = |key: &str| view.endpoint(view.leader(groups.partition_of(key)?)?.0);
+    let find = |key: String| {
+        let found = match request.key_type {
+            GROUP => {
+                leader(&key).ok_or((ErrorCode::CoordinatorNotAvailable, "The coordinator is not available."))
+            }
+            TRANSACTION => Err((ErrorCode::UnsupportedVersion, "minikafka does not support transactions.")),
+            _ => Err((ErrorCode::InvalidRequest, INVALID_REQUEST_MESSAGE)),
+        };
+        let (code, message) =
+            found.err().unwrap_or((ErrorCode::None, if version < BATCHED { "NONE" } else { "" }));
+        let (node_id, host, port) = found
+            .map_or((-1, String::new(), -1), |(broker, at)| (broker.id.0, at.host.clone(), at.port.into()));
+        Coordinator {
+            key,
+            node_id,
+            host,
+            port,
+            error_code: code.code(),
+            error_message: Some(message.to_owned()),
+        }
+    };
+    if version >= BATCHED {
+        let coordinators = request.coordinator_keys.into_iter().map(find).collect();
+        return FindCoordinatorResponse { coordinators, ..Default::default() };
+    }
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = find(request.key);
+    FindCoordinatorResponse { node_id, host, port, error_code, error_message, ..Default::default() }
+}

@@ -1,0 +1,173 @@
+//! OffsetCommit, OffsetFetch and OffsetDelete.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+
+use futures::FutureExt;
+use futures::future::join_all;
+use minikafka_group::{Body, Caller};
+use minikafka_model::{ErrorCode, PartitionIndex};
+use minikafka_wire::offset_commit::{self, CommitTopic, OffsetCommitRequest, OffsetCommitResponse};
+use minikafka_wire::offset_delete::{self, OffsetDeleteRequest, OffsetDeleteResponse};
+use minikafka_wire::offset_fetch::{
+    FetchedGroup, FetchedGroupPartition, FetchedGroupTopic, FetchedPartition, FetchedTopic,
+    OffsetFetchRequest, OffsetFetchResponse, RequestGroup, RequestGroupTopic, RequestTopic,
+};
+
+use crate::coordinator::GroupCoordinator;
+use crate::kafka::cluster_view::{ClusterView, topic_key};
+
+/// The first version of OffsetCommit that names topics by id.
+const COMMIT_BY_ID: i16 = 10;
+
+/// The first versions of OffsetFetch with a top-level error, and with several groups.
+const FETCH_WITH_ERROR: i16 = 2;
+const BATCHED_FETCH: i16 = 8;
+
+pub(crate) fn commit(
+    mut request: OffsetCommitRequest,
+    caller: Caller,
+    view: &ClusterView<'_>,
+    groups: &GroupCoordinator,
+) -> impl Future<Output = OffsetCommitResponse> + use<> {
+    let mut topics: Vec<_> =
+        request.topics.iter_mut().map(|topic| resolve(topic, caller.version, view)).collect();
+    groups.submit::<Vec<ErrorCode>>(take(&mut request.group_id), caller, Body::Commit(request)).map(
+        |result| {
+            let known =
+                topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.error_code == 0);
+            for (index, partition) in known.enumerate() {
+                partition.error_code = result.as_ref().map_or_else(|code| *code, |codes| codes[index]).code();
+            }
+            OffsetCommitResponse { topics, ..Default::default() }
+        },
+    )
+}
+
+/// Completes a topic's name or id and removes its unknown partitions. Returns a result with their errors.
+fn resolve(topic: &mut CommitTopic, version: i16, view: &ClusterView<'_>) -> offset_commit::TopicResult {
+    let known = view.topic(&topic_key(version >= COMMIT_BY_ID, &topic.name, topic.topic_id));
+    let mut result = offset_commit::TopicResult {
+        name: take(&mut topic.name),
+        topic_id: topic.topic_id,
+        partitions: Vec::new(),
+    };
+    if let Ok(known) = known {
+        (topic.name, topic.topic_id) = (known.name.to_string(), known.id.0);
+    }
+    topic.partitions.retain(|it| {
+        let code = match known {
+            Ok(known) if known.partitions.contains_key(&PartitionIndex(it.partition_index)) => {
+                ErrorCode::None
+            }
+            Ok(_) => ErrorCode::UnknownTopicOrPartition,
+            Err(code) => code,
+        };
+        result.partitions.push(offset_commit::PartitionResult {
+            partition_index: it.partition_index,
+            error_code: code.code(),
+        });
+        code == ErrorCode::None
+    });
+    result
+}
+
+pub(crate) fn fetch(
+    request: OffsetFetchRequest,
+    caller: &Caller,
+    groups: &GroupCoordinator,
+) -> impl Future<Output = OffsetFetchResponse> + use<> {
+    let OffsetFetchRequest { group_id, topics, groups: mut wanted, require_stable } = request;
+    let version = caller.version;
+    if version < BATCHED_FETCH {
+        let topic = |it: RequestTopic| RequestGroupTopic {
+            name: it.name,
+            partition_indexes: it.partition_indexes,
+            ..Default::default()
+        };
+        let topics = topics.clone().map(|topics| topics.into_iter().map(topic).collect());
+        wanted.push(RequestGroup { group_id, topics, ..Default::default() });
+    }
+    let mut seen = BTreeSet::new();
+    wanted.retain(|group| seen.insert(group.group_id.clone()));
+    let fetch_group = |mut request: RequestGroup| {
+        let group_id = take(&mut request.group_id);
+        groups.submit(group_id.clone(), caller.clone(), Body::Fetch { request, require_stable }).map(
+            |result| {
+                let (code, topics) = match result {
+                    Ok(topics) => (ErrorCode::None, topics),
+                    // Older Java consumers treat COORDINATOR_NOT_AVAILABLE as fatal in this response.
+                    Err(ErrorCode::CoordinatorNotAvailable) => (ErrorCode::NotCoordinator, Vec::new()),
+                    Err(code) => (code, Vec::new()),
+                };
+                FetchedGroup { group_id, topics, error_code: code.code() }
+            },
+        )
+    };
+    join_all(wanted.into_iter().map(fetch_group)).map(move |mut groups| {
+        let Some(FetchedGroup { topics: fetched, error_code, .. }) =
+            groups.pop_if(|_| version < BATCHED_FETCH)
+        else {
+            return OffsetFetchResponse { groups, ..Default::default() };
+        };
+        let topics = if error_code != 0 && version < FETCH_WITH_ERROR {
+            topics.into_iter().flatten().map(|topic| failed_topic(topic, error_code)).collect()
+        } else {
+            fetched.into_iter().map(single_group_topic).collect()
+        };
+        OffsetFetchResponse { topics, error_code, ..Default::default() }
+    })
+}
+
+fn single_group_topic(topic: FetchedGroupTopic) -> FetchedTopic {
+    let partition = |it: FetchedGroupPartition| FetchedPartition {
+        partition_index: it.partition_index,
+        committed_offset: it.committed_offset,
+        committed_leader_epoch: it.committed_leader_epoch,
+        metadata: it.metadata,
+        error_code: it.error_code,
+    };
+    FetchedTopic { name: topic.name, partitions: topic.partitions.into_iter().map(partition).collect() }
+}
+
+fn failed_topic(topic: RequestTopic, error_code: i16) -> FetchedTopic {
+    let partition = |partition_index| FetchedPartition {
+        partition_index,
+        committed_offset: -1,
+        metadata: Some(String::new()),
+        error_code,
+        ..Default::default()
+    };
+    FetchedTopic {
+        name: topic.name,
+        partitions: topic.partition_indexes.into_iter().map(partition).collect(),
+    }
+}
+
+pub(crate) fn delete(
+    request: OffsetDeleteRequest,
+    caller: Caller,
+    groups: &GroupCoordinator,
+) -> impl Future<Output = OffsetDeleteResponse> + use<> {
+    let flatten = |it: offset_delete::RequestTopic| {
+        (it.name, it.partitions.iter().map(|it| it.partition_index).collect())
+    };
+    let topics: Vec<(String, Vec<i32>)> = request.topics.into_iter().map(flatten).collect();
+    groups.submit::<Vec<ErrorCode>>(request.group_id, caller, Body::DeleteOffsets(topics.clone())).map(
+        |result| {
+            let mut codes = match result {
+                Ok(codes) => codes.into_iter().map(ErrorCode::code),
+                Err(code) => return OffsetDeleteResponse { error_code: code.code(), ..Default::default() },
+            };
+            let partition = |(partition_index, error_code)| offset_delete::PartitionResult {
+                partition_index,
+                error_code,
+            };
+            let topics = topics.into_iter().map(|(name, indexes)| offset_delete::TopicResult {
+                name,
+                partitions: indexes.into_iter().zip(&mut codes).map(partition).collect(),
+            });
+            OffsetDeleteResponse { topics: topics.collect(), ..Default::default() }
+        },
+    )
+}

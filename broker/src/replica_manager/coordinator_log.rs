@@ -1,0 +1,32 @@
+//! Gives a coordinator access to its partition.
+
+use bytes::Bytes;
+use minikafka_coordinator::{Append, LeaderLog, PartitionLog, ShardError, read_step};
+use minikafka_model::{Offset, TopicPartition};
+use minikafka_storage::Log;
+
+use super::replicas::ReplicaManager;
+
+pub(crate) struct CoordinatorLog<'a> {
+    pub(crate) replicas: &'a ReplicaManager,
+    pub(crate) at: TopicPartition,
+}
+
+impl PartitionLog for CoordinatorLog<'_> {
+    fn leader(&self) -> Option<LeaderLog> {
+        let hosted = self.replicas.get(self.at)?;
+        LeaderLog::of(&hosted.lock().replica, hosted.settings().rules.max_message_bytes)
+    }
+
+    fn read(&mut self, from: Offset) -> Result<Bytes, ShardError> {
+        let hosted = self.replicas.get(self.at).ok_or(ShardError::NotLeader)?;
+        let reader = hosted.lock().replica.log().map(Log::reader).ok_or(ShardError::NotLeader)?;
+        Ok(read_step(&reader, from).inspect_err(|error| self.replicas.read_failed(&hosted, error))?)
+    }
+
+    fn append(&mut self, append: Append) -> Result<(), ShardError> {
+        let hosted = self.replicas.get(self.at).ok_or(ShardError::NotLeader)?;
+        let now = self.replicas.clock.now();
+        self.replicas.with_replica(&hosted, |replica, out| append.to(replica, now, out))
+    }
+}

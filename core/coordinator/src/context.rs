@@ -1,0 +1,69 @@
+//! The inputs and outputs of one operation.
+
+use bytes::Bytes;
+use minikafka_metadata::Image;
+use minikafka_model::{ErrorCode, Now, Offset, Ticket};
+
+use crate::batches::KeyValue;
+use crate::log::ShardError;
+use crate::seeded::SeededBug;
+
+/// When a response is sent.
+#[derive(Debug)]
+pub enum Outcome<R> {
+    /// Immediately. The response must not promise anything that a leader change could undo.
+    Now(R),
+    /// Once every record written so far, including those of this operation, is committed.
+    AfterCommit(R),
+    /// When a later operation or timer completes it.
+    Parked,
+}
+
+/// What an operation may read, and the records, responses and events that it produces.
+#[derive(Debug)]
+pub struct Context<'a, R, E> {
+    /// The current time.
+    pub now: Now,
+    /// The cluster metadata.
+    pub image: &'a Image,
+    /// The records of an operation are appended atomically if they fit in a batch of this size.
+    pub max_batch_bytes: usize,
+    /// Whether everything that was loaded is known to be committed.
+    pub load_committed: bool,
+    /// Whether the high watermark has been stuck for longer than the write timeout.
+    pub stalled: bool,
+    /// The enabled bug, in tests.
+    pub seeded: Option<SeededBug>,
+    pub(crate) first_offset: Offset,
+    pub(crate) records: Vec<KeyValue>,
+    pub(crate) responses: Vec<(Ticket, Result<Outcome<R>, ErrorCode>)>,
+    pub(crate) events: Vec<E>,
+    pub(crate) failure: Option<ShardError>,
+}
+
+impl<R, E> Context<'_, R, E> {
+    /// The offset that the next record will get.
+    pub fn next_offset(&self) -> Offset {
+        self.first_offset.plus(self.records.len() as i64)
+    }
+
+    /// Writes a record, or a tombstone if there is no value.
+    pub fn write(&mut self, key: Bytes, value: Option<Bytes>) {
+        self.records.push((key, value));
+    }
+
+    /// Completes a parked operation.
+    pub fn complete(&mut self, ticket: Ticket, result: Result<Outcome<R>, ErrorCode>) {
+        self.responses.push((ticket, result));
+    }
+
+    /// Emits an event.
+    pub fn emit(&mut self, event: E) {
+        self.events.push(event);
+    }
+
+    /// Rolls the shard back, because a change to the state cannot be encoded.
+    pub fn abort(&mut self, error: impl std::error::Error + Send + Sync + 'static) {
+        self.failure = Some(ShardError::Encode(error.into()));
+    }
+}

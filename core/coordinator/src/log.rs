@@ -1,0 +1,140 @@
+//! A shard's access to its partition.
+
+use bytes::Bytes;
+use minikafka_model::batch::{Batch, BatchError, CheckRules, Received, RecordFormatError, TimestampType};
+use minikafka_model::{LeaderEpoch, Now, Offset, Ticket};
+use minikafka_replication::{Acks, Effect, EpochEndResult, Produce, ProduceRefusal, Produced, Replica};
+use minikafka_storage::{LogError, LogReader, ReadLimit};
+
+/// The bytes replayed in one step of a load. Other work runs between the steps.
+const LOAD_STEP_BYTES: usize = 128 << 10;
+
+/// A coordinator has already applied its records and enforced its own limits, so no topic setting may reject
+/// them.
+const RULES: CheckRules = CheckRules {
+    max_message_bytes: i32::MAX as usize,
+    compacted: true,
+    timestamp_type: TimestampType::CreateTime,
+    timestamp_before_max_ms: i64::MAX,
+    timestamp_after_max_ms: i64::MAX,
+    compression: None,
+};
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a shard dropped its state.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShardError {
+    /// The replica no longer leads in the epoch in which the shard was loaded.
+    #[error("the leader epoch ended")]
+    NotLeader,
+    /// The log does not end where the shard expects.
+    #[error("the log was changed outside the coordinator")]
+    LogChanged,
+    /// The replica rejected a batch.
+    #[error("cannot append: {0}")]
+    Append(Box<ProduceRefusal>),
+    /// The log cannot be read.
+    #[error("cannot read the log: {0}")]
+    Read(#[from] LogError),
+    /// A batch header is malformed.
+    #[error("cannot read a batch: {0}")]
+    Batch(#[from] BatchError),
+    /// A batch's records are malformed.
+    #[error("cannot read a record: {0}")]
+    Record(#[from] RecordFormatError),
+    /// The state machine rejected a record.
+    #[error("cannot replay the record at offset {0}: {1}")]
+    Replay(Offset, Cause),
+    /// A record cannot be encoded.
+    #[error("cannot encode a record: {0}")]
+    Encode(Cause),
+}
+
+/// The partition under a shard. Implementations add locking and effects to [`LeaderLog::of`], [`read_step`]
+/// and [`Append::to`].
+pub trait PartitionLog {
+    /// Returns the log's positions if the local replica leads.
+    fn leader(&self) -> Option<LeaderLog>;
+
+    /// Reads some batches at or after `from`, including uncommitted ones. Returns nothing at the log end.
+    ///
+    /// # Errors
+    /// The log is offline or damaged.
+    fn read(&mut self, from: Offset) -> Result<Bytes, ShardError>;
+
+    /// Appends a batch without waiting for followers.
+    ///
+    /// # Errors
+    /// Nothing was appended.
+    fn append(&mut self, append: Append) -> Result<(), ShardError>;
+}
+
+/// The state of a leader's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaderLog {
+    /// The leader epoch.
+    pub epoch: LeaderEpoch,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The log end offset.
+    pub end: Offset,
+    /// The size limit of a batch.
+    pub max_batch_bytes: usize,
+}
+
+impl LeaderLog {
+    /// Returns the state of a replica that leads. `max_message_bytes` is the topic's setting.
+    pub fn of(replica: &Replica, max_message_bytes: usize) -> Option<LeaderLog> {
+        let (_, epoch) = replica.leader().filter(|_| replica.leads())?;
+        // A leader that lost the end of its log refuses this query. Loading it would move commits back.
+        if let EpochEndResult::Refused(_) = replica.end_of_epoch(None, epoch) {
+            return None;
+        }
+        let bounds = replica.bounds()?;
+        let max_batch_bytes = max_message_bytes.min(replica.log()?.config().segment_bytes as usize);
+        Some(LeaderLog { epoch, high_watermark: bounds.high_watermark, end: bounds.log_end, max_batch_bytes })
+    }
+}
+
+/// Reads the batches for one step of a load.
+///
+/// # Errors
+/// The log is damaged or was truncated.
+pub fn read_step(reader: &LogReader, from: Offset) -> Result<Bytes, LogError> {
+    let limit = ReadLimit { max_bytes: LOAD_STEP_BYTES, upto: reader.end_offset(), at_least_one: true };
+    Ok(reader.read(from.max(reader.start_offset()), limit)?.records)
+}
+
+/// A batch that is valid only at one position of one leader's log.
+#[derive(Debug)]
+pub struct Append {
+    /// The leader epoch in which the shard was loaded.
+    pub epoch: LeaderEpoch,
+    /// The offset of the first record.
+    pub offset: Offset,
+    /// The encoded batch.
+    pub batch: Bytes,
+}
+
+impl Append {
+    /// Appends the batch. As in Kafka, this succeeds below the minimum ISR, where the high watermark stops.
+    ///
+    /// # Errors
+    /// The epoch or the log end has changed, or the replica rejects the batch.
+    pub fn to(self, replica: &mut Replica, now: Now, out: &mut Vec<Effect>) -> Result<(), ShardError> {
+        let log = LeaderLog::of(replica, usize::MAX).filter(|log| log.epoch == self.epoch);
+        if log.ok_or(ShardError::NotLeader)?.end != self.offset {
+            return Err(ShardError::LogChanged);
+        }
+        let batch =
+            Batch::<Received>::from_client(self.batch).and_then(|batch| batch.check(&RULES, now.wall));
+        // The ticket and the deadline are unused, because the write does not wait.
+        let produce = Produce { batch, acks: Acks::Leader, ticket: Ticket(0), deadline: now.mono };
+        match replica.produce(now, produce, out) {
+            Produced::Done(_) | Produced::Waiting(_) => Ok(()),
+            Produced::Refused(refusal) => Err(ShardError::Append(Box::new(refusal))),
+        }
+    }
+}

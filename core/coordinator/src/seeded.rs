@@ -1,0 +1,33 @@
+//! Deliberate bugs in the coordinators, behind a cargo feature. The simulator must detect each one.
+
+#[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
+compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
+
+/// A bug that a test can enable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SeededBug {
+    /// Responses do not wait for the high watermark.
+    RespondBeforeCommit,
+    /// A new leader loads only up to its high watermark, which may lag behind acknowledged writes.
+    LoadToHighWatermark,
+    /// A partition is assigned while its previous owner still holds it.
+    AssignBeforeRevocation,
+    /// A classic group's assignment is distributed without being stored.
+    GenerationNotStored,
+}
+
+impl SeededBug {
+    /// All seeded bugs.
+    pub const ALL: &[SeededBug] = &[
+        SeededBug::RespondBeforeCommit,
+        SeededBug::LoadToHighWatermark,
+        SeededBug::AssignBeforeRevocation,
+        SeededBug::GenerationNotStored,
+    ];
+
+    /// Whether this is the selected bug. Always false without the `seeded-bugs` feature.
+    pub fn is(self, selected: Option<SeededBug>) -> bool {
+        cfg!(feature = "seeded-bugs") && selected == Some(self)
+    }
+}

@@ -1,0 +1,110 @@
+//! The settings of the group coordinator.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_metadata::{ConfigResource, Image};
+use minikafka_model::BrokerId;
+use minikafka_model::config::{Dynamic, GroupKey, Resolved};
+
+/// A server-side assignor (KIP-848).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Assignor {
+    /// Balances all partitions over the members, and moves as few as possible.
+    Uniform,
+    /// Gives each member a contiguous range of each topic.
+    Range,
+}
+
+impl Assignor {
+    /// Parses an item of `group.consumer.assignors`: a name, or the name of Kafka's class.
+    pub fn parse(name: &str) -> Option<Assignor> {
+        match name.trim_start_matches("org.apache.kafka.coordinator.group.assignor.") {
+            "uniform" | "UniformAssignor" => Some(Assignor::Uniform),
+            "range" | "RangeAssignor" => Some(Assignor::Range),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Assignor::Uniform => "uniform",
+            Assignor::Range => "range",
+        }
+    }
+}
+
+/// The broker's `group.*` and `offsets.*` settings.
+#[derive(Debug)]
+pub struct GroupConfig {
+    broker: BrokerId,
+    values: Arc<Resolved>,
+    pub(crate) classic_session_timeouts: RangeInclusive<i64>,
+    pub(crate) initial_rebalance_delay: Duration,
+    pub(crate) classic_max_size: usize,
+    pub(crate) consumer_max_size: usize,
+    consumer_enabled: bool,
+    /// Never empty. The first is the default.
+    pub(crate) assignors: Vec<Assignor>,
+    pub(crate) may_upgrade: bool,
+    pub(crate) may_downgrade: bool,
+    pub(crate) max_offset_metadata: usize,
+    pub(crate) retention_ms: i64,
+    pub(crate) retention_check_interval: Duration,
+}
+
+impl GroupConfig {
+    /// Reads the settings from a broker's configuration.
+    pub fn new(broker: BrokerId, values: Arc<Resolved>) -> GroupConfig {
+        let policy = values.text("group.consumer.migration.policy").unwrap_or_default().to_lowercase();
+        let assignors: Vec<_> =
+            values.list("group.consumer.assignors").into_iter().filter_map(Assignor::parse).collect();
+        GroupConfig {
+            broker,
+            classic_session_timeouts: values.int("group.min.session.timeout.ms")
+                ..=values.int("group.max.session.timeout.ms"),
+            initial_rebalance_delay: values.millis("group.initial.rebalance.delay.ms"),
+            classic_max_size: values.size("group.max.size"),
+            consumer_max_size: values.size("group.consumer.max.size"),
+            consumer_enabled: values.list("group.coordinator.rebalance.protocols").contains(&"consumer"),
+            assignors: if assignors.is_empty() {
+                vec![Assignor::Uniform, Assignor::Range]
+            } else {
+                assignors
+            },
+            may_upgrade: matches!(policy.as_str(), "upgrade" | "bidirectional"),
+            may_downgrade: matches!(policy.as_str(), "downgrade" | "bidirectional"),
+            max_offset_metadata: values.size("offset.metadata.max.bytes"),
+            retention_ms: values.int("offsets.retention.minutes") * 60_000,
+            retention_check_interval: values.millis("offsets.retention.check.interval.ms"),
+            values,
+        }
+    }
+
+    /// Whether KIP-848 groups are enabled.
+    pub fn consumer_enabled(&self) -> bool {
+        self.consumer_enabled
+    }
+
+    /// Returns a group's own value, limited to this broker's bounds, or else the broker's default.
+    pub(crate) fn duration(&self, key: &GroupKey, group: &str, image: &Image) -> Duration {
+        let own = image.config(ConfigResource::ClusterDefault, &key.stored_name(group));
+        let ms = match own.and_then(|text| text.parse::<i64>().ok()) {
+            Some(ms) => ms.min(self.values.int(key.max)).max(self.values.int(key.min)),
+            None => {
+                let of = |resource| image.configs(resource).map(|values| &**values);
+                let (broker, all) =
+                    (of(ConfigResource::Broker(self.broker)), of(ConfigResource::ClusterDefault));
+                self.values.int_now(key.default, Dynamic { broker, all })
+            }
+        };
+        millis(ms)
+    }
+}
+
+/// Converts milliseconds, treating a negative number as zero.
+pub(crate) fn millis(ms: impl Into<i64>) -> Duration {
+    Duration::from_millis(u64::try_from(ms.into()).unwrap_or(0))
+}

@@ -1,0 +1,143 @@
+//! Serves the classic protocol to members of a consumer group during a migration. Each one sees its member
+//! epoch as the generation, and is never the leader.
+
+use minikafka_coordinator::Outcome;
+use minikafka_model::ErrorCode;
+use minikafka_wire::consumer_offsets::{ClassicMemberMetadata, MemberMetadata};
+use minikafka_wire::consumer_protocol::{PROTOCOL_TYPE, Subscription};
+use minikafka_wire::embedded;
+use minikafka_wire::heartbeat::HeartbeatRequest;
+use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse};
+use minikafka_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
+
+use super::member::Member;
+use super::partitions::from_names;
+use super::state::ConsumerGroup;
+use crate::classic::{issue_member_id, shares_protocol};
+use crate::message::{Caller, Response};
+use crate::operation::{Operation, Reply};
+use crate::session::{holder, identify};
+
+impl ConsumerGroup {
+    pub(crate) fn classic_join(
+        &mut self,
+        op: &mut Operation,
+        caller: &Caller,
+        mut request: JoinGroupRequest,
+    ) -> Reply {
+        let others =
+            self.members.values().filter_map(|it| Some(&it.metadata.classic.as_ref()?.supported_protocols));
+        let allowed = op.config.may_upgrade || op.config.may_downgrade;
+        if !allowed || request.protocol_type != PROTOCOL_TYPE || !shares_protocol(&request.protocols, others)
+        {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        let protocol = request.protocols[0].clone();
+        let subscription: Subscription =
+            embedded::decode(&protocol.metadata, false).map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
+        let mut replaced = None;
+        if request.member_id.is_empty() {
+            if let Some(response) = issue_member_id(op, caller, &mut request) {
+                return Ok(Outcome::Now(response));
+            }
+            replaced = holder(&self.members, request.group_instance_id.as_deref());
+        } else if request.group_instance_id.is_some() {
+            identify(&mut self.members, &request.member_id, request.group_instance_id.as_deref())?;
+        }
+        let metadata = MemberMetadata {
+            instance_id: request.group_instance_id,
+            rack_id: subscription.rack_id,
+            client_id: caller.client_id.clone(),
+            client_host: caller.host(),
+            subscribed_topic_names: subscription.topics,
+            subscribed_topic_regex: Some(String::new()),
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            server_assignor: None,
+            classic: Some(ClassicMemberMetadata {
+                session_timeout_ms: request.session_timeout_ms,
+                supported_protocols: request.protocols,
+            }),
+        };
+        let id = request.member_id;
+        let resubscribed = self.upsert(op, &id, replaced.as_deref(), metadata)?;
+        self.update_target(op);
+        self.reconcile(op, &id, Some(&from_names(&subscription.owned_partitions, op.cx.image)), resubscribed);
+        let member = identify(&mut self.members, &id, None)?;
+        member.renew(op);
+        member.deadline = None;
+        member.start_deadline(op);
+        Ok(Outcome::AfterCommit(Response::Join(JoinGroupResponse {
+            generation_id: member.progress.epoch,
+            protocol_type: Some(request.protocol_type),
+            protocol_name: Some(protocol.name),
+            member_id: id,
+            ..JoinGroupResponse::default()
+        })))
+    }
+
+    /// Checks that the sender is a classic member at this epoch, and renews its session.
+    fn classic_member(
+        &mut self,
+        op: &mut Operation,
+        id: &str,
+        instance: Option<&str>,
+        generation: i32,
+    ) -> Result<&mut Member, ErrorCode> {
+        let member = identify(&mut self.members, id, instance)?;
+        if !member.is_classic() {
+            return Err(ErrorCode::UnknownMemberId);
+        }
+        if generation != member.progress.epoch {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+        member.renew(op);
+        Ok(member)
+    }
+
+    pub(crate) fn classic_sync(&mut self, op: &mut Operation, request: SyncGroupRequest) -> Reply {
+        let outdated = request.generation_id < self.assignment_epoch;
+        let member = self.classic_member(
+            op,
+            &request.member_id,
+            request.group_instance_id.as_deref(),
+            request.generation_id,
+        )?;
+        let mut protocols = member.metadata.classic.iter().flat_map(|it| &it.supported_protocols);
+        if request.protocol_type.as_ref().is_some_and(|it| it != PROTOCOL_TYPE)
+            || request.protocol_name.as_ref().is_some_and(|name| protocols.all(|it| it.name != *name))
+        {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        // A cooperative member learns from this response what it must revoke.
+        if outdated && member.progress.revoking.is_empty() {
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        member.deadline = None;
+        Ok(Outcome::AfterCommit(Response::Sync(SyncGroupResponse {
+            protocol_type: request.protocol_type,
+            protocol_name: request.protocol_name,
+            assignment: member.classic_assignment(op.cx.image).ok_or(ErrorCode::InconsistentGroupProtocol)?,
+            ..SyncGroupResponse::default()
+        })))
+    }
+
+    /// Asks the member to rejoin whenever that would bring it closer to its target.
+    pub(crate) fn classic_heartbeat(&mut self, op: &mut Operation, request: &HeartbeatRequest) -> Reply {
+        self.classic_member(
+            op,
+            &request.member_id,
+            request.group_instance_id.as_deref(),
+            request.generation_id,
+        )?;
+        self.update_target(op);
+        let member = identify(&mut self.members, &request.member_id, None)?;
+        let progress = &member.progress;
+        let released = progress.incomplete
+            && member.target.iter().all(|it| progress.assigned.contains_key(it) || !self.held.contains(it));
+        if progress.epoch < self.assignment_epoch || !progress.revoking.is_empty() || released {
+            member.start_deadline(op);
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        Ok(Outcome::Now(Response::Done(())))
+    }
+}

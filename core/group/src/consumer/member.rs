@@ -1,0 +1,172 @@
+//! A member of a consumer group, and its records.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use minikafka_metadata::Image;
+use minikafka_model::Mono;
+use minikafka_model::config::GroupKey;
+use minikafka_wire::consumer_group_heartbeat::TopicPartitions;
+use minikafka_wire::consumer_offsets::{CurrentAssignment, HeldPartitions, MemberMetadata, TargetAssignment};
+use minikafka_wire::{consumer_protocol, embedded};
+
+use super::partitions::{Partition, Partitions, by_id, named};
+use crate::config::millis;
+use crate::operation::Operation;
+use crate::record::{CURRENT, Key, MEMBER, TARGET};
+use crate::session::{Instance, Session};
+
+/// The member epochs with which a member joins, leaves, and leaves but keeps its partitions.
+pub(super) const JOIN: i32 = 0;
+pub(super) const LEAVE: i32 = -1;
+pub(super) const STATIC_LEAVE: i32 = -2;
+
+/// The values of a record's `State` field.
+const STABLE: i8 = 0;
+const UNREVOKED: i8 = 1;
+const UNRELEASED: i8 = 2;
+
+/// Partitions with the member epoch at which each was assigned.
+pub(super) type Held = BTreeMap<Partition, i32>;
+
+/// A member's progress towards its target assignment.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub(super) epoch: i32,
+    pub(super) previous_epoch: i32,
+    pub(super) assigned: Held,
+    /// Partitions that the member must give up before its epoch advances.
+    pub(super) revoking: Held,
+    /// Whether other members still hold a part of the target.
+    pub(super) incomplete: bool,
+}
+
+impl Progress {
+    /// A member that has reached its target.
+    pub(crate) fn stable(epoch: i32, target: &Partitions) -> Progress {
+        let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
+        Progress { epoch, previous_epoch: epoch, assigned, ..Progress::default() }
+    }
+
+    pub(super) fn is_stable_at(&self, epoch: i32) -> bool {
+        self.epoch == epoch && self.revoking.is_empty() && !self.incomplete
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = &Partition> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+
+    pub(crate) fn from_record(record: &CurrentAssignment) -> Progress {
+        let held = |topics: &[HeldPartitions]| {
+            let mut held = Held::new();
+            for topic in topics {
+                let mut epochs = topic.assignment_epochs.iter().flatten().copied();
+                for index in &topic.partitions {
+                    held.insert(
+                        (topic.topic_id, *index),
+                        epochs.next().unwrap_or(record.member_epoch.max(0)),
+                    );
+                }
+            }
+            held
+        };
+        Progress {
+            epoch: record.member_epoch,
+            previous_epoch: record.previous_member_epoch,
+            assigned: held(&record.assigned_partitions),
+            revoking: held(&record.partitions_pending_revocation),
+            incomplete: !matches!(record.state, STABLE | UNREVOKED),
+        }
+    }
+
+    pub(super) fn to_record(&self) -> CurrentAssignment {
+        let topics = |held: &Held| {
+            let topic = |TopicPartitions { topic_id, partitions }| {
+                let epochs = partitions.iter().map(|index| held[&(topic_id, *index)]).collect();
+                HeldPartitions { topic_id, partitions, assignment_epochs: Some(epochs) }
+            };
+            by_id(held.keys()).into_iter().map(topic).collect()
+        };
+        CurrentAssignment {
+            member_epoch: self.epoch,
+            previous_member_epoch: self.previous_epoch,
+            state: match (self.revoking.is_empty(), self.incomplete) {
+                (false, _) => UNREVOKED,
+                (true, true) => UNRELEASED,
+                (true, false) => STABLE,
+            },
+            assigned_partitions: topics(&self.assigned),
+            partitions_pending_revocation: topics(&self.revoking),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Member {
+    pub(crate) metadata: MemberMetadata,
+    pub(crate) target: Partitions,
+    pub(crate) progress: Progress,
+    pub(crate) session: Session,
+    /// When the member must have revoked its partitions, or a classic member must have joined or synced.
+    pub(crate) deadline: Option<Mono>,
+}
+
+impl Instance for Member {
+    fn instance_id(&self) -> Option<&str> {
+        self.metadata.instance_id.as_deref()
+    }
+}
+
+impl Member {
+    pub(crate) fn is_classic(&self) -> bool {
+        self.metadata.classic.is_some()
+    }
+
+    pub(super) fn regex(&self) -> Option<&String> {
+        self.metadata.subscribed_topic_regex.as_ref().filter(|regex| !regex.is_empty())
+    }
+
+    pub(super) fn renew(&mut self, op: &mut Operation) {
+        let timeout = match &self.metadata.classic {
+            Some(classic) => millis(classic.session_timeout_ms),
+            None => op.setting(&GroupKey::SESSION_TIMEOUT),
+        };
+        self.session = Session::start(op, timeout);
+    }
+
+    /// Starts the rebalance timeout unless it is running.
+    pub(super) fn start_deadline(&mut self, op: &mut Operation) {
+        self.deadline.get_or_insert_with(|| op.deadline(millis(self.metadata.rebalance_timeout_ms)));
+    }
+
+    pub(super) fn store(&self, op: &mut Operation, id: &str) {
+        op.write(Key::Item(MEMBER, id), &self.metadata);
+        self.store_target(op, id);
+        op.write(Key::Item(CURRENT, id), &self.progress.to_record());
+    }
+
+    pub(super) fn store_target(&self, op: &mut Operation, id: &str) {
+        op.write(Key::Item(TARGET, id), &TargetAssignment { topic_partitions: by_id(&self.target) });
+    }
+
+    pub(super) fn erase(op: &mut Operation, id: &str) {
+        for kind in [CURRENT, TARGET, MEMBER] {
+            op.tombstone(Key::Item(kind, id));
+        }
+    }
+
+    /// Encodes a classic member's assignment in the version of its subscription.
+    pub(crate) fn classic_assignment(&self, image: &Image) -> Option<Bytes> {
+        let subscription = &self.metadata.classic.as_ref()?.supported_protocols.first()?.metadata;
+        let version = embedded::version(subscription).ok()?.clamp(0, consumer_protocol::LATEST_VERSION);
+        let assigned_partitions = named(by_id(self.progress.assigned.keys()), image)
+            .map(|(topic, it)| consumer_protocol::TopicPartitions { topic, partitions: it.partitions })
+            .collect();
+        embedded::encode(
+            &consumer_protocol::Assignment { assigned_partitions, user_data: None },
+            version,
+            false,
+        )
+        .ok()
+    }
+}

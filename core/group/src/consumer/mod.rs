@@ -1,0 +1,17 @@
+//! Consumer groups (KIP-848). A change raises the group epoch, the coordinator computes a target assignment
+//! for that epoch, and each member converges on it through its heartbeats without stopping the others.
+
+mod assignor;
+mod classic_members;
+mod describe;
+mod heartbeat;
+mod member;
+pub(crate) mod partitions;
+mod pattern;
+mod reconcile;
+mod state;
+
+pub(crate) use heartbeat::validate_heartbeat;
+pub(crate) use member::{Member, Progress};
+pub(crate) use pattern::Pattern;
+pub(crate) use state::ConsumerGroup;

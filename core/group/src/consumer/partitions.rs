@@ -1,0 +1,42 @@
+//! Sets of partitions, and their encodings.
+
+use std::collections::BTreeSet;
+
+use minikafka_metadata::Image;
+use minikafka_model::{TopicId, Uuid};
+use minikafka_wire::consumer_group_heartbeat::TopicPartitions;
+use minikafka_wire::consumer_protocol;
+
+/// A topic id and a partition index.
+pub(crate) type Partition = (Uuid, i32);
+pub(crate) type Partitions = BTreeSet<Partition>;
+
+pub(crate) fn from_ids(topics: &[TopicPartitions]) -> Partitions {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
+}
+
+/// Omits unknown topics.
+pub(crate) fn from_names(topics: &[consumer_protocol::TopicPartitions], image: &Image) -> Partitions {
+    let known = topics.iter().filter_map(|it| Some((image.topic_id(&it.topic)?.0, &it.partitions)));
+    known.flat_map(|(id, indexes)| indexes.iter().map(move |index| (id, *index))).collect()
+}
+
+/// Groups sorted partitions by topic.
+pub(crate) fn by_id<'a>(partitions: impl IntoIterator<Item = &'a Partition>) -> Vec<TopicPartitions> {
+    let mut topics: Vec<TopicPartitions> = Vec::new();
+    for &(topic_id, index) in partitions {
+        match topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
+            Some(topic) => topic.partitions.push(index),
+            None => topics.push(TopicPartitions { topic_id, partitions: vec![index] }),
+        }
+    }
+    topics
+}
+
+/// Adds the names of the topics, and omits deleted topics.
+pub(crate) fn named(
+    topics: Vec<TopicPartitions>,
+    image: &Image,
+) -> impl Iterator<Item = (String, TopicPartitions)> {
+    topics.into_iter().filter_map(|it| Some((image.topic_name(TopicId(it.topic_id))?.to_string(), it)))
+}

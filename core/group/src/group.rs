@@ -1,0 +1,191 @@
+//! A group of either kind. Creates and converts groups as members join.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_coordinator::Outcome;
+use minikafka_model::group::{GroupState, GroupType};
+use minikafka_model::{ErrorCode, Ticket};
+use minikafka_wire::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
+use minikafka_wire::consumer_protocol::PROTOCOL_TYPE;
+use minikafka_wire::heartbeat::HeartbeatRequest;
+use minikafka_wire::join_group::JoinGroupRequest;
+use minikafka_wire::leave_group::LeavingMember;
+use minikafka_wire::sync_group::SyncGroupRequest;
+
+use crate::classic::{ClassicGroup, normalize_join};
+use crate::consumer::{ConsumerGroup, validate_heartbeat};
+use crate::message::{Caller, Rejection, Response};
+use crate::migration::{downgrade, upgrade};
+use crate::operation::{Operation, Reply};
+use crate::record::{CLASSIC_GROUP, Key};
+
+#[derive(Debug, Default)]
+pub(crate) enum Group {
+    /// The group does not exist. It is in this state only during an operation.
+    #[default]
+    Absent,
+    Classic(ClassicGroup),
+    Consumer(ConsumerGroup),
+}
+
+/// The error for a group that is absent, or is not of the `wanted` type.
+pub(crate) fn not_found(id: &str, group: &Group, wanted: GroupType) -> Rejection {
+    let text = match group {
+        Group::Absent => format!("Group {id} not found."),
+        Group::Classic(_) | Group::Consumer(_) => format!("Group {id} is not a {wanted} group."),
+    };
+    (ErrorCode::GroupIdNotFound, text)
+}
+
+impl Group {
+    pub(crate) fn has_members(&self) -> bool {
+        match self {
+            Group::Absent => false,
+            Group::Classic(group) => !group.members.is_empty(),
+            Group::Consumer(group) => !group.members.is_empty(),
+        }
+    }
+
+    /// Returns the type, the state and the protocol type.
+    pub(crate) fn summary(&self) -> Option<(GroupType, GroupState, &str)> {
+        match self {
+            Group::Absent => None,
+            Group::Classic(group) => Some((GroupType::Classic, group.state, &group.protocol_type)),
+            Group::Consumer(group) => Some((GroupType::Consumer, group.state(), PROTOCOL_TYPE)),
+        }
+    }
+
+    /// Returns the topics that the members subscribe to, or `None` if that is unknown.
+    pub(crate) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
+        match self {
+            Group::Absent => None,
+            Group::Classic(group) => group.subscribed_topics(),
+            Group::Consumer(group) => Some(group.subscribed_topics().into_iter().cloned().collect()),
+        }
+    }
+
+    /// Deletes a group without members, but not its offsets.
+    pub(crate) fn erase(&mut self, op: &mut Operation) {
+        match std::mem::take(self) {
+            Group::Absent => {}
+            Group::Classic(_) => op.tombstone(Key::Group(CLASSIC_GROUP)),
+            Group::Consumer(group) => group.erase(op),
+        }
+    }
+
+    pub(crate) fn activate(&mut self, op: &mut Operation) {
+        match self {
+            Group::Absent => {}
+            Group::Classic(group) => group.activate(op),
+            Group::Consumer(group) => group.activate(op),
+        }
+    }
+
+    pub(crate) fn tick(&mut self, op: &mut Operation) {
+        match self {
+            Group::Absent => {}
+            Group::Classic(group) => group.tick(op),
+            Group::Consumer(group) => group.tick(op),
+        }
+    }
+
+    pub(crate) fn downgrade_if_due(&mut self, op: &mut Operation) {
+        if let Group::Consumer(group) = self
+            && let Some(classic) = downgrade(op, group)
+        {
+            *self = Group::Classic(classic);
+        }
+    }
+
+    pub(crate) fn join(
+        &mut self,
+        op: &mut Operation,
+        ticket: Ticket,
+        caller: &Caller,
+        mut request: JoinGroupRequest,
+    ) -> Reply {
+        normalize_join(op, caller, &mut request)?;
+        match self {
+            Group::Classic(group) => group.join(op, ticket, caller, request),
+            Group::Consumer(group) if !group.members.is_empty() => group.classic_join(op, caller, request),
+            _ if !request.member_id.is_empty() => Err(ErrorCode::UnknownMemberId),
+            _ => {
+                self.erase(op);
+                let mut group = ClassicGroup::default();
+                group.store_empty(op);
+                let reply = group.join(op, ticket, caller, request);
+                *self = Group::Classic(group);
+                reply
+            }
+        }
+    }
+
+    pub(crate) fn sync(&mut self, op: &mut Operation, ticket: Ticket, request: SyncGroupRequest) -> Reply {
+        match self {
+            Group::Absent => Err(ErrorCode::UnknownMemberId),
+            Group::Classic(group) => group.sync(op, ticket, &request),
+            Group::Consumer(group) => group.classic_sync(op, request),
+        }
+    }
+
+    pub(crate) fn heartbeat(&mut self, op: &mut Operation, request: &HeartbeatRequest) -> Reply {
+        match self {
+            Group::Absent => Err(ErrorCode::UnknownMemberId),
+            Group::Classic(group) => group.heartbeat(op, request),
+            Group::Consumer(group) => group.classic_heartbeat(op, request),
+        }
+    }
+
+    pub(crate) fn leave(&mut self, op: &mut Operation, leavers: &[LeavingMember]) -> Outcome<Response> {
+        Outcome::AfterCommit(Response::Codes(match self {
+            Group::Absent => vec![ErrorCode::UnknownMemberId; leavers.len()],
+            Group::Classic(group) => group.leave(op, leavers),
+            Group::Consumer(group) => group.leave(op, leavers),
+        }))
+    }
+
+    pub(crate) fn consumer_heartbeat(
+        &mut self,
+        op: &mut Operation,
+        caller: &Caller,
+        request: ConsumerGroupHeartbeatRequest,
+    ) -> Outcome<Response> {
+        let result = validate_heartbeat(op, caller, &request)
+            .and_then(|()| self.consumer_group(op, &request)?.heartbeat(op, caller, request));
+        match result {
+            Ok(response) => Outcome::AfterCommit(Response::ConsumerHeartbeat(response)),
+            Err((code, message)) => {
+                Outcome::Now(Response::ConsumerHeartbeat(ConsumerGroupHeartbeatResponse {
+                    error_code: code.code(),
+                    error_message: Some(message),
+                    ..ConsumerGroupHeartbeatResponse::default()
+                }))
+            }
+        }
+    }
+
+    /// Returns the consumer group, which a joining member creates or upgrades if necessary.
+    fn consumer_group(
+        &mut self,
+        op: &mut Operation,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> Result<&mut ConsumerGroup, Rejection> {
+        match self {
+            Group::Consumer(_) => {}
+            _ if request.member_epoch != 0 => {}
+            Group::Classic(group) if !group.members.is_empty() => {
+                *self = Group::Consumer(upgrade(op, group, request.instance_id.as_deref())?);
+            }
+            _ => {
+                self.erase(op);
+                *self = Group::Consumer(ConsumerGroup::create(op, 1, BTreeMap::new()));
+            }
+        }
+        match self {
+            Group::Consumer(group) => Ok(group),
+            other => Err(not_found(op.group_id, other, GroupType::Consumer)),
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! The groups of one partition of the offsets topic.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use minikafka_coordinator::StateMachine;
+use minikafka_metadata::{Image, TopicImage};
+use minikafka_model::batch::{BatchHeader, Record};
+use minikafka_model::group::{GroupState, GroupStatus, GroupType, Rebalance};
+use minikafka_model::{Mono, Offset, Ticket, Uuid};
+use minikafka_wire::consumer_offsets::OffsetCommit;
+use minikafka_wire::{consumer_group_describe, describe_groups};
+
+use crate::config::GroupConfig;
+use crate::group::{Group, not_found};
+use crate::loader::{Loader, ReplayError};
+use crate::message::{Body, GroupEvent, Rejection, Request, Response};
+use crate::offset_requests::{commit, delete_group, delete_offsets, expire, fetch};
+use crate::offsets::Offsets;
+use crate::operation::{GroupContext, Operation, Reply};
+
+#[derive(Debug, Default)]
+struct Entry {
+    group: Group,
+    history: VecDeque<Rebalance>,
+    /// The group's entry in `Groups::timers`.
+    wake: Option<Mono>,
+}
+
+/// The groups and offsets of one partition of `__consumer_offsets`.
+#[derive(Debug)]
+pub struct Groups {
+    config: Arc<GroupConfig>,
+    entries: BTreeMap<Arc<str>, Entry>,
+    offsets: Offsets,
+    timers: BTreeSet<(Mono, Arc<str>)>,
+    next_expiry: Mono,
+    /// The metadata that was last examined for topic changes.
+    image: Image,
+    topics_version: u64,
+    rng: fastrand::Rng,
+}
+
+impl Groups {
+    /// Lists each group's id with its type, state and protocol type.
+    pub fn list(&self) -> impl Iterator<Item = (&str, (GroupType, GroupState, &str))> {
+        self.entries.iter().filter_map(|(id, entry)| Some((&**id, entry.group.summary()?)))
+    }
+
+    /// The number of stored offsets.
+    pub fn offset_count(&self) -> usize {
+        self.offsets.count()
+    }
+
+    /// Describes a classic group, leaving the group id empty.
+    ///
+    /// # Errors
+    /// There is no classic group with this id.
+    pub fn describe_classic(&self, id: &str) -> Result<describe_groups::DescribedGroup, Rejection> {
+        match self.group(id) {
+            Group::Classic(group) => Ok(group.describe()),
+            other => Err(not_found(id, other, GroupType::Classic)),
+        }
+    }
+
+    /// Describes a consumer group, leaving the group id empty.
+    ///
+    /// # Errors
+    /// There is no consumer group with this id.
+    pub fn describe_consumer(&self, id: &str) -> Result<consumer_group_describe::DescribedGroup, Rejection> {
+        match self.group(id) {
+            Group::Consumer(group) => Ok(group.describe(&self.config, &self.image)),
+            other => Err(not_found(id, other, GroupType::Consumer)),
+        }
+    }
+
+    /// Returns a group's diagnostic state.
+    pub fn status(&self, id: &str, now: Mono) -> Option<GroupStatus> {
+        let rebalances = self.entries.get(id)?.history.iter().cloned().collect();
+        match self.group(id) {
+            Group::Absent => None,
+            Group::Classic(group) => Some(group.status(now, rebalances)),
+            Group::Consumer(group) => Some(group.status(now, rebalances)),
+        }
+    }
+
+    fn group(&self, id: &str) -> &Group {
+        self.entries.get(id).map_or(&Group::Absent, |entry| &entry.group)
+    }
+
+    /// Runs an operation on one group, then updates its timer and drops it if it no longer exists.
+    fn with_group<T>(
+        &mut self,
+        cx: &mut GroupContext,
+        id: &Arc<str>,
+        run: impl FnOnce(&mut Operation, &mut Group, &mut Offsets) -> T,
+    ) -> T {
+        let entry = self.entries.entry(Arc::clone(id)).or_default();
+        let mut op = Operation {
+            cx,
+            group_id: id,
+            config: &self.config,
+            rng: &mut self.rng,
+            history: &mut entry.history,
+            topics_version: self.topics_version,
+            wake: entry.wake,
+        };
+        let result = run(&mut op, &mut entry.group, &mut self.offsets);
+        entry.group.downgrade_if_due(&mut op);
+        let exists = !matches!(entry.group, Group::Absent);
+        let wake = op.wake.filter(|_| exists);
+        if wake != entry.wake {
+            if let Some(old) = std::mem::replace(&mut entry.wake, wake) {
+                self.timers.remove(&(old, Arc::clone(id)));
+            }
+            self.timers.extend(wake.map(|wake| (wake, Arc::clone(id))));
+        }
+        if !exists {
+            self.entries.remove(id);
+        }
+        result
+    }
+
+    /// Runs an operation on every group, and adds up the results.
+    fn sum_over_groups(
+        &mut self,
+        cx: &mut GroupContext,
+        run: impl Fn(&mut Operation, &mut Group, &mut Offsets) -> usize,
+    ) -> usize {
+        let ids: Vec<_> = self.entries.keys().cloned().collect();
+        ids.iter().map(|id| self.with_group(cx, id, &run)).sum()
+    }
+
+    /// Notices changed topics, and deletes the offsets of deleted ones.
+    fn follow_metadata(&mut self, cx: &mut GroupContext) {
+        let new = cx.image;
+        if new.offset() <= self.image.offset() {
+            return;
+        }
+        let old = std::mem::replace(&mut self.image, new.clone());
+        let shape = |topic: &Arc<TopicImage>| (topic.id, topic.partitions.len());
+        let unchanged = self.entries.is_empty()
+            || std::ptr::eq(old.topics(), new.topics())
+            || old.topics().values().map(shape).eq(new.topics().values().map(shape));
+        if unchanged {
+            return;
+        }
+        self.topics_version += 1;
+        let deleted = old.topics().values().filter(|topic| new.topic(topic.id).is_none());
+        let deleted: BTreeMap<&str, Uuid> = deleted.map(|topic| (&*topic.name, topic.id.0)).collect();
+        if !deleted.is_empty() {
+            let orphaned = |topic: &str, _, value: &OffsetCommit| {
+                deleted.get(topic).is_some_and(|id| [*id, Uuid::ZERO].contains(&value.topic_id))
+            };
+            let count = self.sum_over_groups(cx, |op, _, offsets| offsets.delete_where(op, orphaned));
+            cx.emit(GroupEvent::OffsetsDeleted(count));
+        }
+    }
+}
+
+impl StateMachine for Groups {
+    type Config = Arc<GroupConfig>;
+    type Loader = Loader;
+    type ReplayError = ReplayError;
+    type Request = Request;
+    type Response = Response;
+    type Event = GroupEvent;
+
+    fn replay(loader: &mut Loader, batch: &BatchHeader, record: Record) -> Result<(), ReplayError> {
+        match record.key {
+            Some(key) if !batch.is_control() => loader.replay(&key, record.value),
+            _ => Ok(()),
+        }
+    }
+
+    fn activate(loader: Loader, config: &Arc<GroupConfig>, seed: u64, cx: &mut GroupContext) -> Groups {
+        let (offsets, loaded) = loader.finish();
+        let mut groups = Groups {
+            config: Arc::clone(config),
+            entries: BTreeMap::new(),
+            offsets,
+            timers: BTreeSet::new(),
+            next_expiry: cx.now.mono.after(config.retention_check_interval),
+            image: cx.image.clone(),
+            topics_version: 0,
+            rng: fastrand::Rng::with_seed(seed),
+        };
+        for (id, loaded) in loaded {
+            groups.with_group(cx, &id.into(), |op, group, _| {
+                *group = loaded;
+                group.activate(op);
+            });
+        }
+        groups
+    }
+
+    fn handle(&mut self, ticket: Ticket, request: Request, cx: &mut GroupContext) -> Reply {
+        request.validate(&self.config)?;
+        self.follow_metadata(cx);
+        let Request { group_id, caller, body } = request;
+        self.with_group(cx, &group_id.into(), |op, group, offsets| match body {
+            Body::Join(request) => group.join(op, ticket, &caller, request),
+            Body::Sync(request) => group.sync(op, ticket, request),
+            Body::Heartbeat(request) => group.heartbeat(op, &request),
+            Body::Leave(members) => Ok(group.leave(op, &members)),
+            Body::ConsumerHeartbeat(request) => Ok(group.consumer_heartbeat(op, &caller, request)),
+            Body::Commit(request) => commit(op, group, offsets, &caller, request),
+            Body::Fetch { request, require_stable } => {
+                fetch(op, group, offsets, &caller, request, require_stable)
+            }
+            Body::DeleteOffsets(topics) => delete_offsets(op, group, offsets, &topics),
+            Body::Delete => delete_group(op, group, offsets),
+        })
+    }
+
+    fn tick(&mut self, cx: &mut GroupContext) {
+        self.follow_metadata(cx);
+        let now = cx.now.mono;
+        // One group at a time keeps each group's records in one batch, and lets requests run in between.
+        if let Some((_, id)) = self.timers.first().filter(|(wake, _)| *wake <= now).cloned() {
+            self.with_group(cx, &id, |op, group, _| {
+                op.wake = None;
+                group.tick(op);
+            });
+        } else if self.next_expiry <= now {
+            self.next_expiry = now.after(self.config.retention_check_interval);
+            let count = self.sum_over_groups(cx, expire);
+            cx.emit(GroupEvent::OffsetsExpired(count));
+        }
+    }
+
+    fn next_wake(&self) -> Mono {
+        self.timers.first().map_or(self.next_expiry, |(wake, _)| self.next_expiry.min(*wake))
+    }
+
+    fn committed(&mut self, high_watermark: Offset) {
+        self.offsets.committed(high_watermark);
+    }
+}

@@ -1,0 +1,31 @@
+//! Consumer groups and their committed offsets, as a state machine for `minikafka_coordinator`.
+//!
+//! [`Groups`] holds the groups of one partition of `__consumer_offsets`. Kafka defines the group protocols
+//! in terms of their messages and error codes, so this crate uses the wire types directly.
+//!
+//! The modules form layers, and each imports only from those below:
+//!
+//! 1. `groups`: routes requests and timers, and loads the log.
+//! 2. `group`, `migration`, `offset_requests`: what applies to both kinds of group.
+//! 3. `classic`, `consumer`, `offsets`: the two rebalance protocols and the offset table.
+//! 4. `operation`, `record`, `session`, `config`, `message`: shared types.
+
+mod classic;
+mod config;
+mod consumer;
+mod group;
+mod groups;
+mod limits;
+mod loader;
+mod message;
+mod migration;
+mod offset_requests;
+mod offsets;
+mod operation;
+mod record;
+mod session;
+
+pub use config::{Assignor, GroupConfig};
+pub use groups::Groups;
+pub use loader::{Loader, ReplayError};
+pub use message::{Body, Caller, GroupEvent, Request, Response};

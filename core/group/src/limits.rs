@@ -1,0 +1,28 @@
+//! Fixed limits that bound the coordinator's memory and the time of one operation.
+
+/// The length of a string in a record key or in a non-flexible value.
+pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
+
+/// The length of a client, instance, member or protocol name. It leaves space for a generated id's suffix.
+pub(crate) const MAX_NAME_BYTES: usize = 32_000;
+
+/// The protocols that one classic member may offer.
+pub(crate) const MAX_PROTOCOLS: usize = 100;
+
+/// The member ids that a classic group has issued and that have not joined yet.
+pub(crate) const MAX_PENDING_MEMBERS: usize = 10_000;
+
+/// The length of a subscription's regular expression.
+pub(crate) const MAX_REGEX_BYTES: usize = 4096;
+
+/// The size of a compiled regular expression.
+pub(crate) const MAX_COMPILED_REGEX_BYTES: usize = 256 << 10;
+
+/// The bytes of topic names that a group matches before it lets other work run.
+pub(crate) const REGEX_STEP_BYTES: usize = 512;
+
+/// The uncommitted offsets above which a stalled partition rejects commits.
+pub(crate) const MAX_STALLED_OFFSETS: usize = 10_000;
+
+/// The rebalance causes that a group remembers.
+pub(crate) const REBALANCE_HISTORY: usize = 16;

@@ -1,0 +1,167 @@
+//! The requests, responses and events of the group coordinator.
+
+use std::net::IpAddr;
+
+use minikafka_model::ErrorCode;
+use minikafka_model::group::{GroupType, Rebalance};
+use minikafka_wire::consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
+use minikafka_wire::heartbeat::HeartbeatRequest;
+use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse};
+use minikafka_wire::leave_group::LeavingMember;
+use minikafka_wire::offset_commit::OffsetCommitRequest;
+use minikafka_wire::offset_fetch::{FetchedGroupTopic, RequestGroup};
+use minikafka_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
+
+use crate::config::GroupConfig;
+use crate::limits::MAX_STRING_BYTES;
+
+/// The sender of a request.
+#[derive(Debug, Clone)]
+pub struct Caller {
+    /// The client id from the request header.
+    pub client_id: String,
+    /// The client's address.
+    pub address: IpAddr,
+    /// The API version of the request.
+    pub version: i16,
+}
+
+impl Caller {
+    /// Formats the address as Java does.
+    pub(crate) fn host(&self) -> String {
+        format!("/{}", self.address.to_canonical())
+    }
+}
+
+/// An operation on one group.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// The group. A group id inside `body` is ignored.
+    pub group_id: String,
+    /// The sender.
+    pub caller: Caller,
+    /// The operation.
+    pub body: Body,
+}
+
+/// The operations on a group.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Body {
+    /// JoinGroup.
+    Join(JoinGroupRequest),
+    /// SyncGroup.
+    Sync(SyncGroupRequest),
+    /// Heartbeat.
+    Heartbeat(HeartbeatRequest),
+    /// LeaveGroup.
+    Leave(Vec<LeavingMember>),
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
+    /// OffsetCommit for partitions that exist. Each topic has both its name and its id.
+    Commit(OffsetCommitRequest),
+    /// OffsetFetch.
+    Fetch {
+        /// The member and the partitions.
+        request: RequestGroup,
+        /// Whether to wait for commits that are being replicated.
+        require_stable: bool,
+    },
+    /// OffsetDelete, by topic name and partitions.
+    DeleteOffsets(Vec<(String, Vec<i32>)>),
+    /// DeleteGroups.
+    Delete,
+}
+
+impl Request {
+    /// Runs the checks that come before the coordinator is looked up.
+    ///
+    /// # Errors
+    /// The request is invalid on any broker.
+    pub fn validate(&self, config: &GroupConfig) -> Result<(), ErrorCode> {
+        match &self.body {
+            _ if self.group_id.len() > MAX_STRING_BYTES => Err(ErrorCode::InvalidGroupId),
+            // Old clients store offsets under the empty group id.
+            Body::Commit(_) | Body::Fetch { .. } | Body::Delete => Ok(()),
+            Body::ConsumerHeartbeat(_) if !config.consumer_enabled() => Err(ErrorCode::UnsupportedVersion),
+            Body::ConsumerHeartbeat(_) if self.group_id.trim().is_empty() => Err(ErrorCode::InvalidRequest),
+            Body::Sync(it)
+                if self.caller.version >= 5 && (it.protocol_type.is_none() || it.protocol_name.is_none()) =>
+            {
+                Err(ErrorCode::InconsistentGroupProtocol)
+            }
+            _ if self.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
+            Body::Join(it) if !config.classic_session_timeouts.contains(&it.session_timeout_ms.into()) => {
+                Err(ErrorCode::InvalidSessionTimeout)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The result of an operation. Each variant converts to its content with `try_into`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Response {
+    /// For [`Body::Join`].
+    Join(JoinGroupResponse),
+    /// For [`Body::Sync`].
+    Sync(SyncGroupResponse),
+    /// For [`Body::ConsumerHeartbeat`].
+    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// For [`Body::Fetch`].
+    Offsets(Vec<FetchedGroupTopic>),
+    /// One code for each member or partition of the request, in order.
+    Codes(Vec<ErrorCode>),
+    /// For [`Body::Heartbeat`] and [`Body::Delete`].
+    Done(()),
+}
+
+macro_rules! contents {
+    ($($variant:ident($content:ty)),*) => {$(
+        impl TryFrom<Response> for $content {
+            type Error = ErrorCode;
+
+            fn try_from(response: Response) -> Result<Self, ErrorCode> {
+                match response {
+                    Response::$variant(content) => Ok(content),
+                    _ => Err(ErrorCode::UnknownServerError),
+                }
+            }
+        }
+    )*};
+}
+
+contents! {
+    Join(JoinGroupResponse), Sync(SyncGroupResponse), ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    Offsets(Vec<FetchedGroupTopic>), Codes(Vec<ErrorCode>), Done(())
+}
+
+/// Something to log or count.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GroupEvent {
+    /// The named group has a reason to rebalance.
+    Rebalancing(String, Rebalance),
+    /// A group has a new assignment.
+    Assigned {
+        /// The group id.
+        group: String,
+        /// The rebalance protocol.
+        group_type: GroupType,
+        /// The generation or assignment epoch.
+        epoch: i32,
+        /// The number of members.
+        members: usize,
+    },
+    /// This many offsets were written.
+    OffsetsCommitted(usize),
+    /// This many offsets expired.
+    OffsetsExpired(usize),
+    /// This many offsets were deleted.
+    OffsetsDeleted(usize),
+}
+
+/// An error with a message, for the APIs that can carry one.
+pub(crate) type Rejection = (ErrorCode, String);

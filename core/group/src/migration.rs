@@ -1,0 +1,119 @@
+//! Converts a group between the classic and the consumer protocol while its members keep their partitions.
+
+use minikafka_metadata::Image;
+use minikafka_model::ErrorCode;
+use minikafka_model::group::GroupState;
+use minikafka_wire::consumer_offsets::{ClassicMemberMetadata, MemberMetadata};
+use minikafka_wire::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
+use minikafka_wire::embedded;
+
+use crate::classic::{ClassicGroup, ClassicMember};
+use crate::consumer::partitions::from_names;
+use crate::consumer::{ConsumerGroup, Member, Progress};
+use crate::message::Rejection;
+use crate::operation::Operation;
+use crate::record::{CLASSIC_GROUP, Key};
+use crate::session::holder;
+
+/// Converts a classic group with members, for a joining KIP-848 member with this instance id.
+pub(crate) fn upgrade(
+    op: &mut Operation,
+    group: &mut ClassicGroup,
+    instance: Option<&str>,
+) -> Result<ConsumerGroup, Rejection> {
+    let reject = |reason: &str| {
+        let text = format!("Cannot upgrade classic group {} to a consumer group: {reason}.", op.group_id);
+        (ErrorCode::GroupIdNotFound, text)
+    };
+    if !op.config.may_upgrade {
+        return Err(reject("group.consumer.migration.policy does not allow it"));
+    }
+    if group.protocol_type != PROTOCOL_TYPE {
+        return Err(reject("its members are not consumers"));
+    }
+    if group.members.len() + usize::from(holder(&group.members, instance).is_none())
+        > op.config.consumer_max_size
+    {
+        return Err(reject("it would exceed group.consumer.max.size"));
+    }
+    let convert = |(id, member): (&String, _)| {
+        Some((id.clone(), upgrade_member(member, group.generation, op.cx.image)?))
+    };
+    let members = group.members.iter().map(convert).collect::<Option<_>>();
+    let members = members.ok_or_else(|| reject("its members use a custom assignor or malformed metadata"))?;
+    group.members.values_mut().for_each(|member| member.fail_parked(op, ErrorCode::RebalanceInProgress));
+    op.tombstone(Key::Group(CLASSIC_GROUP));
+    let mut upgraded = ConsumerGroup::create(op, group.generation, members);
+    if group.state != GroupState::Stable {
+        upgraded.raise_epoch(op);
+    }
+    Ok(upgraded)
+}
+
+fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Option<Member> {
+    let mut subscription: Subscription = embedded::decode(&member.protocols.first()?.metadata, false).ok()?;
+    subscription.topics.sort();
+    let assignment = if member.assignment.is_empty() {
+        Assignment::default()
+    } else {
+        embedded::decode(&member.assignment, false).ok()?
+    };
+    if assignment.user_data.is_some_and(|data| !data.is_empty()) {
+        return None;
+    }
+    let metadata = MemberMetadata {
+        instance_id: member.instance_id.clone(),
+        rack_id: subscription.rack_id,
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        subscribed_topic_names: subscription.topics,
+        subscribed_topic_regex: Some(String::new()),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        server_assignor: None,
+        classic: Some(ClassicMemberMetadata {
+            session_timeout_ms: member.session_timeout_ms,
+            supported_protocols: member.protocols.clone(),
+        }),
+    };
+    let target = from_names(&assignment.assigned_partitions, image);
+    Some(Member { metadata, progress: Progress::stable(epoch, &target), target, ..Member::default() })
+}
+
+/// Converts a consumer group in which only classic members remain, if the policy and the limits allow it.
+pub(crate) fn downgrade(op: &mut Operation, group: &ConsumerGroup) -> Option<ClassicGroup> {
+    let fits = (1..=op.config.classic_max_size).contains(&group.members.len());
+    if !op.config.may_downgrade || !fits || !group.members.values().all(Member::is_classic) {
+        return None;
+    }
+    let convert = |(id, member): (&String, _)| Some((id.clone(), downgrade_member(member, op.cx.image)?));
+    // The group is stored without a leader, so that it rebalances even if the coordinator moves first.
+    let mut classic = ClassicGroup {
+        state: GroupState::Stable,
+        state_since: op.cx.now.wall.0,
+        generation: group.assignment_epoch,
+        protocol_type: PROTOCOL_TYPE.to_owned(),
+        members: group.members.iter().map(convert).collect::<Option<_>>()?,
+        ..ClassicGroup::default()
+    };
+    classic.protocol = classic.elect_protocol();
+    let record = classic.encode(op).ok()?;
+    group.erase(op);
+    op.write_encoded(Key::Group(CLASSIC_GROUP), Ok(Some(record)));
+    classic.activate(op);
+    Some(classic)
+}
+
+fn downgrade_member(member: &Member, image: &Image) -> Option<ClassicMember> {
+    let metadata = member.metadata.clone();
+    let classic = metadata.classic?;
+    Some(ClassicMember {
+        instance_id: metadata.instance_id,
+        client_id: metadata.client_id,
+        client_host: metadata.client_host,
+        session_timeout_ms: classic.session_timeout_ms,
+        rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+        protocols: classic.supported_protocols,
+        assignment: member.classic_assignment(image)?,
+        ..ClassicMember::default()
+    })
+}

@@ -1,0 +1,114 @@
+//! The context of one request or timer of one group.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use minikafka_coordinator::{Context, Outcome};
+use minikafka_model::config::GroupKey;
+use minikafka_model::group::{GroupType, Rebalance, RebalanceCause};
+use minikafka_model::{ErrorCode, Mono};
+use minikafka_wire::codec::Codec;
+use minikafka_wire::{WireError, embedded};
+
+use crate::config::GroupConfig;
+use crate::limits::REBALANCE_HISTORY;
+use crate::message::{GroupEvent, Response};
+use crate::record::Key;
+
+pub(crate) type GroupContext<'a> = Context<'a, Response, GroupEvent>;
+pub(crate) type Reply = Result<Outcome<Response>, ErrorCode>;
+
+pub(crate) struct Operation<'a, 'b> {
+    pub(crate) cx: &'a mut GroupContext<'b>,
+    pub(crate) group_id: &'a Arc<str>,
+    pub(crate) config: &'a GroupConfig,
+    pub(crate) rng: &'a mut fastrand::Rng,
+    pub(crate) history: &'a mut VecDeque<Rebalance>,
+    /// Changes whenever a topic is created, deleted or given more partitions.
+    pub(crate) topics_version: u64,
+    /// When the group is next ticked. A group has a single timer, which may fire early.
+    pub(crate) wake: Option<Mono>,
+}
+
+impl Operation<'_, '_> {
+    /// Returns the time after `delay`, and makes sure that the group is ticked by then.
+    pub(crate) fn deadline(&mut self, delay: Duration) -> Mono {
+        let deadline = self.cx.now.mono.after(delay);
+        self.wake_by(deadline);
+        deadline
+    }
+
+    /// Whether `deadline` has passed. If not, makes sure that the group is ticked by then.
+    pub(crate) fn expired(&mut self, deadline: Mono) -> bool {
+        let expired = deadline <= self.cx.now.mono;
+        if !expired {
+            self.wake_by(deadline);
+        }
+        expired
+    }
+
+    pub(crate) fn wake_by(&mut self, deadline: Mono) {
+        self.wake = Some(self.wake.map_or(deadline, |wake| wake.min(deadline)));
+    }
+
+    pub(crate) fn setting(&self, key: &GroupKey) -> Duration {
+        self.config.duration(key, self.group_id, self.cx.image)
+    }
+
+    /// Writes one of the KIP-848 records, which all have version 0.
+    pub(crate) fn write(&mut self, key: Key<'_>, value: &impl Codec) {
+        self.write_encoded(key, embedded::encode(value, 0, true).map(Some));
+    }
+
+    pub(crate) fn tombstone(&mut self, key: Key<'_>) {
+        self.write_encoded(key, Ok(None));
+    }
+
+    pub(crate) fn write_encoded(&mut self, key: Key<'_>, value: Result<Option<Bytes>, WireError>) {
+        match (key.encode(self.group_id), value) {
+            (Ok(key), Ok(value)) => self.cx.write(key, value),
+            (Err(error), _) | (_, Err(error)) => self.cx.abort(error),
+        }
+    }
+
+    /// Checks that `bytes` of records fit in a batch. Kafka has no better error code for this.
+    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ErrorCode> {
+        const HEADERS: usize = 256;
+        let fits = bytes + self.group_id.len() + HEADERS <= self.cx.max_batch_bytes;
+        if fits { Ok(()) } else { Err(ErrorCode::UnknownServerError) }
+    }
+
+    /// Generates a classic member id: `prefix`, a dash and a random UUID.
+    pub(crate) fn new_member_id(&mut self, prefix: &str) -> String {
+        let hex = format!("{:032x}", self.rng.u128(..));
+        format!("{prefix}-{}-{}-4{}-a{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
+    }
+
+    /// Records why the group rebalances.
+    pub(crate) fn note(
+        &mut self,
+        epoch: i32,
+        cause: RebalanceCause,
+        member: Option<&str>,
+        reason: Option<&str>,
+    ) {
+        let rebalance = Rebalance {
+            at: self.cx.now.wall,
+            epoch,
+            cause,
+            member_id: member.map(str::to_owned),
+            client_reason: reason.filter(|it| !it.is_empty()).map(|it| it.chars().take(255).collect()),
+        };
+        if self.history.len() == REBALANCE_HISTORY {
+            self.history.pop_front();
+        }
+        self.history.push_back(rebalance.clone());
+        self.cx.emit(GroupEvent::Rebalancing(self.group_id.to_string(), rebalance));
+    }
+
+    pub(crate) fn note_assignment(&mut self, group_type: GroupType, epoch: i32, members: usize) {
+        self.cx.emit(GroupEvent::Assigned { group: self.group_id.to_string(), group_type, epoch, members });
+    }
+}

@@ -1,0 +1,46 @@
+//! The record types of `__consumer_offsets`.
+
+use bytes::Bytes;
+use minikafka_wire::consumer_offsets::{GroupItemKey, GroupKey, OffsetKey};
+use minikafka_wire::{WireError, embedded};
+
+pub(crate) const LEGACY_OFFSET: i16 = 0;
+pub(crate) const OFFSET: i16 = 1;
+pub(crate) const CLASSIC_GROUP: i16 = 2;
+pub(crate) const CONSUMER_GROUP: i16 = 3;
+pub(crate) const MEMBER: i16 = 5;
+pub(crate) const TARGET_EPOCH: i16 = 6;
+pub(crate) const TARGET: i16 = 7;
+pub(crate) const CURRENT: i16 = 8;
+pub(crate) const REGEX: i16 = 16;
+
+/// The newest value version of a record type. It is also the only flexible one.
+pub(crate) fn newest_version(kind: i16) -> i16 {
+    if kind <= CLASSIC_GROUP { 4 } else { 0 }
+}
+
+/// A record key, without its group id.
+#[derive(Clone, Copy)]
+pub(crate) enum Key<'a> {
+    /// A topic and a partition.
+    Offset(&'a str, i32),
+    /// A record type.
+    Group(i16),
+    /// A record type, and a member id or regular expression.
+    Item(i16, &'a str),
+}
+
+impl Key<'_> {
+    pub(crate) fn encode(self, group: &str) -> Result<Bytes, WireError> {
+        let group = group.to_owned();
+        match self {
+            Key::Offset(topic, partition) => {
+                embedded::encode(&OffsetKey { group, topic: topic.to_owned(), partition }, OFFSET, false)
+            }
+            Key::Group(kind) => embedded::encode(&GroupKey { group }, kind, false),
+            Key::Item(kind, item) => {
+                embedded::encode(&GroupItemKey { group, item: item.to_owned() }, kind, false)
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Member sessions and identities, which both protocols share.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_model::group::{Wait, WaitKind};
+use minikafka_model::{ErrorCode, Mono};
+use minikafka_wire::leave_group::LeavingMember;
+
+use crate::operation::Operation;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Session {
+    renewed: Mono,
+    pub(crate) expires: Mono,
+}
+
+impl Session {
+    pub(crate) fn start(op: &mut Operation, timeout: Duration) -> Session {
+        Session { renewed: op.cx.now.mono, expires: op.deadline(timeout) }
+    }
+
+    pub(crate) fn silent_ms(self, now: Mono) -> u64 {
+        now.since(self.renewed).as_millis() as u64
+    }
+
+    pub(crate) fn timeout_ms(self) -> u64 {
+        self.silent_ms(self.expires)
+    }
+}
+
+/// A member that may be static (KIP-345).
+pub(crate) trait Instance {
+    fn instance_id(&self) -> Option<&str>;
+}
+
+/// Returns the id of the member that holds an instance id.
+pub(crate) fn holder<M: Instance>(members: &BTreeMap<String, M>, instance: Option<&str>) -> Option<String> {
+    instance?;
+    members.iter().find(|(_, member)| member.instance_id() == instance).map(|(id, _)| id.clone())
+}
+
+/// Looks up the sender of a request. It is fenced if another member has taken over its instance id.
+pub(crate) fn identify<'a, M: Instance>(
+    members: &'a mut BTreeMap<String, M>,
+    id: &str,
+    instance: Option<&str>,
+) -> Result<&'a mut M, ErrorCode> {
+    if instance.is_some() && members.get(id).and_then(M::instance_id) != instance {
+        return Err(
+            holder(members, instance).map_or(ErrorCode::UnknownMemberId, |_| ErrorCode::FencedInstanceId)
+        );
+    }
+    members.get_mut(id).ok_or(ErrorCode::UnknownMemberId)
+}
+
+/// Returns the id of a leaving member. An administrator may name only its instance id.
+pub(crate) fn identify_leaver<M: Instance>(
+    members: &mut BTreeMap<String, M>,
+    leaver: &LeavingMember,
+) -> Result<String, ErrorCode> {
+    let instance = leaver.group_instance_id.as_deref();
+    if leaver.member_id.is_empty() {
+        return holder(members, instance).ok_or(ErrorCode::UnknownMemberId);
+    }
+    identify(members, &leaver.member_id, instance).map(|_| leaver.member_id.clone())
+}
+
+pub(crate) fn wait(kind: WaitKind, member: Option<&String>, until: Mono, now: Mono) -> Wait {
+    Wait { kind, member_id: member.cloned(), remaining_ms: until.since(now).as_millis() as u64 }
+}
