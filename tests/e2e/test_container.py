@@ -15,6 +15,9 @@ def test_ctrl_c_at_a_terminal_is_a_controlled_shutdown(tmp_path):
                                  start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0))
     try:
         subprocess.run([BINARY, "health", "--at", f"127.0.0.1:{base + 200}", "--wait", "60s"], check=True, timeout=70)
+        kcat = ["kcat", "-b", f"127.0.0.1:{base}"]
+        subprocess.run([*kcat, "-P", "-t", "t"], input=b"v", check=True, timeout=60)
+        assert subprocess.check_output([*kcat, "-Xauto.offset.reset=earliest", "-c1", "-G", "g", "t"], timeout=60) == b"v\n"
         os.write(keyboard, b"\x03")
         code = first.wait(45)
     finally:
