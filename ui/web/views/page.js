@@ -96,6 +96,9 @@ function notice(state) {
 
 /** @param {State} state */
 function dashboard(state) {
+  const traffic = h("div.pair", {}, fetchersView(state), groupsView(state));
+  const { scenario } = state.meta;
+  const trafficFirst = scenario?.name === "fetcher-threads" && scenario.status === "running";
   return h(
     "div.dashboard",
     { class: outdated() && "outdated" },
@@ -103,10 +106,11 @@ function dashboard(state) {
       "div.column",
       {},
       nodesView(state),
+      trafficFirst && traffic,
       replicasView(state),
       producerView(state),
       partitionsView(state),
-      h("div.pair", {}, fetchersView(state), groupsView(state)),
+      !trafficFirst && traffic,
     ),
     h(
       "div.column",

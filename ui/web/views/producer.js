@@ -86,7 +86,7 @@ function runRow(state, { first, last }) {
     cause && cause !== "nothing" && (!last.reason || language() !== "en") && term("cause", cause);
   const detail =
     last.outcome === "ok"
-      ? t("producer.offsets", { offsets: range(first.offset, last.offset) })
+      ? t("producer.offsets", { n: last.id - first.id + 1, offsets: range(first.offset, last.offset) })
       : [summary, " ", last.reason && nodeText(last.reason)];
   return h(
     "li",
@@ -129,7 +129,7 @@ export function producerView(state) {
     .reverse()
     .map((run) => runRow(state, run));
   const totals = Object.entries(producer?.counts ?? {}).map(([outcome, n]) =>
-    badge(outcomeTone(outcome), `${term("outcome", outcome)} ${count(n)}`),
+    badge(outcomeTone(outcome), `${count(n)} × ${term("outcome", outcome)}`),
   );
   const lost = runs(producer?.lost_offsets ?? [], (a, b) => a + 1 === b).map((it) =>
     range(it.first, it.last),
@@ -145,7 +145,13 @@ export function producerView(state) {
         "div.notice.bad",
         { id: "lost" },
         icon("bad"),
-        h("p", {}, h("b", {}, t("producer.lost", producer)), " · ", t("producer.offsets", { offsets: lost })),
+        h(
+          "p",
+          {},
+          h("b", {}, t("producer.lost", producer)),
+          " · ",
+          t("producer.offsets", { n: producer?.lost, offsets: lost }),
+        ),
       ),
     writes.length > 0 && [latencyChart(state, writes), h("ol.write-runs", {}, rows)],
   );

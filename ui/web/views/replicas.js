@@ -60,7 +60,9 @@ function status(state, earlier, partition, { broker, cause, role, leaves_isr: le
   const troubled = cause || leaves || member === "out" || member === "elr";
   // Nodes are sampled at slightly different times, so a small lag alone is no sign of trouble.
   if (!troubled && !partition.waiting_for.includes(broker)) {
-    if (member !== "leader") return h("p.muted", {}, t("replica.follows"));
+    const leaderless = ["leader_silent", "no_leader"].includes(partition.status);
+    if (member !== "leader")
+      return h("p.muted", {}, t(leaderless ? "replica.leaderless" : "replica.follows"));
     if (partition.status === "below_min_isr") return h("p.toned.bad", {}, t("replica.rejects"));
     return h("p.muted", {}, t(partition.waiting_for.length ? "replica.waits" : "replica.leads", partition));
   }
@@ -106,6 +108,20 @@ function replicaHeading(partition, { broker, cause }) {
     h("div", {}, h("b", {}, t("node.broker", { id: broker })), preferred),
     role,
   );
+}
+
+/**
+ * A follower reports its log end both to the server and, with each fetch, to its leader. Taking the newer
+ * report keeps a healthy follower from being drawn below the high watermark.
+ * @param {Partition} partition
+ * @param {Replica[]} replicas
+ */
+function withNewestLogEnds(partition, replicas) {
+  const leader = replicas.find((it) => it.broker === partition.leader);
+  return replicas.map((it) => {
+    const newer = !it.cause && partition.isr.includes(it.broker) && (it.leader_sees ?? 0) > (it.log_end ?? 0);
+    return newer ? { ...it, log_end: it.leader_sees, epochs: leader?.epochs } : it;
+  });
 }
 
 function cellCount() {
@@ -229,7 +245,7 @@ function partitionPanel(state, earlier, partition) {
       iconButton("pin", t("pin"), togglePin, { "aria-pressed": pinned }),
     ),
     details
-      ? lanes(state, earlier, partition, details.replicas)
+      ? lanes(state, earlier, partition, withNewestLogEnds(partition, details.replicas))
       : empty(t(ui.cursor === null ? "loading" : "replica.unrecorded")),
   );
 }

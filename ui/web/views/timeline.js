@@ -12,6 +12,8 @@ import { button, icon, iconButton, onValue, percent } from "./widgets.js";
 
 const SLOTS = 400;
 const STEP_MS = 250;
+/** The width of a write, chosen so that the slowest producer draws an unbroken band. */
+const WRITE_MS = 1000;
 /** When several things fall in one slot, the later tone in this list is drawn. */
 const PRIORITY = ["", "idle", "ok", "info", "warn", "bad", "action-mark"];
 
@@ -42,7 +44,7 @@ function summarize({ entries, start, end, latest }, markerSlots) {
     paint(health, time, next - time > GAP_MS ? time : next, statusTone(status));
     for (const write of type === "update" ? Object.values(tables.writes ?? {}) : []) {
       if (write && write.outcome !== "pending")
-        paint(writes, time, time + STEP_MS, outcomeTone(write.outcome));
+        paint(writes, time, time + WRITE_MS, outcomeTone(write.outcome));
     }
     for (const event of Object.values(tables.events ?? {})) {
       const key = event && keyEvent(event);
