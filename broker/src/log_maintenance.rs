@@ -1,9 +1,11 @@
-//! The thread that runs the log manager's background work: syncs, checkpoints, retention, scrub and repair.
+//! The threads that run the log manager's background work. `log-maintenance` does syncs, checkpoints,
+//! retention, scrub and repair. Compaction syncs large files, so it has its own thread, `log-cleaner`.
 
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 
 use minikafka_model::BrokerEpoch;
-use minikafka_node::{Clock, Shutdown};
+use minikafka_node::{Clock, Shutdown, spawn_named};
 use tokio::time::sleep_until;
 
 use crate::partition::Logs;
@@ -19,6 +21,22 @@ pub(crate) struct LogMaintenance {
 impl LogMaintenance {
     /// Runs until `stop` is requested.
     pub(crate) async fn run(self, stop: Shutdown) {
+        let ((running, stopped), this) = (channel(), self.clone());
+        let cleaner =
+            spawn_named("log-cleaner", move || this.clean(&stopped)).expect("cannot start the log cleaner");
+        self.maintain(stop).await;
+        drop(running);
+        cleaner.join().expect("the log cleaner panicked");
+    }
+
+    /// Runs until the sender of `stopped` is dropped.
+    fn clean(&self, stopped: &Receiver<()>) {
+        while let Some(pause) = self.logs.clean(&*self.replicas)
+            && stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+        {}
+    }
+
+    async fn maintain(&self, stop: Shutdown) {
         loop {
             let next = self.logs.tick(&*self.replicas);
             tokio::select! {

@@ -19,6 +19,7 @@ pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
     let events = name == EVENTS;
     let configs = [
         ("min.insync.replicas", &*cx.setup.config.min_insync_replicas.to_string()),
+        ("cleanup.policy", if cx.setup.compacts() { "compact,delete" } else { "delete" }),
         ("internal.segment.bytes", cx.pick(&["1024", "4096"])),
         ("retention.ms", if events { cx.pick(&["-1", "1500", "4000"]) } else { "-1" }),
         ("unclean.leader.election.enable", if events && cx.chance(20) { "true" } else { "false" }),

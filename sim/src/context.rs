@@ -31,6 +31,7 @@ pub(crate) enum Timer {
     Sync,
     Feed,
     LogManager,
+    Cleaner,
     Replica(TopicPartition),
     /// The fetcher thread notices that a replica has changed its role.
     UpdateFetcher(TopicPartition),
@@ -71,6 +72,11 @@ pub(crate) enum ClientEvent {
     /// The oldest unacknowledged write was out of sequence for the leader of this epoch.
     OutOfSequence(RecordId, Option<LeaderEpoch>),
     Consumed(Record),
+    /// A fetch had no records in this range.
+    Skipped {
+        from: Offset,
+        to: Offset,
+    },
     Seek,
 }
 

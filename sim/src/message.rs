@@ -38,7 +38,7 @@ pub(crate) type WriteResult = Result<Offset, (ErrorCode, Option<LeaderEpoch>)>;
 
 #[derive(Debug, Clone)]
 pub(crate) enum ReadResult {
-    Records(Vec<Record>),
+    Records { records: Vec<Record>, end: Option<Offset> },
     OutOfRange { log_start: Offset },
     Failed,
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use minikafka_history::RecordId;
 use minikafka_model::batch::{
-    BatchBuilder, BatchHeader, CompressionType, ProducerStamp, Records, split_batches,
+    BatchBuilder, BatchHeader, CompressionType, HEADER_BYTES, ProducerStamp, Records, split_batches,
 };
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 use minikafka_storage::{Log, LogError, ReadLimit};
@@ -17,15 +17,21 @@ pub(crate) struct Record {
     pub(crate) id: RecordId,
 }
 
+/// Most records share a few keys. Every seventh has one that seldom recurs.
+pub(crate) fn key(id: RecordId) -> u8 {
+    if id.sequence.is_multiple_of(7) { id.sequence as u8 } else { (id.sequence % 5) as u8 }
+}
+
 pub(crate) fn encode(id: RecordId, timestamp: WallMs, stamp: Option<ProducerStamp>) -> Bytes {
     let value = u64::from(id.producer) << 32 | u64::from(id.sequence);
     let mut builder = BatchBuilder::new();
-    builder.push(timestamp.0, None, Some(&value.to_be_bytes()), &[]);
+    builder.push(timestamp.0, Some(&[key(id)]), Some(&value.to_be_bytes()), &[]);
     builder.finish(CompressionType::None, stamp).expect("nothing is compressed")
 }
 
 pub(crate) fn decode(batches: Bytes) -> impl Iterator<Item = Record> {
     split_batches(batches)
+        .filter(|batch| !batch.as_ref().is_ok_and(|batch| batch.len() == HEADER_BYTES))
         .map(|batch| batch.ok().as_ref().and_then(decode_batch).expect("a log served a malformed batch"))
 }
 

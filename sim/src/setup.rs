@@ -17,6 +17,10 @@ pub(crate) const DATA_DIR: &str = "/data";
 /// The static configuration of every node. Retention keeps its default of seven days.
 pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| {
     let given = [
+        ("log.cleaner.backoff.ms", "200"),
+        ("log.cleaner.dedupe.buffer.size", "400"),
+        ("log.cleaner.io.max.bytes.per.second", "20000"),
+        ("log.cleaner.min.cleanable.ratio", "0.2"),
         ("log.index.interval.bytes", "512"),
         ("log.index.size.max.bytes", "256"),
         ("log.segment.delete.delay.ms", "300"),
@@ -53,6 +57,11 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// Whether the topics are compacted, as they are with every third seed.
+    pub(crate) fn compacts(&self) -> bool {
+        self.seed.is_multiple_of(3)
+    }
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {

@@ -122,7 +122,7 @@ class Log:
         self._round_trip()
 
     def _round_trip(self) -> None:
-        key, value = "delete.retention.ms", str(next(numbers))
+        key, value = "follower.replication.throttled.replicas", f"0:{next(numbers)}"
         assert configure(self.broker, TOPIC, self.name, **{key: value}) == (0, None)
         resource = {"ResourceType": TOPIC, "ResourceName": self.name, "ConfigurationKeys": [key]}
 

@@ -26,9 +26,6 @@ def warnings(node, *parts):
 @pytest.mark.parametrize(
     ("key", "value", "reason"),
     [
-        ("cleanup.policy", "compact", "compaction is not implemented"),
-        ("cleanup.policy", "delete, compact", "compaction is not implemented"),
-        ("delete.retention.ms", "86400000", "compaction is not implemented"),
         ("remote.storage.enable", "true", "tiered storage"),
         ("compression.lz4.level", "3", "only one level"),
         ("min.insync.replicas", "2", "the effective minimum is 1"),
@@ -47,8 +44,7 @@ def test_topic_settings(c, topic, key, value, reason):
 @pytest.mark.parametrize(
     ("target", "setting", "reason"),
     [
-        ("--all-brokers", "log.cleaner.threads=2", "compaction is not implemented"),
-        ("--all-brokers", "log.cleanup.policy=compact", "grows without limit"),
+        ("--all-brokers", "log.cleaner.threads=2", "one cleaner thread"),
         ("--all-brokers", "retention.ms=1", "no broker key"),
         ("--all-brokers", "log.roll.ms=-1", "below 1"),
         ("--all-brokers", "num.recovery.threads.per.data.dir=3", "restart"),
@@ -67,14 +63,15 @@ def test_dynamic_broker_settings(c, target, setting, reason):
 
 def test_only_applied_settings_without_effect_are_logged(c, topic):
     broker = c.brokers[1]
-    assert create_topic(broker, topic, {"cleanup.policy": "compact"}, validate_only=True)["ErrorCode"] == 0
-    assert stderr_of(c, "topic", "create", topic, "--config", "cleanup.policy=delete") == ""
+    key = "leader.replication.throttled.replicas"
+    assert create_topic(broker, topic, {key: "0:1"}, validate_only=True)["ErrorCode"] == 0
+    assert stderr_of(c, "topic", "create", topic, "--config", "cleanup.policy=compact") == ""
     assert stderr_of(c, "configs", "set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1") == ""
-    assert stderr_of(c, "configs", "set", "--topic", topic, "cleanup.policy=compact", "--validate-only")
-    assert configure(broker, TOPIC, topic, delete_retention_ms="soon")[0] != 0
+    assert stderr_of(c, "configs", "set", "--topic", topic, f"{key}=0:1", "--validate-only")
+    assert configure(broker, TOPIC, topic, local_retention_ms="soon")[0] != 0
     append, subtract = 2, 3
     for operation in (subtract, append):
-        change = {"Name": "cleanup.policy", "ConfigOperation": operation, "Value": "compact"}
+        change = {"Name": key, "ConfigOperation": operation, "Value": "0:1"}
         resource = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": [change]}
         ask(broker, "IncrementalAlterConfigs", 1, {"Resources": [resource]})
     assert len(wait("the warning for the append", lambda: warnings(broker, topic))) == 1
@@ -96,12 +93,12 @@ def test_a_static_value_that_a_dynamic_one_overrides(c):
 
 def test_static_settings(monkeypatch):
     with small_cluster() as c:
-        monkeypatch.setenv("KAFKA_LOG_CLEANUP_POLICY", "compact")
+        monkeypatch.setenv("KAFKA_COMPRESSION_LZ4_LEVEL", "3")
         for node in c.nodes:
             with open(node.config, "a") as file:
-                file.write("log.cleaner.enable=true\ncompression.gzip.level=1\n")
+                file.write("log.cleaner.threads=2\ncompression.gzip.level=1\n")
             restart(node, {"num.io.threads": 2, "num.recovery.threads.per.data.dir": 4})
-            assert warnings(node, node.config, "log.cleaner.enable has no effect", "compaction")
-            assert warnings(node, "KAFKA_LOG_CLEANUP_POLICY", "compaction")
+            assert warnings(node, node.config, "log.cleaner.threads has no effect", "one cleaner thread")
+            assert warnings(node, "KAFKA_COMPRESSION_LZ4_LEVEL", "only one level")
             assert warnings(node, "command line", "num.io.threads has no effect")
             assert len(warnings(node, "no effect")) == 3

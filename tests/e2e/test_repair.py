@@ -186,6 +186,22 @@ def test_a_sole_replica_is_truncated_only_when_the_operator_accepts_the_loss(who
     assert not (directory / "accept-data-loss").exists()
 
 
+def test_a_sole_replica_without_its_directory_waits_for_the_operator(whole, topic):
+    c, node = whole, whole.brokers[1]
+    directory = fill(c, topic, [1])
+    node.stop()
+    shutil.rmtree(directory)
+    for _ in range(2):
+        start(node)
+        blocked(c, topic, 1)
+        assert write(node, topic)[0] == fetch(node, topic, 100)["ErrorCode"] == STORAGE_ERROR
+        node.stop()
+    directory.mkdir()
+    (directory / "accept-data-loss").touch()
+    start(node)
+    assert produce_all(c.bootstrap, topic, [b"more"]) == [(b"more", None, 0)]
+
+
 def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
     with lab.Cluster("--controllers", "1", config={SCRUB_INTERVAL: 100, SCRUB_RATE: 200000}) as scrubbed:
         fill(scrubbed, topic)

@@ -4,9 +4,14 @@ import subprocess
 
 import cluster as lab
 import pytest
+<<<<<<< HEAD
 from clients import produce_all, read_all
 from group_support import Group
 from upgrade_fixture import FIXTURES, PARTITIONS, in_sync, values
+=======
+from clients import TOPIC, configure, produce_all, read_all
+from upgrade_fixture import COMPACTED, FIXTURES, PARTITIONS, in_sync, values
+>>>>>>> a203ca8 (Add log compaction)
 
 FORMAT_VERSIONS = [1, 2]
 
@@ -26,10 +31,23 @@ def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
                 written = produce_all(c.bootstrap, topic, added[-1:], partition, enable_idempotence=True)
                 assert written == [(added[-1], None, len(expected) - 1)]
                 assert read_all(c.bootstrap, topic, partition, count=len(expected)) == expected
+<<<<<<< HEAD
             group = Group(c, "upgraded")
             assert group.offsets() == [7] * (len(added) - 1)
             lab.eventually("a commit succeeds", lambda g=group, t=topic: g.commit(t, 7) == 0, 60)
+=======
+            if version >= 3:
+                assert read_all(c.bootstrap, "compacted", count=len(COMPACTED)) == COMPACTED
+>>>>>>> a203ca8 (Add log compaction)
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
     assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"
     assert not list(tmp_path.rglob("*-stray"))
+
+
+def test_a_log_of_the_first_release_can_be_compacted(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "format-1-killed.tar.gz", "-C", tmp_path], check=True)
+    with lab.Cluster(data=tmp_path, config={"log.cleaner.backoff.ms": 50}) as c:
+        configure(c.brokers[1], TOPIC, "keyed", cleanup_policy="compact", max_compaction_lag_ms=1)
+        latest = list(enumerate(values("keyed", 0)))[-1:]
+        lab.eventually("only the latest value", lambda: read_all(c.bootstrap, "keyed") == latest, 60)

@@ -8,13 +8,15 @@ import sys
 import tempfile
 
 import cluster as lab
-from clients import produce_all
+from clients import produce_all, read_all
 
 FIXTURES = lab.ROOT / "tests" / "upgrade"
 CODECS = ["none", "gzip", "snappy", "zstd"]
 PER_CODEC = 100
 ASSIGNMENTS = {"orders": [[1, 2, 3], [2, 3, 1], [3, 1, 2]], "keyed": [[2, 1]], "single": [[3]]}
 PARTITIONS = [(topic, index) for topic, replicas in ASSIGNMENTS.items() for index in range(len(replicas))]
+# From format version 3 on: what compaction leaves of the topic "compacted". The last is a tombstone.
+COMPACTED = [(9, b"a9"), (19, b"b9"), (30, None)]
 
 
 def values(topic, partition):
@@ -46,16 +48,28 @@ def fill(c):
             lab.eventually("full ISRs", lambda: in_sync(c), 30)
 
 
+def fill_compacted(c):
+    """Leaves gaps, empty batches and a tombstone that never expires."""
+    config = {"cleanup_policy": "compact", "max_compaction_lag_ms": 1, "delete_retention_ms": 10**15}
+    c.create("compacted", [[1, 2, 3]], segment_index_bytes=1024, **config)
+    for key in (b"a", b"b", b"c"):
+        written = [b"%s%d" % (key, n) for n in range(10)] + ([None] if key == b"c" else [])
+        produce_all(c.bootstrap, "compacted", written, key=key, enable_idempotence=True, batch_num_messages=1)
+    lab.eventually("compaction", lambda: read_all(c.bootstrap, "compacted") == COMPACTED, 30)
+
+
 def in_sync(c):
     states = (c.partition(topic, partition) for topic, partition in PARTITIONS)
     return all(state["isr"] == sorted(state["replicas"]) for state in states)
 
 
 def write(version, ending):
-    config = {"metadata.log.max.record.bytes.between.snapshots": 1024}
+    config = {"metadata.log.max.record.bytes.between.snapshots": 1024, "log.cleaner.backoff.ms": 100}
     with tempfile.TemporaryDirectory() as data:
         with lab.Cluster(config=config, data=data) as c:
             fill(c)
+            if int(version) >= 3:
+                fill_compacted(c)
             for node in [*c.brokers.values(), *c.controllers.values()]:
                 if ending == "killed":
                     node.kill()

@@ -71,11 +71,25 @@ impl Gauges {
         scrape.put(&list::UNDER_REPAIR, &[], self.logs.repairs_in_progress());
         scrape.put(&list::SCRUB_PASSES, &[], self.logs.scrub_passes());
         scrape.put(&list::SCRUBBED_BYTES, &[], self.logs.scrubbed_bytes());
+        self.cleaner(scrape);
         self.fetchers(scrape);
         self.waiting(scrape);
         self.groups.scrape(scrape);
         self.metadata(&image, scrape);
         self.diagnostics.metrics.scrape(scrape);
+    }
+
+    fn cleaner(&self, scrape: &mut Scrape) {
+        let stats = self.logs.cleaner_stats();
+        let idle = self.clock.mono().since(stats.last_search);
+        scrape.put(&list::CLEANER_MAX_DIRTY, &[], stats.max_dirty_percent);
+        scrape.put(&list::CLEANER_SINCE_RUN, &[], idle.as_millis() as u64);
+        scrape.put(&list::CLEANER_UNCLEANABLE, &[], stats.uncleanable);
+        scrape.put(&list::CLEANER_SEARCHES, &[], stats.searches);
+        scrape.put(&list::CLEANER_ROUNDS, &[], stats.rounds);
+        scrape.put(&list::CLEANER_REMOVED, &[], stats.removed_records);
+        scrape.put(&list::CLEANER_BYTES, &[], stats.io_bytes);
+        scrape.put(&list::CLEANER_BUFFER, &[], stats.buffer_bytes);
     }
 
     fn fetchers(&self, scrape: &mut Scrape) {

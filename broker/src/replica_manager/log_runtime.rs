@@ -68,7 +68,7 @@ impl Runtime for ReplicaManager {
         self.diagnostics.metrics.count_log_event(&event);
         match event {
             // Routine, and frequent enough to push everything else out of the event ring.
-            LogEvent::SegmentDeleted { .. } => tracing::info!("{event}"),
+            LogEvent::SegmentDeleted { .. } | LogEvent::LogCompacted { .. } => tracing::info!("{event}"),
             event => self.diagnostics.emit(event),
         }
     }

@@ -53,6 +53,8 @@ pub enum SeededBug {
     DamagedReplicaStays,
     /// A damaged replica sets its files aside while it can still be elected.
     RepairWhileElectable,
+    /// Uncommitted records supersede committed ones (KAFKA-13194).
+    CompactionAboveHighWatermark,
 }
 
 impl SeededBug {
@@ -62,6 +64,7 @@ impl SeededBug {
         SeededBug::RetentionOnStaleMetadata,
         SeededBug::DamagedReplicaStays,
         SeededBug::RepairWhileElectable,
+        SeededBug::CompactionAboveHighWatermark,
     ];
 }
 

@@ -21,6 +21,20 @@ pub enum LogEvent {
     StrayLog { topic: String, partition: i32, path: String },
     /// Retention deleted a segment.
     SegmentDeleted { topic: String, partition: i32, base_offset: Offset, bytes: u64, reason: String },
+    /// The broker has started with compacted topics. `topics` names the first few.
+    CompactedTopics { count: usize, topics: Vec<String>, cleaner_enabled: bool },
+    /// A compaction round completed.
+    LogCompacted {
+        topic: String,
+        partition: i32,
+        end_offset: Offset,
+        removed_records: u64,
+        bytes_before: u64,
+        bytes_after: u64,
+        took_ms: u64,
+    },
+    /// A compaction round failed, and the previous one of this log had not.
+    CompactionFailed { topic: String, partition: i32, reason: String },
     /// An operation lacked disk space, quota or file descriptors, and will be retried.
     StorageUnavailable { reason: String },
     /// Damage was found.
@@ -46,6 +60,35 @@ impl fmt::Display for LogEvent {
             LogEvent::FileSetAside { reason } => return write!(f, "Set aside: {reason}"),
             LogEvent::StorageUnavailable { reason } => {
                 return write!(f, "Storage is unavailable, retrying: {reason}");
+            }
+            LogEvent::CompactedTopics { count, topics, cleaner_enabled } => {
+                let more = if *count > topics.len() { ", ..." } else { "" };
+                let effect = if *cleaner_enabled {
+                    "Superseded records and records without a key are removed from them; \
+                     log.cleaner.enable=false prevents that"
+                } else {
+                    "They are not compacted, because log.cleaner.enable=false"
+                };
+                let topics = topics.join(", ");
+                return write!(f, "Topics with cleanup.policy=compact ({count}): {topics}{more}. {effect}");
+            }
+            LogEvent::LogCompacted {
+                topic,
+                partition,
+                end_offset,
+                removed_records,
+                bytes_before,
+                bytes_after,
+                took_ms,
+            } => {
+                let text = format!(
+                    "Compacted up to offset {end_offset} in {took_ms}ms: removed {removed_records} records, \
+                     {bytes_before} bytes became {bytes_after}"
+                );
+                (topic, partition, text)
+            }
+            LogEvent::CompactionFailed { topic, partition, reason } => {
+                (topic, partition, format!("Compaction failed and will be retried: {reason}"))
             }
             LogEvent::LogRecovered { topic, partition, reason } => (topic, partition, reason.clone()),
             LogEvent::StrayLog { topic, partition, path } => {

@@ -1,11 +1,12 @@
-//! A broker's log directory: start-up, retention, deletion, checkpoints and self-repair.
+//! A broker's log directory: start-up, retention, compaction, deletion, checkpoints and self-repair.
 //!
 //! [`LogManager`] decides when a log is opened, shortened, set aside or removed. The broker and the simulator
 //! both run it; each supplies locks, clocks and threads through [`Runtime`].
 //!
 //! Nothing destructive happens on default, missing or stale metadata. No log is open before
 //! [`LogManager::apply`] has been given a [`RegisteredImage`], the only source of [`TopicSettings`]. Retention
-//! also needs a current metadata lease, and repair needs proof that the replica cannot be elected.
+//! and compaction also need a current metadata lease, and repair needs proof that the replica cannot be
+//! elected.
 
 mod config;
 mod event;
@@ -19,7 +20,7 @@ mod topic_settings;
 
 pub use config::{LogManagerConfig, SeededBug};
 pub use event::{LogEvent, RepairStage, RepairStatus};
-pub use manager::LogManager;
+pub use manager::{CleanerStats, LogManager};
 pub use metadata::RegisteredImage;
 pub use metadata_checkpoint::{METADATA_CHECKPOINT, MetadataWentBack};
 pub use runtime::{NewReplica, Runtime};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use minikafka_metadata::{Image, PartitionState};
+use minikafka_metadata::{ConfigResource, Image, PartitionState};
+use minikafka_model::config::Dynamic;
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono};
 
 /// Metadata that contains this process's own registration, and so everything committed before it started.
@@ -17,6 +18,13 @@ impl RegisteredImage {
     /// offset of its registration.
     pub fn new(image: &Image, epoch: BrokerEpoch) -> Option<RegisteredImage> {
         (image.offset()?.0 >= epoch.0).then(|| RegisteredImage { image: image.clone(), epoch })
+    }
+
+    pub(crate) fn dynamic_configs(&self, broker: BrokerId) -> Dynamic<'_> {
+        Dynamic {
+            broker: self.configs(ConfigResource::Broker(broker)).map(|values| &**values),
+            all: self.configs(ConfigResource::ClusterDefault).map(|values| &**values),
+        }
     }
 
     pub(crate) fn broker_epoch(&self) -> BrokerEpoch {

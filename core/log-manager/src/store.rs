@@ -133,7 +133,7 @@ impl Store {
     /// Removes a directory that was set aside. While the checkpoints cannot be written it is only emptied:
     /// that frees its space, and its name tells the next start that the partition was deleted.
     pub(crate) fn remove_directory(&self, path: &Path) -> Result<(), LogError> {
-        let Err(error) = self.update_checkpoints(None) else { return self.directory.remove_folder(path) };
+        let Err(error) = self.update_checkpoints(None) else { return self.directory.remove_directory(path) };
         for entry in self.disk.list(path).map_err(io_error(DiskOp::List, path))? {
             let file = path.join(entry.name);
             self.disk.remove_file(&file).map_err(io_error(DiskOp::Remove, &file))?;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use minikafka_metadata::ConfigResource;
 use minikafka_model::TopicId;
 use minikafka_model::batch::{CheckRules, Compression, CompressionType, TimestampType};
-use minikafka_model::config::Dynamic;
 use minikafka_replication::ReplicaConfig;
-use minikafka_storage::LogConfig;
+use minikafka_storage::{CompactionConfig, LogConfig};
 
 use crate::config::LogManagerConfig;
 use crate::metadata::RegisteredImage;
@@ -26,6 +25,8 @@ pub struct TopicSettings {
     pub flush_after: Duration,
     /// Settings of the logs, before the jitter.
     pub log: LogConfig,
+    /// `None` unless `cleanup.policy` includes `compact`.
+    pub(crate) compaction: Option<CompactionConfig>,
 }
 
 /// `flush.messages` from here on means never (Kafka's default is the largest number).
@@ -40,10 +41,7 @@ impl TopicSettings {
     ) -> TopicSettings {
         let nothing = BTreeMap::new();
         let own = image.configs(ConfigResource::Topic(topic)).map_or(&nothing, |own| &**own);
-        let dynamic = Dynamic {
-            broker: image.configs(ConfigResource::Broker(config.broker)).map(|values| &**values),
-            all: image.configs(ConfigResource::ClusterDefault).map(|values| &**values),
-        };
+        let dynamic = image.dynamic_configs(config.broker);
         let text = |key: &str| config.defaults.topic_value(key, own, dynamic).and_then(|it| it.value);
         // The values were checked where they came in; one that cannot be read all the same falls back to the widest meaning.
         let number = |key: &str| text(key).and_then(|value| value.trim().parse::<i64>().ok());
@@ -90,6 +88,15 @@ impl TopicSettings {
             },
             segment_jitter_ms: limit("segment.jitter.ms").unwrap_or(0),
             flush_after: Duration::from_millis(unsigned("flush.ms").unwrap_or(NEVER)),
+            compaction: cleans("compact").then(|| CompactionConfig {
+                min_dirty_ratio: text("min.cleanable.dirty.ratio")
+                    .and_then(|value| value.trim().parse().ok())
+                    .filter(|ratio| (0.0..=1.0).contains(ratio))
+                    .unwrap_or(1.0),
+                delete_retention_ms: limit("delete.retention.ms").unwrap_or(i64::MAX),
+                min_lag_ms: limit("min.compaction.lag.ms").unwrap_or(i64::MAX),
+                max_lag_ms: limit("max.compaction.lag.ms").unwrap_or(i64::MAX),
+            }),
             log: LogConfig {
                 segment_bytes,
                 segment_ms: number("segment.ms").unwrap_or(i64::MAX),

@@ -254,8 +254,11 @@ impl Online {
         }
     }
 
-    /// Returns the valid prefix of a response: complete, contiguous batches with correct CRCs, whose epochs
+    /// Returns the valid prefix of a response: complete, ordered batches with correct CRCs, whose epochs
     /// neither decrease nor exceed the leader's (KAFKA-18723).
+    ///
+    /// Gaps are accepted under any cleanup policy, because the topic may have been compacted earlier. The
+    /// leader checks them against its extent, and no response of a generation is skipped.
     fn usable(&self, records: Vec<Bytes>, out: &mut Vec<Effect>) -> (VecDeque<Batch<Replicated>>, bool) {
         let mut usable = VecDeque::new();
         let mut expected = self.log.end_offset();
@@ -294,8 +297,8 @@ impl Online {
     ) -> Option<String> {
         let base = header.base_offset;
         let overlaps = may_overlap && base < expected && header.last_offset() >= expected;
-        if base != expected && !overlaps {
-            return Some(format!("the batch starts at {base}, not at the log end"));
+        if base < expected && !overlaps {
+            return Some(format!("the batch starts at {base}, below the log end"));
         }
         match header.leader_epoch {
             None => Some("the batch has no leader epoch".to_owned()),

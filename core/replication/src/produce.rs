@@ -152,7 +152,8 @@ impl Online {
         }
         if appended.sync_due {
             match self.log.sync() {
-                // The records are synced first, through open files. Only the auxiliary files remain.
+                // The append synced the directory, and the records are synced first, through open files.
+                // Only files that recovery can rebuild remain.
                 Err(error) if error.is_resource_exhaustion() => out.push(Effect::SyncDue(SyncUpto::End)),
                 result => result?,
             }

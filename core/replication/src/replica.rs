@@ -369,6 +369,14 @@ impl Replica {
         });
     }
 
+    /// When a leader next checks its ISR for lagging members.
+    pub fn next_isr_check(&self) -> Option<Mono> {
+        match &self.online()?.role {
+            Role::Leader(leader) => Some(leader.next_isr_check),
+            Role::Follower(_) => None,
+        }
+    }
+
     /// When [`Replica::tick`] has something to do.
     pub fn next_wake(&self) -> Option<Mono> {
         match &self.online()?.role {

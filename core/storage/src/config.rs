@@ -18,7 +18,7 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// Whether `cleanup.policy` names `delete`: only then retention by time and size applies.
     pub delete: bool,
-    /// Whether `cleanup.policy` names `compact`: then a log that is opened for the first time may have gaps.
+    /// Whether `cleanup.policy` names `compact`.
     pub compact: bool,
     /// `file.delete.delay.ms`: how long a deleted file stays with the suffix `.deleted`.
     pub file_delete_delay_ms: u64,
@@ -49,3 +49,19 @@ impl Default for LogConfig {
         }
     }
 }
+
+/// The topic settings that control compaction.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct CompactionConfig {
+    /// `min.cleanable.dirty.ratio`, from 0 to 1.
+    pub min_dirty_ratio: f64,
+    /// `delete.retention.ms`.
+    pub delete_retention_ms: i64,
+    /// `min.compaction.lag.ms`.
+    pub min_lag_ms: i64,
+    /// `max.compaction.lag.ms`.
+    pub max_lag_ms: i64,
+}
+
+// The ratio is never NaN.
+impl Eq for CompactionConfig {}

@@ -23,7 +23,7 @@ pub struct EpochHistory {
 }
 
 impl EpochHistory {
-    /// Of entries that rise.
+    /// The entries must be in increasing order.
     pub(crate) fn from_entries(entries: Vec<EpochEntry>) -> EpochHistory {
         EpochHistory { entries: Arc::new(entries) }
     }
@@ -33,7 +33,7 @@ impl EpochHistory {
         &self.entries
     }
 
-    /// Nothing known?
+    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -74,7 +74,7 @@ pub enum LogError {
     Io {
         /// The operation that failed.
         op: DiskOp,
-        /// With which file.
+        /// The file.
         path: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
@@ -101,7 +101,7 @@ pub enum LogError {
     /// The offset asked for is not in the log.
     #[error("offset {asked} is outside of {start} to {end}")]
     OutOfRange {
-        /// As asked.
+        /// The requested offset.
         asked: Offset,
         /// First offset in the log.
         start: Offset,
@@ -221,7 +221,7 @@ pub(crate) fn unless_damaged<T>(outcome: Result<T, LogError>) -> Result<Option<T
     }
 }
 
-/// Gives an error of the disk its place.
+/// Adds the operation and the path to an I/O error.
 pub(crate) trait At<T> {
     fn at(self, op: DiskOp, path: &Path) -> Result<T, LogError>;
 }

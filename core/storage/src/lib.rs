@@ -23,7 +23,7 @@ pub use checkpoint::{
     LOG_START_CHECKPOINT, META_PROPERTIES, MetaProperties, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
 };
-pub use config::LogConfig;
+pub use config::{CompactionConfig, LogConfig};
 pub use directory::{
     Checkpoint, Contents, DamagedCopy, DirectoryError, KAFKA_METADATA_TOPIC, LogDirectory, PartitionDir,
     is_kafka_metadata,
@@ -32,9 +32,9 @@ pub use disk::{DirEntry, Disk, EntryKind, File, OpenMode, read_full};
 pub use epoch_history::{EpochEntry, EpochHistory};
 pub use error::{Damage, DiskOp, LogError, Reach, is_resource_exhaustion};
 pub use log::{
-    Appended, DeletedSegment, DeletionReason, EpochCheckpoint, Log, LogReader, Opening, ReadLimit,
-    ReadRecords, RecoveryReport, Removal, Retained, SyncPlan, SyncUpto, Synced, TimeHit, TornTail, Truncated,
-    Verified,
+    Appended, Backlog, Candidate, CompactionError, DeletedSegment, DeletionReason, EpochCheckpoint, Log,
+    LogReader, Opening, ReadLimit, ReadRecords, RecoveryReport, Removal, Retained, Round, RoundStats,
+    SyncPlan, SyncUpto, Synced, TimeHit, TornTail, Truncated, Verified,
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,

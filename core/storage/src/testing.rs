@@ -37,7 +37,7 @@ pub(crate) fn batch(base: i64, epoch: i32, count: i32, value: usize) -> Batch<Re
 }
 
 /// The header of such a batch.
-#[allow(dead_code, reason = "not every test that takes up this file needs it")]
+#[allow(dead_code, reason = "not every test that includes this file needs it")]
 pub(crate) fn header(base: i64, count: i32, producer: Option<(i64, i16, i32)>) -> BatchHeader {
     BatchHeader::parse(&raw(base, 0, count, 1, producer)).expect("a whole batch")
 }

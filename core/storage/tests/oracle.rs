@@ -41,8 +41,8 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// The directory on a disk in memory, without what the recorder added and without Kafka's metadata log.
-fn load(disk: &SimDisk, folder: &str) {
-    let root = Path::new(ROOT).join(folder);
+fn load(disk: &SimDisk, dir: &str) {
+    let root = Path::new(ROOT).join(dir);
     for path in files_below(&root) {
         let inside = path.strip_prefix(&root).unwrap();
         if path.extension().is_some_and(|e| e == "txt") || inside.starts_with("__cluster_metadata-0") {
@@ -52,9 +52,9 @@ fn load(disk: &SimDisk, folder: &str) {
     }
 }
 
-fn disk_with(folder: &str) -> SimDisk {
+fn disk_with(dir: &str) -> SimDisk {
     let disk = SimDisk::new();
-    load(&disk, folder);
+    load(&disk, dir);
     disk
 }
 
@@ -73,8 +73,8 @@ fn config() -> LogConfig {
 }
 
 fn open(directory: &LogDirectory, contents: &Contents, topic: &str) -> (Log, RecoveryReport) {
-    let folder = contents.partitions.iter().find(|folder| folder.topic == topic).unwrap();
-    directory.open_partition(folder, config(), NOW).unwrap()
+    let dir = contents.partitions.iter().find(|dir| dir.topic == topic).unwrap();
+    directory.open_partition(dir, config(), NOW).unwrap()
 }
 
 fn epochs(log: &Log) -> Vec<(i32, i64)> {
@@ -151,11 +151,8 @@ fn a_cleanly_stopped_directory_is_trusted_and_stays_as_it_is() {
     let (directory, contents) = open_directory(&disk);
     assert_eq!(contents.clean.unwrap().broker_epoch, Some(BrokerEpoch(446)));
     assert!(!disk.exists(Path::new("/data/.kafka_cleanshutdown")).unwrap());
-    assert_eq!(
-        contents.partitions.iter().map(|folder| folder.topic.as_str()).collect::<Vec<_>>(),
-        PARTITIONS
-    );
-    let golden = contents.partitions.iter().find(|folder| folder.topic == "golden").unwrap();
+    assert_eq!(contents.partitions.iter().map(|dir| dir.topic.as_str()).collect::<Vec<_>>(), PARTITIONS);
+    let golden = contents.partitions.iter().find(|dir| dir.topic == "golden").unwrap();
     assert_eq!(golden.topic_id.unwrap().to_string(), "svtsuzFzTkePIdsjic5ieQ");
 
     type Expected = (&'static str, i64, i64, &'static [(i32, i64)]);
@@ -275,8 +272,8 @@ fn damage_below_the_recovery_point_is_an_error_and_nothing_is_cut() {
     disk.flip_bit(path, 9300, 3).unwrap();
     let before = disk.content(path).unwrap();
     let (directory, contents) = open_directory(&disk);
-    let folder = contents.partitions.iter().find(|folder| folder.topic == "golden").unwrap();
-    let error = directory.open_partition(folder, config(), NOW).unwrap_err();
+    let dir = contents.partitions.iter().find(|dir| dir.topic == "golden").unwrap();
+    let error = directory.open_partition(dir, config(), NOW).unwrap_err();
     let LogError::Damaged { recovery_point, damage } = &error else { panic!("{error}") };
     assert!(damage.offset < *recovery_point && *recovery_point == Offset(232), "{error}");
     assert_eq!(disk.content(path).unwrap(), before);

@@ -51,6 +51,9 @@ impl Broker {
             shutdown_timeout: ms(2000),
         };
         rt.wake();
+        if cx.setup.compacts() {
+            rt.timers.set(cx, cx.now(), Timer::Cleaner);
+        }
         rt.timers.set(cx, cx.now(), Timer::Feed);
         Ok(Broker {
             cx: Rc::clone(cx),
@@ -90,6 +93,11 @@ impl Broker {
             Timer::Feed => self.check_feed(),
             Timer::CallTimeout(call) => self.complete_call(call, Err(None)),
             Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.tick(&self.rt), timer),
+            Timer::Cleaner => {
+                if let Some(pause) = self.rt.logs.clean(&self.rt) {
+                    self.cx.after(pause + self.cx.millis(0..20), timer);
+                }
+            }
             Timer::Replica(at) => {
                 if let Some(handle) = self.rt.get(at) {
                     self.rt.update(&handle, |replica, out| replica.tick(self.cx.now(), out));
@@ -124,6 +132,8 @@ impl Broker {
         self.cx.log(format_args!("broker {}: {event}", self.id));
         match &event {
             LogEvent::SegmentDeleted { .. } => self.cx.count(Event::SegmentDeleted),
+            LogEvent::LogCompacted { .. } => self.cx.count(Event::LogCompacted),
+            LogEvent::CompactionFailed { .. } => self.cx.count(Event::CompactionFailed),
             LogEvent::StrayLog { .. } => self.cx.count(Event::StrayLogSetAside),
             LogEvent::StorageUnavailable { .. } => self.cx.count(Event::StorageUnavailable),
             LogEvent::RepairBlocked { .. } => self.cx.count(Event::RepairBlocked),

@@ -86,7 +86,10 @@ impl Broker {
         let response = handle.replica.borrow().consumer_fetch(&request);
         match response {
             ConsumerFetchResult::Read { plan, .. } => respond(match plan.run() {
-                Ok(read) => ReadResult::Records(read.batches.into_iter().flat_map(records::decode).collect()),
+                Ok(read) => ReadResult::Records {
+                    records: read.batches.into_iter().flat_map(records::decode).collect(),
+                    end: read.end,
+                },
                 Err(error) => {
                     self.rt.logs.replica_error(&self.rt, &handle, &error);
                     ReadResult::Failed

@@ -23,6 +23,7 @@ struct Committed {
 struct LogView {
     instance: u64,
     bounds: Bounds,
+    size: u64,
     epochs: EpochHistory,
 }
 
@@ -37,13 +38,14 @@ pub(crate) struct Durability {
     views: BTreeMap<BrokerId, LogView>,
     last_acknowledged: BTreeMap<u16, Option<Offset>>,
     max_log_start: i64,
+    compacted: bool,
     /// Producers whose acknowledged records have all expired at some time. A broker may have forgotten them.
     forgotten: BTreeSet<u16>,
 }
 
 impl Durability {
-    pub(super) fn new(name: &str) -> Durability {
-        Durability { history: History::new(name), ..Durability::default() }
+    pub(super) fn new(name: &str, compacted: bool) -> Durability {
+        Durability { history: History::new(name), compacted, ..Durability::default() }
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -70,14 +72,18 @@ impl Durability {
     pub(super) fn inspect(&mut self, now: Mono, broker: BrokerId, hosted: &Hosted) -> Checked {
         let replica = hosted.replica.borrow();
         let (Some(log), Some(bounds)) = (replica.log(), replica.bounds()) else { return Ok(()) };
-        let before = self.views.get(&broker).filter(|it| it.instance == hosted.instance).map(|it| it.bounds);
-        if before == Some(bounds) {
+        let before = self.views.get(&broker).filter(|it| it.instance == hosted.instance);
+        let (shrunk, before) = (before.is_some_and(|it| log.size() < it.size), before.map(|it| it.bounds));
+        if before == Some(bounds) && !shrunk {
             return Ok(());
         }
-        self.views
-            .insert(broker, LogView { instance: hosted.instance, bounds, epochs: log.epochs().clone() });
+        self.views.insert(
+            broker,
+            LogView { instance: hosted.instance, bounds, size: log.size(), epochs: log.epochs().clone() },
+        );
         let (from, to) = (before.map_or(Offset::ZERO, |it| it.high_watermark), bounds.high_watermark);
         ensure!(from <= to, "the high watermark went back from {from} to {to}");
+        let from = if shrunk && self.compacted { Offset::ZERO } else { from };
         if from < to {
             self.compare_committed(broker, &replica, from.max(bounds.log_start), to)?;
         }
@@ -102,12 +108,33 @@ impl Durability {
             Err(error) if self.damaged.contains(&broker) || error.is_resource_exhaustion() => return Ok(()),
             Err(error) => return Err(format!("committed records cannot be read: {error}")),
         };
-        ensure!(records.iter().map(|it| it.offset.0).eq(from.0..to.0), "the log has a gap in {from}..{to}");
-        for record in records {
+        for record in &records {
             self.history.read(record.offset, record.id);
-            self.check_committed(record)?;
+            self.check_committed(*record)?;
         }
-        Ok(())
+        self.fill_gaps(&records, from, to).map(drop)
+    }
+
+    /// Adds what compaction removed from `from..to`. A committed record must supersede each missing one.
+    pub(super) fn fill_gaps(&self, records: &[Record], from: Offset, to: Offset) -> Checked<Vec<Record>> {
+        let (mut present, mut all) = (records.iter().peekable(), Vec::new());
+        for offset in from.0..to.0 {
+            if let Some(record) = present.next_if(|it| it.offset.0 == offset) {
+                all.push(*record);
+                continue;
+            }
+            ensure!(self.compacted && offset < self.end().0, "the log has a gap at offset {offset}");
+            let Some(missing) = self.committed[offset as usize].record else { continue };
+            ensure!(self.is_superseded(missing), "the latest value is gone: {missing:?}");
+            all.push(missing);
+        }
+        ensure!(present.next().is_none(), "the records in {from}..{to} are out of order");
+        Ok(all)
+    }
+
+    fn is_superseded(&self, record: Record) -> bool {
+        let same_key = |it: Record| records::key(it.id) == records::key(record.id);
+        self.committed[record.offset.0 as usize + 1..].iter().any(|it| it.record.is_none_or(same_key))
     }
 
     fn check_committed(&mut self, record: Record) -> Checked {
@@ -119,8 +146,9 @@ impl Durability {
 
     fn log_start_rose(&mut self, now: Mono, start: Offset) {
         if let Some(cutoff) = self.retention.cutoff(now) {
-            let expired =
-                self.committed.iter().take_while(|it| it.record.is_none_or(|it| it.timestamp < cutoff));
+            // A compacted segment expires by the records that it still has.
+            let may_go = |it: Record| it.timestamp < cutoff || (self.compacted && self.is_superseded(it));
+            let expired = self.committed.iter().take_while(|it| it.record.is_none_or(may_go));
             self.history.expire_before(Offset(expired.count() as i64));
         }
         self.history.log_start(start);
@@ -178,6 +206,10 @@ impl Durability {
             ClientEvent::Consumed(record) => {
                 self.check_committed(record)?;
                 self.history.consumed(client.into(), record.offset, record.id);
+            }
+            ClientEvent::Skipped { from, to } => {
+                self.fill_gaps(&[], from, to)?;
+                self.history.seek(client.into());
             }
             ClientEvent::Seek => self.history.seek(client.into()),
         }

@@ -120,7 +120,8 @@ impl Checker {
             if self.partitions.values().any(|it| it.name == name) {
                 self.cx.count(Event::TopicRecreated);
             }
-            let (durability, fencing) = (Durability::new(&name), Fencing::default());
+            let (durability, fencing) =
+                (Durability::new(&name, self.cx.setup.compacts()), Fencing::default());
             self.partitions.insert(
                 at,
                 Partition { name, durability, fencing, may_lose: self.beyond_budget, has_lost: false },
@@ -232,22 +233,32 @@ impl Checker {
     pub(crate) fn client_event(&mut self, client: u16, at: TopicPartition, event: ClientEvent) -> Checked {
         match event {
             ClientEvent::Acknowledged(..) => self.cx.count(Event::WriteAcknowledged),
+            ClientEvent::Skipped { .. } => self.cx.count(Event::GapConsumed),
             ClientEvent::Consumed(_) => self.cx.count(Event::RecordConsumed),
             _ => {}
         }
         self.partition(at).check(|it| it.client_event(client, event))
     }
 
-    /// Adds the final logs of a partition, the leader's first. They must agree even if records were lost.
+    /// Adds the final logs of a partition, the leader's first. They must agree even if records were lost,
+    /// unless they are compacted: the gaps can then no longer be checked.
     pub(crate) fn final_logs(
         &mut self,
         at: TopicPartition,
         logs: &[(BrokerId, Offset, Vec<Record>)],
     ) -> Checked {
+        let compacted = self.cx.setup.compacts();
         let partition = self.partition(at);
         let mut replicas_only = History::new(&partition.name);
         replicas_only.expire_before(Offset(i64::MAX));
         for (broker, start, records) in logs {
+            let mut records = records.clone();
+            if compacted {
+                partition.check(|it| it.fill_gaps(&records, *start, it.end()).map(|all| records = all))?;
+                if partition.has_lost {
+                    return Ok(());
+                }
+            }
             for history in [&mut partition.durability.history, &mut replicas_only] {
                 history.final_log(*broker, *start, records.iter().map(|it| (it.offset, it.id)));
             }

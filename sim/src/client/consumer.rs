@@ -27,17 +27,26 @@ impl Consumer {
             }
             Input::Message(_, Message::Consumed { position, result }) if position == self.position => {
                 match result {
-                    ReadResult::Records(records) => {
+                    ReadResult::Records { records, end } => {
                         for record in records {
+                            self.skip_to(cx, at, record.offset);
                             self.position = record.offset.next();
                             cx.observe(Observation::Client(at, ClientEvent::Consumed(record)));
                         }
+                        self.skip_to(cx, at, end.unwrap_or(position));
                     }
                     ReadResult::OutOfRange { log_start } => self.seek(cx, at, log_start),
                     ReadResult::Failed => {}
                 }
             }
             _ => {}
+        }
+    }
+
+    fn skip_to(&mut self, cx: &Context, at: TopicPartition, to: Offset) {
+        if self.position < to {
+            cx.observe(Observation::Client(at, ClientEvent::Skipped { from: self.position, to }));
+            self.position = to;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use minikafka_model::batch::split_batches;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_storage::{META_PROPERTIES, SimDisk, Unsynced};
 
@@ -17,6 +18,12 @@ type File = (PathBuf, u64);
 
 fn is_segment((path, _): &File) -> bool {
     path.extension().is_some_and(|it| it == "log")
+}
+
+fn is_in_base_offset(disk: &SimDisk, path: &Path, position: u64) -> bool {
+    let batches = split_batches(disk.content(path).unwrap_or_default().into()).flatten();
+    let mut starts = batches.scan(0, |end, batch| Some(std::mem::replace(end, *end + batch.len() as u64)));
+    starts.any(|start| (start..start + 8).contains(&position))
 }
 
 impl Injector {
@@ -138,6 +145,8 @@ impl Injector {
         let (what, result) = match self.cx.range(u64::from(self.cluster.is_running(node)) * 2..4) {
             0 => ("deleted", disk.lose_file(path)),
             1 => ("shortened", disk.cut_file(path, position)),
+            // No checksum covers a base offset, so a batch that moves within a gap cannot be detected.
+            _ if self.cx.setup.compacts() && is_in_base_offset(disk, path, position) => return false,
             _ => ("flipped a bit of", disk.flip_bit(path, position as usize, self.cx.range(0..8) as u32)),
         };
         self.cx.log(format_args!("--- {node:?}: {what} {} (byte {position} of {size})", path.display()));

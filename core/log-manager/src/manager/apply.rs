@@ -86,13 +86,13 @@ impl<H: Clone> LogManager<H> {
                     partitions.remove(&name);
                     Source::Existing(dir)
                 }
-                None if state.replicas.len() > 1 && (self.store.had_log(&name) || (wiped && leads_next)) => {
+                None if self.store.had_log(&name) || (wiped && leads_next && state.replicas.len() > 1) => {
                     wiped_leaders.extend((!self.store.had_log(&name)).then_some((name, Some(Offset::ZERO))));
                     Source::Missing
                 }
-                None if self.store.had_records(&name) => {
+                None if wiped && leads_next => {
                     let reason =
-                        "The directory of the only replica is missing; starting an empty log".to_owned();
+                        "The log directory is new and there is no other replica; starting empty".to_owned();
                     rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
                     Source::New
                 }
@@ -131,6 +131,7 @@ impl<H: Clone> LogManager<H> {
         let recovered = self.open_logs(rt, &mut logs, sources);
         let took_ms = u64::try_from(rt.now().mono.since(begun).as_millis()).unwrap_or(u64::MAX);
         rt.emit(LogEvent::Recovery { logs: existing, recovered, clean, took_ms });
+        self.report_compacted_topics(rt, &logs);
         logs.assign_roles(rt, logs.hosted.keys());
         rt.leaders_ready();
         Ok(logs)

@@ -63,6 +63,7 @@ impl<H: Clone> LogManager<H> {
     /// # Errors
     /// A log or a checkpoint could not be written. The next start recovers as after a crash.
     pub fn close(&self, rt: &impl Runtime<Handle = H>, epoch: Option<BrokerEpoch>) -> Result<bool, LogError> {
+        self.stop_cleaner();
         let state = std::mem::replace(&mut *lock(&self.state), State::Closed);
         let clean = match state {
             // No log was opened, so they are as clean as they were.

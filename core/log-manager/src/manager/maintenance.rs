@@ -118,7 +118,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    fn run_task(
+    pub(super) fn run_task(
         &self,
         rt: &impl Runtime<Handle = H>,
         hosted: &Hosted<H>,

@@ -2,10 +2,13 @@
 
 mod apply;
 mod checkpoints;
+mod cleaner;
 mod maintenance;
 mod repair;
 mod retention;
 mod scrub;
+
+pub use cleaner::CleanerStats;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,8 +36,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Manages the logs of one broker. `H` is the runtime's [`Runtime::Handle`].
 ///
-/// One thread calls [`LogManager::apply`] and another [`LogManager::tick`]. Only these two and
-/// [`LogManager::close`] take the lock that is held during disk work.
+/// One thread calls [`LogManager::apply`], another [`LogManager::tick`] and a third [`LogManager::clean`].
+/// Only these and [`LogManager::close`] take the lock that is held during disk work.
 #[derive(Debug)]
 pub struct LogManager<H> {
     config: LogManagerConfig,
@@ -44,6 +47,8 @@ pub struct LogManager<H> {
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
     timers: Mutex<maintenance::Timers>,
     scrub: Mutex<scrub::Scrub>,
+    cleaner: Mutex<cleaner::Cleaner<H>>,
+    cleaner_stats: Mutex<CleanerStats>,
     tasks: Mutex<Tasks>,
     lease: Mutex<MetadataLease>,
     repairs: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
@@ -137,6 +142,8 @@ impl<H: Clone> LogManager<H> {
             state: Mutex::new(State::AwaitingMetadata(inventory)),
             metadata_checkpoint: Mutex::new(checkpoint),
             scrub: Mutex::default(),
+            cleaner: Mutex::new(cleaner::Cleaner::new(now)),
+            cleaner_stats: Mutex::new(CleanerStats { last_search: now, ..CleanerStats::default() }),
             tasks: Mutex::new(tasks),
             lease: Mutex::default(),
             repairs: Mutex::default(),

@@ -43,9 +43,9 @@ impl BatchBuilder {
 
     /// Creates an empty builder with a capacity in bytes.
     pub fn with_capacity(bytes: usize) -> BatchBuilder {
-        let mut room = Vec::with_capacity(bytes.max(HEADER_BYTES));
-        room.resize(HEADER_BYTES, 0);
-        BatchBuilder { bytes: room, count: 0, base_timestamp: 0, max_timestamp: 0 }
+        let mut buffer = Vec::with_capacity(bytes.max(HEADER_BYTES));
+        buffer.resize(HEADER_BYTES, 0);
+        BatchBuilder { bytes: buffer, count: 0, base_timestamp: 0, max_timestamp: 0 }
     }
 
     /// Adds a record; `timestamp` in milliseconds.
@@ -55,29 +55,7 @@ impl BatchBuilder {
         }
         self.max_timestamp = self.max_timestamp.max(timestamp);
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);
-        let offset_delta = i64::from(self.count);
-        let header_bytes =
-            |header: &Header| bytes_len(Some(&header.key)) + bytes_len(header.value.as_deref());
-        let length = 1
-            + varint_len(timestamp_delta)
-            + varint_len(offset_delta)
-            + bytes_len(key)
-            + bytes_len(value)
-            + varint_len(headers.len() as i64)
-            + headers.iter().map(header_bytes).sum::<usize>();
-        let out = &mut self.bytes;
-        put_varint(out, length as i64);
-        // Record attributes are unused.
-        out.push(0);
-        put_varint(out, timestamp_delta);
-        put_varint(out, offset_delta);
-        put_bytes(out, key);
-        put_bytes(out, value);
-        put_varint(out, headers.len() as i64);
-        for header in headers {
-            put_bytes(out, Some(&header.key));
-            put_bytes(out, header.value.as_deref());
-        }
+        put_record(&mut self.bytes, timestamp_delta, i64::from(self.count), key, value, headers);
         self.count += 1;
     }
 
@@ -168,6 +146,36 @@ pub fn restamp(batch: &Bytes, producer: Option<ProducerStamp>) -> Bytes {
     let mut bytes = batch.to_vec();
     write_header(&header, &mut bytes);
     bytes.into()
+}
+
+pub(super) fn put_record(
+    out: &mut Vec<u8>,
+    timestamp_delta: i64,
+    offset_delta: i64,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[Header],
+) {
+    let header_bytes = |header: &Header| bytes_len(Some(&header.key)) + bytes_len(header.value.as_deref());
+    let length = 1
+        + varint_len(timestamp_delta)
+        + varint_len(offset_delta)
+        + bytes_len(key)
+        + bytes_len(value)
+        + varint_len(headers.len() as i64)
+        + headers.iter().map(header_bytes).sum::<usize>();
+    put_varint(out, length as i64);
+    // Record attributes are unused.
+    out.push(0);
+    put_varint(out, timestamp_delta);
+    put_varint(out, offset_delta);
+    put_bytes(out, key);
+    put_bytes(out, value);
+    put_varint(out, headers.len() as i64);
+    for header in headers {
+        put_bytes(out, Some(&header.key));
+        put_bytes(out, header.value.as_deref());
+    }
 }
 
 fn varint_len(value: i64) -> usize {

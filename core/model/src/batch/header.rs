@@ -1,6 +1,6 @@
 //! The 61-byte record batch header.
 
-use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMs};
 
 use super::CompressionType;
 
@@ -14,6 +14,7 @@ const CRC_FROM: usize = 21;
 const TIMESTAMP_TYPE_BIT: i16 = 0x08;
 const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
+pub(super) const DELETE_HORIZON_BIT: i16 = 0x40;
 
 /// The source of the record timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -198,6 +199,11 @@ impl BatchHeader {
         } else {
             TimestampType::LogAppendTime
         }
+    }
+
+    /// The time from which compaction may remove the batch's tombstones (KIP-534).
+    pub fn delete_horizon(&self) -> Option<WallMs> {
+        (self.attributes & DELETE_HORIZON_BIT != 0).then_some(WallMs(self.base_timestamp))
     }
 
     /// Whether the batch is part of a transaction.

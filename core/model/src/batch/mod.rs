@@ -10,6 +10,7 @@ mod check;
 #[cfg(test)]
 mod check_tests;
 mod compression;
+mod filter;
 mod header;
 mod records;
 mod refusal;
@@ -19,6 +20,7 @@ mod stage;
 pub use build::{BatchBuilder, ProducerStamp, restamp};
 pub use check::{CheckRules, Compression};
 pub use compression::{CompressionType, DecompressError, UnknownCompression};
+pub use filter::{FilterError, Filtered, Verdict, empty_batch, filter_batch};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, PREFIX_BYTES, TimestampType, crc_of};
 pub use records::{Header, Record, RecordError as RecordFormatError, Records, split_batches};
 pub use refusal::{BatchRefusal, FaultyRecords, RecordFault};

@@ -20,8 +20,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The controller fences a broker after this long without a heartbeat, which removes it from leadership \
       and from the ISRs."),
     ("cleanup.policy",
-     "delete removes old segments by retention; without it they are kept. compact rejects records without \
-      a key, but does not compact yet, and setting it logs a warning."),
+     "delete removes old segments by retention; without it they are kept. compact keeps the latest \
+      record of each key, and rejects records without a key."),
     ("compression.gzip.level",
      "The level used when the broker recompresses a batch with gzip; -1 is the codec's default."),
     ("compression.lz4.level", "The lz4 compression level."),
@@ -107,6 +107,16 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
       free port. Read at start only."),
     ("local.retention.bytes", "How many bytes of a tiered log stay on the broker's disk."),
     ("local.retention.ms", "How long the records of a tiered log stay on the broker's disk."),
+    ("log.cleaner.backoff.ms", "How long the cleaner waits between searches for logs to compact."),
+    ("log.cleaner.dedupe.buffer.size",
+     "The most memory, in bytes, for the keys of one compaction round. It is allocated on demand."),
+    ("log.cleaner.delete.retention.ms", "The default of delete.retention.ms."),
+    ("log.cleaner.enable", "Whether this broker compacts logs. If not, compacted topics grow without limit."),
+    ("log.cleaner.io.max.bytes.per.second",
+     "The limit on the cleaner's reads and writes together. A value below 1 is no limit."),
+    ("log.cleaner.max.compaction.lag.ms", "The default of max.compaction.lag.ms."),
+    ("log.cleaner.min.cleanable.ratio", "The default of min.cleanable.dirty.ratio."),
+    ("log.cleaner.min.compaction.lag.ms", "The default of min.compaction.lag.ms."),
     ("log.cleanup.policy", "The default of cleanup.policy."),
     ("log.dir", "The data directory, if log.dirs is not set."),
     ("log.dirs", "The data directory. Only one is supported."),

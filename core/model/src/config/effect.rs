@@ -2,7 +2,6 @@
 //!
 //! `tests/e2e/test_config_coverage.py` requires a behavioural test for every implemented key.
 
-use super::key::items;
 use super::{broker_key, topic_key};
 
 /// The implemented broker and controller keys, apart from `minikafka.*`.
@@ -51,6 +50,14 @@ const IMPLEMENTED: &[&str] = &[
     "leader.imbalance.check.interval.seconds",
     "listener.security.protocol.map",
     "listeners",
+    "log.cleaner.backoff.ms",
+    "log.cleaner.dedupe.buffer.size",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.enable",
+    "log.cleaner.io.max.bytes.per.second",
+    "log.cleaner.max.compaction.lag.ms",
+    "log.cleaner.min.cleanable.ratio",
+    "log.cleaner.min.compaction.lag.ms",
     "log.cleanup.policy",
     "log.dir",
     "log.dirs",
@@ -115,7 +122,6 @@ const READ_AT_START: &[&str] =
     &["listener.security.protocol.map", "listeners", "num.recovery.threads.per.data.dir"];
 
 const AUTHENTICATION: &str = "authentication is not implemented";
-const COMPACTION: &str = "log compaction is not implemented";
 const QUOTAS: &str = "quotas and throttles are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
@@ -150,10 +156,8 @@ const REASONS: &[(&str, &str)] = &[
     ("throttle", QUOTAS),
     ("connection.creation.rate", QUOTAS),
     ("max.connections.per.ip", "connections are limited only in total, by max.connections"),
-    ("log.cleaner", COMPACTION),
-    ("compaction", COMPACTION),
-    ("cleanable", COMPACTION),
-    ("delete.retention.ms", COMPACTION),
+    ("log.cleaner.threads", "there is one cleaner thread; log.cleaner.enable=false stops compaction"),
+    ("log.cleaner.io.buffer", "the cleaner's only adjustable buffer is log.cleaner.dedupe.buffer.size"),
     ("compression.lz4.level", "the lz4 encoder has only one level"),
     ("max.decompressed.message.bytes", "the limit is fixed at 128 MiB"),
     ("metric", "metrics are served at /metrics, without reporters or sampling"),
@@ -233,16 +237,7 @@ pub fn setting_warning(scope: Scope, key: &str, value: &str) -> Option<String> {
             no_effect(key).or_else(|| ignored_value(key, value))
         }
     };
-    if let Some(reason) = reason {
-        return Some(format!("{} has no effect in minikafka: {reason}", key.escape_debug()));
-    }
-    let compacts = key.ends_with("cleanup.policy") && items(value).any(|policy| policy == "compact");
-    compacts.then(|| {
-        format!(
-            "{key}=compact has no effect in minikafka except that records must have keys: {COMPACTION}. \
-             Unless the policy also includes delete, the log grows without limit"
-        )
-    })
+    reason.map(|reason| format!("{} has no effect in minikafka: {reason}", key.escape_debug()))
 }
 
 /// Returns a warning if a topic's `min.insync.replicas` is above its replication factor, which caps it.
@@ -283,7 +278,7 @@ mod tests {
         for (scope, key, value, reason) in [
             (Scope::Static, "background.threads", "3", OTHERWISE),
             (Scope::Static, "controller.quorum.fetch.timeout.ms", "0", "below 1"),
-            (Scope::Topic, "cleanup.policy", "delete, compact", COMPACTION),
+            (Scope::Topic, "remote.storage.enable", "true", TIERED_STORAGE),
             (Scope::Broker, "listeners", "A://:1", "restart"),
             (Scope::Broker, "minikafka.a\nb", "1", "minikafka.a\\nb has no effect"),
             (Scope::ClusterDefault, "cleanup.policy", "compact", "no broker key"),
@@ -291,6 +286,6 @@ mod tests {
             assert!(setting_warning(scope, key, value).expect(key).contains(reason), "{key}");
         }
         assert_eq!(setting_warning(Scope::Static, "listeners", "A://:1"), None);
-        assert_eq!(setting_warning(Scope::Topic, "cleanup.policy", "delete"), None);
+        assert_eq!(setting_warning(Scope::Topic, "cleanup.policy", "compact"), None);
     }
 }

@@ -157,6 +157,22 @@ metrics! {
         "Completed passes of the scrub over all logs.";
     SCRUBBED_BYTES = Counter, "minikafka_log_scrub_bytes" []
         "Bytes that the scrub has verified.";
+    CLEANER_MAX_DIRTY = Gauge, "kafka_log_logcleanermanager_max_dirty_percent" []
+        "The highest dirty ratio among the compacted logs at the cleaner's last search, in percent.";
+    CLEANER_SINCE_RUN = Gauge, "kafka_log_logcleanermanager_time_since_last_run_ms" []
+        "Time since the cleaner last searched for logs to compact, or since the broker started.";
+    CLEANER_UNCLEANABLE = Gauge, "kafka_log_logcleanermanager_uncleanable_partitions_count" []
+        "Logs whose last compaction round failed.";
+    CLEANER_SEARCHES = Counter, "minikafka_log_cleaner_searches" []
+        "Searches for logs to compact. Each starts after the rounds of the previous one have ended.";
+    CLEANER_ROUNDS = Counter, "minikafka_log_cleaner_rounds" []
+        "Completed compaction rounds.";
+    CLEANER_REMOVED = Counter, "minikafka_log_cleaner_removed_records" []
+        "Records removed by completed compaction rounds.";
+    CLEANER_BYTES = Counter, "minikafka_log_cleaner_io_bytes" []
+        "Bytes that the cleaner has read and written.";
+    CLEANER_BUFFER = Gauge, "minikafka_log_cleaner_buffer_bytes" []
+        "The part of log.cleaner.dedupe.buffer.size in use; 0 between rounds.";
     LOCK_HOLD = Times(Seconds), "minikafka_replica_lock_hold_seconds" []
         "How long a replica's lock was held for one input.";
 }

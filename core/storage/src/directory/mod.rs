@@ -135,7 +135,7 @@ pub struct LogDirectory {
     /// Locked while a checkpoint is written.
     checkpoints: Mutex<BTreeMap<Checkpoint, CheckpointEntries>>,
     /// The directories of opened logs, so that a rename can wait for operations in progress.
-    folders: Mutex<BTreeMap<PathBuf, Arc<GuardedDir>>>,
+    guards: Mutex<BTreeMap<PathBuf, Arc<GuardedDir>>>,
 }
 
 impl LogDirectory {
@@ -202,7 +202,7 @@ impl LogDirectory {
             meta,
             clean: contents.clean.is_some(),
             checkpoints: Mutex::new(checkpoints),
-            folders: Mutex::default(),
+            guards: Mutex::default(),
         };
         Ok((directory, contents))
     }
@@ -235,11 +235,11 @@ impl LogDirectory {
     /// As [`Log::open`].
     pub fn open_partition(
         &self,
-        folder: &PartitionDir,
+        dir: &PartitionDir,
         config: LogConfig,
         now: WallMs,
     ) -> Result<(Log, RecoveryReport), LogError> {
-        self.open_log(&folder.path, config, self.opening(folder, now))
+        self.open_log(&dir.path, config, self.opening(dir, now))
     }
 
     /// Opens a damaged log for reading, without changing it.
@@ -248,23 +248,23 @@ impl LogDirectory {
     /// As [`Log::open_damaged`].
     pub fn open_damaged_partition(
         &self,
-        folder: &PartitionDir,
+        dir: &PartitionDir,
         config: LogConfig,
         now: WallMs,
     ) -> Result<Log, LogError> {
-        let log = Log::open_damaged(&self.disk, &folder.path, config, self.opening(folder, now))?;
+        let log = Log::open_damaged(&self.disk, &dir.path, config, self.opening(dir, now))?;
         self.track(&log);
         Ok(log)
     }
 
-    fn opening(&self, folder: &PartitionDir, now: WallMs) -> Opening {
-        let stands = |checkpoint| self.checkpointed(checkpoint, &folder.topic, folder.partition);
+    fn opening(&self, dir: &PartitionDir, now: WallMs) -> Opening {
+        let stored = |checkpoint| self.checkpointed(checkpoint, &dir.topic, dir.partition);
         Opening {
             clean: self.clean,
             // Without any checkpoint `Log::open` would accept missing segments.
-            recovery_point: stands(Checkpoint::RecoveryPoint).or(Some(Offset::ZERO)),
-            start_offset: stands(Checkpoint::LogStart),
-            high_watermark: stands(Checkpoint::HighWatermark),
+            recovery_point: stored(Checkpoint::RecoveryPoint).or(Some(Offset::ZERO)),
+            start_offset: stored(Checkpoint::LogStart),
+            high_watermark: stored(Checkpoint::HighWatermark),
             now,
         }
     }
@@ -304,21 +304,21 @@ impl LogDirectory {
     }
 
     fn track(&self, log: &Log) {
-        let mut folders = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
-        folders.insert(log.dir().to_owned(), Arc::clone(log.folder()));
+        let mut guards = self.guards.lock().unwrap_or_else(PoisonError::into_inner);
+        guards.insert(log.dir().to_owned(), Arc::clone(log.guarded_dir()));
     }
 
     /// Writes `partition.metadata` into a directory.
     ///
     /// # Errors
     /// A disk operation fails.
-    pub fn write_topic_id(&self, folder: &Path, id: TopicId) -> Result<(), LogError> {
-        let path = folder.join(PARTITION_METADATA);
+    pub fn write_topic_id(&self, dir: &Path, id: TopicId) -> Result<(), LogError> {
+        let path = dir.join(PARTITION_METADATA);
         FileWrite { path, bytes: partition_metadata_to_text(id).into_bytes() }.run(&*self.disk)
     }
 
     /// Renames a partition directory for deletion and drops its checkpoint entries. `id` makes the name
-    /// unique. Returns the new path, to be passed to [`LogDirectory::remove_folder`] later.
+    /// unique. Returns the new path, to be passed to [`LogDirectory::remove_directory`] later.
     ///
     /// # Errors
     /// A disk operation fails.
@@ -365,9 +365,9 @@ impl LogDirectory {
     ) -> Result<PathBuf, LogError> {
         let path = self.path.join(names::dir_name(topic, partition));
         let to = names::set_aside(&self.path, topic, partition, id, suffix);
-        let folder = self.folders.lock().unwrap_or_else(PoisonError::into_inner).remove(&path);
-        if let Some(folder) = folder {
-            folder.give_up();
+        let dir = self.guards.lock().unwrap_or_else(PoisonError::into_inner).remove(&path);
+        if let Some(dir) = dir {
+            dir.close();
         }
         if self.disk.exists(&path).at(DiskOp::List, &path)? {
             self.disk.rename(&path, &to).at(DiskOp::Rename, &path)?;
@@ -384,13 +384,17 @@ impl LogDirectory {
     ///
     /// # Errors
     /// A disk operation fails.
-    pub fn remove_folder(&self, folder: &Path) -> Result<(), LogError> {
-        match self.disk.remove_dir(folder) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(error).at(DiskOp::Remove, folder)
-            }
+    pub fn remove_directory(&self, dir: &Path) -> Result<(), LogError> {
+        match self.disk.remove_dir(dir) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error).at(DiskOp::Remove, dir),
             _ => Ok(()),
         }
+    }
+
+    /// The earlier name of [`LogDirectory::remove_directory`].
+    #[doc(hidden)]
+    pub fn remove_folder(&self, dir: &Path) -> Result<(), LogError> {
+        self.remove_directory(dir)
     }
 
     /// Merges entries into a checkpoint, keeping the others (those of offline replicas). `None` removes an
@@ -470,12 +474,12 @@ fn take_clean_mark(disk: &dyn Disk, dir: &Path) -> Result<Option<CleanShutdown>,
 ///
 /// # Errors
 /// A disk operation fails.
-pub fn is_kafka_metadata(disk: &dyn Disk, folder: &Path) -> Result<bool, LogError> {
-    let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+pub fn is_kafka_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, LogError> {
+    let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if names::parse(name) != FolderKind::KafkaMetadata {
         return Ok(false);
     }
-    let path = folder.join(PARTITION_METADATA);
+    let path = dir.join(PARTITION_METADATA);
     disk.exists(&path).at(DiskOp::List, &path)
 }
 

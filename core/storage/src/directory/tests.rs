@@ -144,8 +144,8 @@ fn partitions_are_made_found_deleted_and_made_again() {
     assert_eq!(aside, Path::new("/data/t-0.00000000000000000000000000000abc-delete"));
     assert_eq!(directory.checkpointed(Checkpoint::RecoveryPoint, "t", PartitionIndex(0)), None);
     assert_eq!(open(&disk).1.deleted, std::slice::from_ref(&aside));
-    directory.remove_folder(&aside).unwrap();
-    directory.remove_folder(&aside).unwrap();
+    directory.remove_directory(&aside).unwrap();
+    directory.remove_directory(&aside).unwrap();
     assert!(open(&disk).1.deleted.is_empty());
     assert!(sim.files().iter().all(|(path, _)| !path.starts_with(&aside)));
 

@@ -7,9 +7,6 @@ use serde::Serialize;
 
 use crate::producer::SnapshotEntry;
 
-/// Set if the base timestamp is the time at which a tombstone may go.
-const DELETE_HORIZON_BIT: i16 = 0x40;
-
 /// The decoded contents of one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", rename_all_fields = "camelCase")]
@@ -257,7 +254,7 @@ pub(super) fn batch_facts(position: u64, header: &BatchHeader, batch: &Bytes, re
         partition_leader_epoch: header.leader_epoch.map_or(-1, |epoch| epoch.0),
         is_transactional: header.is_transactional(),
         is_control: header.is_control(),
-        delete_horizon_ms: (header.attributes & DELETE_HORIZON_BIT != 0).then_some(header.base_timestamp),
+        delete_horizon_ms: header.delete_horizon().map(|horizon| horizon.0),
         position,
         timestamp_type: match header.timestamp_type() {
             TimestampType::CreateTime => "CreateTime",

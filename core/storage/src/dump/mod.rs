@@ -98,7 +98,7 @@ pub fn dump_file(disk: &dyn Disk, path: &Path, records: bool) -> Result<Facts, D
 
 fn refuse_kafka_metadata(disk: &dyn Disk, path: &Path) -> Result<(), DumpError> {
     let foreign = match path.parent() {
-        Some(folder) => is_kafka_metadata(disk, folder)?,
+        Some(dir) => is_kafka_metadata(disk, dir)?,
         None => false,
     };
     if foreign { Err(DumpError::KafkaMetadataLog { path: path.to_owned() }) } else { Ok(()) }

@@ -8,12 +8,12 @@ use minikafka_model::batch::{Batch, BatchHeader, Stored};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use super::removal::Removal;
-use super::{EpochCheckpoint, Extent, Log};
-use crate::error::{DiskOp, LogError, best_effort, is_resource_exhaustion};
+use super::{EpochCheckpoint, Log};
+use crate::error::{At, DiskOp, LogError, best_effort, is_resource_exhaustion};
 use crate::segment::tail::{Tail, create_segment};
 
 /// Largest size of a segment: positions in the index are 31 bits.
-const MOST_SEGMENT_BYTES: u64 = i32::MAX as u64;
+const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
 
 /// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +54,11 @@ impl Log {
         let outcome = self.modify(|log| log.append_batches(batches, now));
         if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion) {
             batches.iter().for_each(|batch| self.batch_refused(batch.header()));
+            self.dir.limit_gaps(self.end);
+            // A follower's next fetch acknowledges the batches that were written.
+            if self.flush_due(0) {
+                best_effort(self.sync())?;
+            }
         }
         outcome
     }
@@ -73,11 +78,16 @@ impl Log {
         }
         self.discard_partial_write()?;
         self.record_gaps(batches)?;
+        let sync_due = self.flush_due(batches.iter().map(|it| it.header().count.max(0) as u64).sum());
         let mut rest = batches;
         while let Some(first) = rest.first() {
             if self.must_roll(first.header(), 0, now) {
-                self.roll(first.header().base_offset, now)?;
+                self.roll(segment_base(self.end, first.header()), now)?;
                 self.rolled = true;
+            }
+            // This needs a descriptor and may need space, so it comes while the write can still be refused.
+            if sync_due {
+                self.sync_directory()?;
             }
             let mut bytes = first.header().size as u64;
             let mut count = 1;
@@ -98,23 +108,41 @@ impl Log {
             bytes: batches.iter().map(|batch| batch.header().size as u64).sum(),
             rolled: std::mem::take(&mut self.rolled),
             epochs_changed: std::mem::take(&mut self.epochs_changed),
-            sync_due: self.config.flush_messages.is_some_and(|most| self.unsynced_records >= most),
+            sync_due,
         }))
     }
 
-    /// Records the gaps that the batches leave, which would otherwise count as damage.
-    fn record_gaps<S: Stored>(&mut self, batches: &[Batch<S>]) -> Result<(), LogError> {
-        let mut expected = self.end;
-        for header in batches.iter().map(Batch::header) {
-            if header.base_offset > expected.max(self.dir.contiguous_from()) {
-                self.save_extent(Extent {
-                    first: self.first_segment(),
-                    contiguous_from: header.base_offset,
-                })?;
-                self.dir.set_contiguous_from(header.base_offset);
-            }
-            expected = header.next_offset();
+    /// Whether `flush.messages` calls for a sync after this many more records.
+    fn flush_due(&self, records: u64) -> bool {
+        self.config.flush_messages.is_some_and(|limit| self.unsynced_records + records >= limit)
+    }
+
+    fn sync_directory(&mut self) -> Result<(), LogError> {
+        if self.names_changed > self.names_durable {
+            self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
+            self.names_durable = self.names_changed;
         }
+        Ok(())
+    }
+
+    /// Durably records the gaps that the batches leave, which would otherwise count as damage.
+    fn record_gaps<S: Stored>(&mut self, batches: &[Batch<S>]) -> Result<(), LogError> {
+        let (mut end, mut extent) = (self.end, None);
+        for header in batches.iter().map(Batch::header) {
+            if header.base_offset > end {
+                let extent = extent.get_or_insert_with(|| self.current_extent());
+                extent.compacted_below = header.base_offset;
+                if segment_base(end, header) > end {
+                    extent.contiguous_from = header.base_offset;
+                }
+            }
+            end = header.next_offset();
+        }
+        let Some(extent) = extent else { return Ok(()) };
+        self.save_extent(extent)?;
+        self.sync_directory()?;
+        self.dir.set_contiguous_from(extent.contiguous_from);
+        self.dir.set_compacted_below(extent.compacted_below);
         Ok(())
     }
 
@@ -133,7 +161,7 @@ impl Log {
             return false;
         }
         let grown = size + header.size as u64;
-        if grown > u64::from(self.config.segment_bytes) || grown > MOST_SEGMENT_BYTES {
+        if grown > u64::from(self.config.segment_bytes) || grown > MAX_SEGMENT_BYTES {
             return true;
         }
         let age = match self.tail.first_timestamp {
@@ -227,6 +255,12 @@ impl Log {
     }
 }
 
+/// The base of a new segment for a batch: the log end, so that a gap lies inside the segment, unless the
+/// batch is too far from it for the index.
+fn segment_base(end: Offset, header: &BatchHeader) -> Offset {
+    if header.last_offset().since(end) > i64::from(i32::MAX) { header.base_offset } else { end }
+}
+
 fn check<S: Stored>(batches: &[Batch<S>], end: Offset) -> Result<(), LogError> {
     let mut end = end;
     for batch in batches {
@@ -240,7 +274,7 @@ fn check<S: Stored>(batches: &[Batch<S>], end: Offset) -> Result<(), LogError> {
         {
             return Err(LogError::BadBatch { base, why: "its offsets are invalid" });
         }
-        if header.size as u64 > MOST_SEGMENT_BYTES || header.size != batch.bytes().len() {
+        if header.size as u64 > MAX_SEGMENT_BYTES || header.size != batch.bytes().len() {
             return Err(LogError::BadBatch { base, why: "its size is invalid" });
         }
         end = header.next_offset();

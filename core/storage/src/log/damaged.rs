@@ -45,7 +45,7 @@ impl Log {
         let start = opening.start_offset.unwrap_or(first).max(first);
         let intact_end = segments[segments.len() - 1].rebuild_indexes()?;
         let end = intact_end.max(start);
-        dir.set_contiguous_from(dir.contiguous_from().min(intact_end));
+        dir.limit_gaps(intact_end);
 
         let mut epochs = read_epochs(&**disk, &dir)?.unwrap_or_default();
         if epochs.is_empty() {

@@ -6,12 +6,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use minikafka_model::Offset;
+use minikafka_model::{Offset, WallMs};
 
 use super::Log;
 use super::removal::remove;
 use crate::disk::OpenMode;
-use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::error::{At, DiskOp, LogError};
 
 const PREFIX: &str = "minikafka-extent-";
 
@@ -19,25 +19,73 @@ const PREFIX: &str = "minikafka-extent-";
 pub(super) struct Extent {
     /// The oldest segment starts at or below this offset.
     pub(super) first: Offset,
-    /// No offset from this one on is missing.
+    /// From this offset on, each segment ends where the next begins.
     pub(super) contiguous_from: Offset,
+    /// Below this offset, segments may have gaps before their last batch.
+    pub(super) compacted_below: Offset,
+    pub(super) cleaned: Cleaned,
+}
+
+/// The result of the last completed compaction round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Cleaned {
+    /// No key occurs twice below this offset.
+    pub(super) first_dirty: Offset,
+    /// The earliest delete horizon of the tombstones below it.
+    pub(super) next_horizon: Option<WallMs>,
+}
+
+impl Cleaned {
+    pub(super) const NOTHING: Cleaned = Cleaned { first_dirty: Offset::ZERO, next_horizon: None };
 }
 
 impl Extent {
     pub(super) fn parse(name: &str) -> Option<Extent> {
-        let (first, contiguous_from) = name.strip_prefix(PREFIX)?.split_once('-')?;
+        let numbers = name.strip_prefix(PREFIX)?.split('-').map(|number| number.parse().ok());
+        let [first, contiguous_from, compacted_below, first_dirty, horizon] =
+            match numbers.collect::<Option<Vec<i64>>>()?[..] {
+                [first, contiguous_from] => [first, contiguous_from, 0, 0, 0],
+                ref all => all.try_into().ok()?,
+            };
         Some(Extent {
-            first: Offset(first.parse().ok()?),
-            contiguous_from: Offset(contiguous_from.parse().ok()?),
+            first: Offset(first),
+            contiguous_from: Offset(contiguous_from),
+            compacted_below: Offset(compacted_below),
+            cleaned: Cleaned {
+                first_dirty: Offset(first_dirty),
+                next_horizon: (horizon > 0).then_some(WallMs(horizon)),
+            },
         })
     }
 
     pub(super) fn path(self, dir: &Path) -> PathBuf {
-        dir.join(format!("{PREFIX}{}-{}", self.first, self.contiguous_from))
+        let Extent { first, contiguous_from, compacted_below, cleaned } = self;
+        let mut name = format!("{PREFIX}{first}-{contiguous_from}");
+        if compacted_below > Offset::ZERO {
+            let horizon = cleaned.next_horizon.map_or(0, |horizon| horizon.0.max(1));
+            name += &format!("-{compacted_below}-{}-{horizon}", cleaned.first_dirty);
+        }
+        dir.join(name)
     }
 }
 
 impl Log {
+    /// The extent of the log as it is in memory.
+    pub(super) fn current_extent(&self) -> Extent {
+        Extent {
+            first: self.first_segment(),
+            contiguous_from: self.dir.contiguous_from(),
+            compacted_below: self.dir.compacted_below(),
+            cleaned: self.cleaned,
+        }
+    }
+
+    pub(super) fn save_cleaned(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
+        self.save_extent(Extent { cleaned, ..self.current_extent() })?;
+        self.cleaned = cleaned;
+        Ok(())
+    }
+
     pub(super) fn save_extent(&mut self, extent: Extent) -> Result<(), LogError> {
         if self.extent == Some(extent) {
             return Ok(());
@@ -56,15 +104,19 @@ impl Log {
         Ok(())
     }
 
-    /// Records the base of the oldest segment. If resources are lacking, an outdated record is removed.
+    /// Records the base of the oldest segment. If resources are lacking, an outdated record is removed,
+    /// unless the log has gaps that would then count as damage.
     pub(super) fn save_first_segment(&mut self, first: Offset) -> Result<(), LogError> {
-        let extent = Extent { first, contiguous_from: self.dir.contiguous_from() };
-        if best_effort(self.save_extent(extent))?.is_none()
-            && let Some(old) = self.extent
-        {
-            remove(&*self.disk, &old.path(&self.dir))?;
-            self.extent = None;
+        let error = match self.save_extent(Extent { first, ..self.current_extent() }) {
+            Err(error) if error.is_resource_exhaustion() => error,
+            outcome => return outcome,
+        };
+        let Some(old) = self.extent else { return Ok(()) };
+        if self.dir.gaps_until() > self.first_segment() {
+            return if first > self.first_segment() { Err(error) } else { Ok(()) };
         }
+        remove(&*self.disk, &old.path(&self.dir))?;
+        self.extent = None;
         Ok(())
     }
 }

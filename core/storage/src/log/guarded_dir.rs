@@ -20,8 +20,9 @@ use crate::error::{Damage, LogError};
 #[derive(Debug)]
 pub(crate) struct GuardedDir {
     path: PathBuf,
-    given_up: RwLock<bool>,
+    closed: RwLock<bool>,
     contiguous_from: AtomicI64,
+    compacted_below: AtomicI64,
     read_only: bool,
 }
 
@@ -29,8 +30,9 @@ impl GuardedDir {
     pub(crate) fn new(path: &Path) -> GuardedDir {
         GuardedDir {
             path: path.to_owned(),
-            given_up: RwLock::new(false),
+            closed: RwLock::new(false),
             contiguous_from: AtomicI64::new(0),
+            compacted_below: AtomicI64::new(0),
             read_only: false,
         }
     }
@@ -44,7 +46,7 @@ impl GuardedDir {
         self.read_only
     }
 
-    /// The offset from which the log has no gaps. Below it, Kafka's cleaner may have removed batches.
+    /// The offset from which each segment ends where the next begins. Kafka's cleaner does not ensure that.
     pub(crate) fn contiguous_from(&self) -> Offset {
         Offset(self.contiguous_from.load(Ordering::Acquire))
     }
@@ -53,10 +55,30 @@ impl GuardedDir {
         self.contiguous_from.store(offset.0, Ordering::Release);
     }
 
+    /// The offset below which compaction may have removed records, here or on the leader.
+    pub(crate) fn compacted_below(&self) -> Offset {
+        Offset(self.compacted_below.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_compacted_below(&self, offset: Offset) {
+        self.compacted_below.store(offset.0, Ordering::Release);
+    }
+
+    /// The highest offset at which a batch may follow a gap within a segment.
+    pub(crate) fn gaps_until(&self) -> Offset {
+        self.contiguous_from().max(self.compacted_below())
+    }
+
+    /// Allows no gap above `end`.
+    pub(crate) fn limit_gaps(&self, end: Offset) {
+        self.contiguous_from.fetch_min(end.0, Ordering::AcqRel);
+        self.compacted_below.fetch_min(end.0, Ordering::AcqRel);
+    }
+
     /// Runs an operation during which the directory cannot be renamed. Calls must not nest.
     pub(crate) fn within<T>(&self, work: impl FnOnce() -> Result<T, LogError>) -> Result<T, LogError> {
-        let given_up = self.given_up.read().unwrap_or_else(PoisonError::into_inner);
-        if *given_up { Err(LogError::Deleted { dir: self.path.clone() }) } else { work() }
+        let closed = self.closed.read().unwrap_or_else(PoisonError::into_inner);
+        if *closed { Err(LogError::Deleted { dir: self.path.clone() }) } else { work() }
     }
 
     /// A file or partition directory that was removed from outside is damage of this log, not a failed disk,
@@ -75,8 +97,8 @@ impl GuardedDir {
     }
 
     /// Waits for running operations and rejects new ones, so that the directory can be renamed.
-    pub(crate) fn give_up(&self) {
-        *self.given_up.write().unwrap_or_else(PoisonError::into_inner) = true;
+    pub(crate) fn close(&self) {
+        *self.closed.write().unwrap_or_else(PoisonError::into_inner) = true;
     }
 }
 

@@ -1,6 +1,7 @@
 //! A partition's log: segments, epoch history, producer state; append, roll, truncation, retention, sync.
 
 mod append;
+mod compaction;
 mod damaged;
 mod epoch_file;
 mod epoch_recovery;
@@ -18,6 +19,7 @@ mod time;
 mod truncate;
 
 pub use append::Appended;
+pub use compaction::{Backlog, Candidate, CompactionError, Round, RoundStats};
 pub use epoch_file::EpochCheckpoint;
 pub use open::Opening;
 pub use read::{LogReader, ReadLimit, ReadRecords, Verified};
@@ -43,14 +45,15 @@ use crate::producer::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::tail::{PreparedSegment, SegmentPreparation, Tail};
 use epoch_file::EpochFile;
-use extent::Extent;
+use extent::{Cleaned, Extent};
 pub(crate) use guarded_dir::GuardedDir;
 
 /// The log of one replica.
 ///
 /// It is used behind the lock of its replica. Nothing here syncs a file but [`SyncPlan::run`],
 /// [`EpochCheckpoint::run`], [`Log::close`], a truncation that removes whole segments or goes below the
-/// recovery point, and retention that must save producer state first.
+/// recovery point, retention that must save producer state first, and an append that leaves a gap or
+/// reaches `flush.messages`.
 ///
 /// An operation that fails with [`LogError::is_resource_exhaustion`] leaves the log usable and can be
 /// retried.
@@ -81,6 +84,7 @@ pub struct Log {
     truncation_noted: bool,
     /// The extent recorded in the directory.
     extent: Option<Extent>,
+    cleaned: Cleaned,
     /// Producer state of deleted segments that could not be saved yet, and its offset.
     pending_snapshot: Option<(Offset, ProducerStates)>,
     /// What the next successful append reports, including the work of failed ones before it.
@@ -94,8 +98,8 @@ impl Log {
         &self.dir
     }
 
-    /// The same, for the moment when it is renamed.
-    pub(crate) fn folder(&self) -> &Arc<GuardedDir> {
+    /// The guard to close before the directory is renamed.
+    pub(crate) fn guarded_dir(&self) -> &Arc<GuardedDir> {
         &self.dir
     }
 
@@ -109,7 +113,7 @@ impl Log {
         self.end
     }
 
-    /// No record to read?
+    /// Whether the log start offset equals the log end offset.
     pub fn is_empty(&self) -> bool {
         self.start == self.end
     }
@@ -145,7 +149,7 @@ impl Log {
         self.producers.batch_refused(batch);
     }
 
-    /// Forgets producers that expired; how many. Kafka's interval is ten minutes.
+    /// Removes expired producers and returns their number. Kafka's interval is ten minutes.
     pub fn expire_producers(&mut self, now: WallMs) -> usize {
         self.producers.expire(now, self.config.producer_expiration_ms)
     }
@@ -155,7 +159,7 @@ impl Log {
         &self.config
     }
 
-    /// New settings, for what comes.
+    /// Replaces the settings.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
@@ -187,7 +191,7 @@ impl Log {
             && self.newest().size() >= u64::from(self.config.segment_bytes) / 2
     }
 
-    /// The making of the next segment's files: run it without the lock, then [`Log::install_next`].
+    /// Plans the next segment's file. Run the plan without the lock, then [`Log::install_next`].
     pub fn next_segment(&self) -> SegmentPreparation {
         SegmentPreparation::new(&self.disk, &self.dir, &self.config)
     }

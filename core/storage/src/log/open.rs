@@ -13,7 +13,7 @@ use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
 use super::removal::remove;
 use super::truncate::{note_path, synced_upto};
-use super::{Extent, GuardedDir, Log};
+use super::{Cleaned, Extent, GuardedDir, Log};
 use crate::checkpoint::sync_parent;
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
@@ -81,13 +81,15 @@ impl Log {
         let extent = found.extent;
         let Checked { mut segments, end, epochs, epochs_changed } =
             found.check(dir, &config, &opening, recovery_point, &mut report)?;
-        dir.set_contiguous_from(dir.contiguous_from().min(end));
+        dir.limit_gaps(end);
         if segments.is_empty() {
             segments.push(create_segment(disk, dir, end, &config, None)?);
         }
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.extent = extent;
+        let cleaned = extent.map(|extent| extent.cleaned).filter(|it| it.first_dirty <= log.newest().base);
+        log.cleaned = cleaned.unwrap_or(Cleaned::NOTHING);
         log.activate(tail)?;
         if epochs_changed {
             log.epoch_file.changed();
@@ -97,8 +99,8 @@ impl Log {
             log.drop_truncation_note()?;
         }
         log.recovery_point = if opening.clean { log.end } else { recovery_point.min(log.end) };
-        log.take_up_start(&opening, &mut report)?;
-        log.take_up_producers(&opening, &mut report)?;
+        log.recover_start(&opening, &mut report)?;
+        log.recover_producers(&opening, &mut report)?;
         report.log_start = Some(log.start);
         report.log_end = Some(log.end);
         report.high_watermark =
@@ -133,6 +135,7 @@ impl Log {
             unsynced_records: 0,
             truncation_noted: false,
             extent: None,
+            cleaned: Cleaned::NOTHING,
             pending_snapshot: None,
             rolled: false,
             epochs_changed: false,
@@ -140,7 +143,7 @@ impl Log {
     }
 
     /// The log start: as checkpointed, but within the log. A log that ends below it restarts there.
-    fn take_up_start(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
+    fn recover_start(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let start = opening.start_offset.unwrap_or(Offset::ZERO).max(self.first_segment());
         if start > self.end {
             let truncated = self.truncate_fully_at(start, opening.now)?;
@@ -160,7 +163,7 @@ impl Log {
 
     /// Producer state. After a scan the snapshots after the first scanned segment's base are not trusted, and
     /// one of the log end is written.
-    fn take_up_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
+    fn recover_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let first_scanned = self.segments.get(self.segments.len().saturating_sub(report.scanned_segments));
         let trusted = first_scanned.map_or(self.end, |segment| segment.base);
         self.remove_snapshots(|at| at > trusted)?;
@@ -225,6 +228,7 @@ impl Found {
             None if config.compact || disk.exists(&cleaner).at(DiskOp::List, &cleaner)? => NEVER,
             None => Offset::ZERO,
         });
+        dir.set_compacted_below(extent.map_or(Offset::ZERO, |extent| extent.compacted_below));
         Ok(Found { segments, extent })
     }
 

@@ -145,10 +145,9 @@ impl LogReader {
         if bytes.len() < first.size {
             return Err(segment.unreadable(place, "the file ends"));
         }
-        let (contiguous_from, end) = (segment.dir.contiguous_from(), position + bytes.len() as u64);
-        let mut scan =
-            BatchScan::new(&*segment.log, &segment.path, segment.base, contiguous_from, end, place)
-                .with_buffer(bytes.clone());
+        let (gaps_until, end) = (segment.dir.gaps_until(), position + bytes.len() as u64);
+        let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, gaps_until, end, place)
+            .with_buffer(bytes.clone());
         let mut len = 0;
         while scan.place().offset < limit.upto {
             match self.next_batch(segment, &mut scan) {
@@ -174,13 +173,21 @@ impl LogReader {
             Some((position, header, _)) if !self.epochs.matches(&header) => {
                 Err(segment.wrong_epoch(position, &header))
             }
+            Some((position, header, _)) if self.overlaps_next_segment(segment, &header) => {
+                Err(segment.overlap(position, &header))
+            }
             batch => Ok(batch),
         }
+    }
+
+    fn overlaps_next_segment(&self, segment: &Segment, header: &BatchHeader) -> bool {
+        header.base_offset <= segment.dir.compacted_below()
+            && segments_from(&self.segments, header.last_offset())[0].base > segment.base
     }
 }
 
 /// The segment that holds `from`, or the first one, and all later ones.
-fn segments_from(segments: &[Arc<Segment>], from: Offset) -> &[Arc<Segment>] {
+pub(super) fn segments_from(segments: &[Arc<Segment>], from: Offset) -> &[Arc<Segment>] {
     &segments[segments.partition_point(|segment| segment.base <= from).saturating_sub(1)..]
 }
 

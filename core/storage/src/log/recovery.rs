@@ -155,11 +155,14 @@ impl Log {
             return Ok(false);
         }
         let mut history = EpochHistory::default();
+        // The log may start in a gap, which then belongs to the epoch of the first batch.
+        let in_gap = self.start < self.dir.compacted_below();
         each_header(&self.segments, self.start, |_, _, header| {
             if let Some(epoch) = header.leader_epoch
-                && header.base_offset < first
+                && (header.base_offset < first || (history.is_empty() && in_gap))
             {
-                history.assign(epoch, header.base_offset.max(self.start));
+                let start = if history.is_empty() && in_gap { self.start } else { header.base_offset };
+                history.assign(epoch, start.max(self.start));
             }
             Ok(header.base_offset < first)
         })?;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::disk::Disk;
 use crate::error::{At, DiskOp, LogError, best_effort};
@@ -17,12 +18,12 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// Nothing to do?
+    /// Whether there is no file to remove.
     pub fn is_empty(&self) -> bool {
         self.paths.is_empty()
     }
 
-    /// Takes up another's files.
+    /// Adds the files of another removal.
     pub fn join(&mut self, other: Removal) {
         self.paths.extend(other.paths);
     }
@@ -52,6 +53,32 @@ impl Removal {
     }
 }
 
+/// Retires one or more segments, renames `files` for removal, and then runs `commit`, the step that cannot be
+/// undone. Its argument is whether any file existed. If resources are lacking, everything is restored.
+pub(super) fn retire(
+    segments: &[Arc<Segment>],
+    files: &[PathBuf],
+    commit: impl FnOnce(bool) -> Result<(), LogError>,
+) -> Result<Removal, LogError> {
+    let Segment { disk, dir, .. } = &*segments[0];
+    segments.iter().for_each(|segment| segment.set_retired(true));
+    let mut renamed = Vec::new();
+    let outcome = files.iter().try_for_each(|path| {
+        renamed.extend(mark_deleted(&**disk, path)?.map(|to| (path, to)));
+        Ok(())
+    });
+    let Err(error) = outcome.and_then(|()| commit(!renamed.is_empty())) else {
+        return Ok(Removal { paths: renamed.into_iter().map(|(_, to)| to).collect() });
+    };
+    if error.is_resource_exhaustion() {
+        if renamed.iter().rev().any(|(path, to)| disk.rename(to, path).is_err()) {
+            return Err(LogError::Offline { dir: dir.to_path_buf() });
+        }
+        segments.iter().for_each(|segment| segment.set_retired(false));
+    }
+    Err(error)
+}
+
 /// The files of a segment in the order of their removal: the batches last, so that no index outlives them.
 pub(super) fn segment_files(segment: &Segment) -> [PathBuf; 4] {
     [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log]
@@ -59,7 +86,7 @@ pub(super) fn segment_files(segment: &Segment) -> [PathBuf; 4] {
 }
 
 /// Renames a file for later removal. Returns its new path, or `None` if it does not exist.
-pub(super) fn mark_deleted(disk: &dyn Disk, path: &Path) -> Result<Option<PathBuf>, LogError> {
+fn mark_deleted(disk: &dyn Disk, path: &Path) -> Result<Option<PathBuf>, LogError> {
     let to = deleted(path);
     match disk.rename(path, &to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -6,10 +6,10 @@ use minikafka_model::{Offset, WallMs};
 
 use super::removal::Removal;
 use super::{EpochCheckpoint, Log};
-use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::error::{LogError, best_effort};
 use crate::segment::Segment;
 
-/// Why a segment went.
+/// Why a segment was deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeletionReason {
     /// `retention.ms`: its largest timestamp, or its last change where records carry none.
@@ -19,14 +19,14 @@ pub enum DeletionReason {
     },
     /// The log exceeded `retention.bytes` by this many bytes.
     Size {
-        /// Too many.
+        /// The bytes above the limit.
         excess: u64,
     },
     /// Wholly below the log start.
     LogStart,
 }
 
-/// One segment that went.
+/// A deleted segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedSegment {
     /// Its base offset.
@@ -40,7 +40,7 @@ pub struct DeletedSegment {
 /// The result of retention.
 #[derive(Debug, Default)]
 pub struct Retained {
-    /// The segments that went, oldest first.
+    /// The deleted segments, oldest first.
     pub deleted: Vec<DeletedSegment>,
     /// Their files.
     pub removal: Removal,
@@ -94,11 +94,7 @@ impl Log {
     /// The timestamp by which a segment is too old.
     fn expired(&self, segment: &Segment, now: WallMs) -> Result<Option<WallMs>, LogError> {
         let Some(keep) = self.config.retention_ms.filter(|_| self.config.delete) else { return Ok(None) };
-        let largest = match segment.largest()? {
-            Some(entry) => Some(entry.time()),
-            None => self.disk.modified(&segment.path).at(DiskOp::Read, &segment.path)?,
-        };
-        Ok(largest.filter(|largest| now.0.saturating_sub(largest.0) > keep))
+        Ok(segment.latest_time()?.filter(|largest| now.0.saturating_sub(largest.0) > keep))
     }
 
     fn delete(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {

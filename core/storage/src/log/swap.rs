@@ -1,20 +1,60 @@
-//! Recovers from an interrupted compaction. `.cleaned` files are incomplete; `.swap` files are complete and
-//! replace their source segments.
+//! Replaces segments with their compacted copy, and finishes a replacement that a crash interrupted.
+//!
+//! A `.swap` file is complete and replaces the segments whose offsets it covers. Kafka's `.cleaned` files are
+//! incomplete.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use minikafka_model::Offset;
 
-use super::Extent;
-use super::removal::remove;
+use super::removal::{Removal, remove, retire, segment_files};
+use super::{Extent, Log};
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, unless_damaged};
+use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 use crate::segment::walk::{HeaderWalk, NEVER, Place};
 
 const CLEANED: &str = ".cleaned";
 const SWAP: &str = ".swap";
+
+fn swap_path(dir: &Path, base: Offset, kind: SegmentFile) -> PathBuf {
+    dir.join(format!("{:020}.{}{SWAP}", base.0, kind.suffix()))
+}
+
+impl Log {
+    /// Replaces closed segments with `copy`, whose synced file is at `temporary`. It only renames files.
+    /// Existing readers go on with the old segments.
+    pub(super) fn swap(
+        &mut self,
+        range: Range<usize>,
+        copy: &Arc<Segment>,
+        temporary: &Path,
+    ) -> Result<Removal, LogError> {
+        let old = &self.segments[range.clone()];
+        let mut files = SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, copy.base)).to_vec();
+        for segment in &old[1..] {
+            files.extend(segment_files(segment));
+            files.extend(SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, segment.base)));
+        }
+        let swap = swap_path(&self.dir, copy.base, SegmentFile::Log);
+        self.names_changed += 1;
+        self.disk.rename(temporary, &swap).at(DiskOp::Rename, temporary)?;
+        let outcome = retire(old, &files, |_| self.disk.rename(&swap, &copy.path).at(DiskOp::Rename, &swap));
+        // The next start would apply a leftover file, whatever has happened to the log since.
+        if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion)
+            && remove(&*self.disk, &swap).is_err()
+        {
+            return Err(LogError::Offline { dir: self.dir.to_path_buf() });
+        }
+        let removal = outcome?;
+        Arc::make_mut(&mut self.segments).splice(range, [Arc::clone(copy)]);
+        Ok(removal)
+    }
+}
 
 /// Removes what was not finished and finishes what was.
 pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
@@ -37,7 +77,9 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
         let of_finished =
             |name: &str| SegmentFile::parse(name).is_some_and(|(base, _)| finished.contains(&base));
         let keep = entry.name.strip_suffix(SWAP).is_some_and(of_finished);
-        let outdated = !finished.is_empty() && Extent::parse(&entry.name).is_some();
+        // Kafka's cleaner does not update the extent.
+        let outdated =
+            Extent::parse(&entry.name).is_some_and(|it| finished.last() >= Some(&it.compacted_below));
         if outdated || ((entry.name.ends_with(CLEANED) || entry.name.ends_with(SWAP)) && !keep) {
             remove(disk, &dir.join(&entry.name))?;
         }
@@ -55,7 +97,7 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
         }
         for (_, kind) in with(SWAP).filter(|(swap, _)| swap == base) {
             let path = kind.path(dir, *base);
-            let from = dir.join(format!("{:020}.{}{SWAP}", base.0, kind.suffix()));
+            let from = swap_path(dir, *base, kind);
             disk.rename(&from, &path).at(DiskOp::Rename, &path)?;
         }
     }
@@ -64,7 +106,7 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
 
 /// Last offset of a finished segment.
 fn last_offset(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<Option<Offset>, LogError> {
-    let path = dir.join(format!("{:020}.{}{SWAP}", base.0, SegmentFile::Log.suffix()));
+    let path = swap_path(dir, base, SegmentFile::Log);
     let file = disk.open(&path, OpenMode::Read).at(DiskOp::Open, &path)?;
     let size = file.size().at(DiskOp::Read, &path)?;
     let mut walk = HeaderWalk::new(&*file, &path, base, NEVER, size, Place { position: 0, offset: base });

@@ -59,7 +59,7 @@ impl Synced {
 }
 
 impl SyncPlan {
-    /// Does it.
+    /// Performs the syncs.
     ///
     /// # Errors
     /// [`LogError::Deleted`] if nothing is left to sync. After resource exhaustion the plan can be run again.

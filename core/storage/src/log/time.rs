@@ -1,9 +1,13 @@
 //! Finding records by their time (ListOffsets).
 
+use std::cmp::Reverse;
+use std::sync::Arc;
+
 use minikafka_model::batch::Records;
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use super::LogReader;
+use super::read::{each_header, segments_from};
 use crate::error::{LogError, unless_damaged};
 use crate::segment::Segment;
 use crate::segment::walk::Place;
@@ -60,20 +64,37 @@ impl LogReader {
     }
 
     fn find_largest(&self) -> Result<Option<TimeHit>, LogError> {
-        let mut best: Option<(i64, usize)> = None;
-        for (at, segment) in self.segments.iter().enumerate() {
-            let next = self.segments.get(at + 1).map_or(self.end, |next| next.base);
-            if next > self.start
-                && let Some(largest) = segment.largest()?
-                && best.is_none_or(|(timestamp, _)| largest.timestamp > timestamp)
-            {
-                best = Some((largest.timestamp, at));
-            }
+        let mut bounds = Vec::new();
+        for segment in segments_from(&self.segments, self.start) {
+            bounds.extend(segment.largest()?.map(|largest| (largest, segment)));
         }
-        let Some((timestamp, at)) = best else { return Ok(None) };
-        let segment = &self.segments[at];
-        let from = segment.largest()?.map_or(segment.base, |entry| segment.absolute(entry.relative));
-        self.search(segment, from.max(self.start), |record| record >= timestamp)
+        bounds.sort_by_key(|(largest, _)| Reverse(largest.timestamp));
+        let rank = |hit: &TimeHit| (hit.timestamp, Reverse(hit.offset));
+        let mut best = None;
+        for (largest, segment) in bounds {
+            if best.as_ref().is_some_and(|best| rank(best) >= (largest.time(), Reverse(segment.base))) {
+                break;
+            }
+            let from = segment.absolute(largest.relative).max(self.start);
+            let mut hit = self.search(segment, from, |timestamp| timestamp >= largest.timestamp)?;
+            if hit.is_none() {
+                hit = self.largest_remaining(segment)?;
+            }
+            best = best.into_iter().chain(hit).max_by_key(rank);
+        }
+        Ok(best)
+    }
+
+    /// Searches a segment whose largest timestamp belonged to a record that was compacted or deleted.
+    fn largest_remaining(&self, segment: &Arc<Segment>) -> Result<Option<TimeHit>, LogError> {
+        let (mut largest, mut from) = (-1, None);
+        each_header(std::slice::from_ref(segment), self.start, |_, _, header| {
+            if header.count > 0 && header.base_offset < self.end && header.max_timestamp > largest {
+                (largest, from) = (header.max_timestamp, Some(header.base_offset));
+            }
+            Ok(true)
+        })?;
+        from.map_or(Ok(None), |from| self.search(segment, from, |timestamp| timestamp >= largest))
     }
 
     /// The first record of the segment from `from` on, not below the log start, whose timestamp is `wanted`.

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use minikafka_model::{Offset, WallMs};
 
-use super::removal::{Removal, mark_deleted, remove, segment_files};
-use super::{EpochCheckpoint, Log, Opening};
+use super::removal::{Removal, remove, retire, segment_files};
+use super::{Cleaned, EpochCheckpoint, Log, Opening};
 use crate::checkpoint::{FileWrite, entries, malformed, numbered, read_text};
 use crate::disk::{Disk, File, OpenMode};
 use crate::error::{At, DiskOp, LogError, best_effort};
@@ -108,6 +108,9 @@ impl Log {
             self.snapshot_files(|at| at > end)?.into_iter().map(|(_, path)| path).collect();
         files.extend(self.segments[keep..].iter().rev().flat_map(|segment| segment_files(segment)));
 
+        if end < self.cleaned.first_dirty {
+            self.save_cleaned(Cleaned::NOTHING)?;
+        }
         self.note_truncation(end)?;
         self.recovery_point = self.recovery_point.min(end);
         let removal = self.replace_segments(keep - 1, &files, || {
@@ -122,6 +125,7 @@ impl Log {
         self.pending_snapshot.take_if(|(at, _)| *at > end);
         self.start = self.start.min(end);
         self.end = end;
+        self.dir.limit_gaps(end);
         self.activate(tail)?;
         if let Some(FileCut { file, path, len }) = transactions {
             best_effort(file.set_len(len).at(DiskOp::SetLen, &path))?;
@@ -165,7 +169,8 @@ impl Log {
         // The old state would reject the next batch of every producer that wrote between `from` and `at`.
         self.producers.clear();
         (self.extent, self.pending_snapshot) = (None, None);
-        self.dir.set_contiguous_from(Offset::ZERO);
+        self.dir.limit_gaps(Offset::ZERO);
+        self.cleaned = Cleaned::NOTHING;
         self.activate(Tail::new(now))?;
         let changed = self.epochs.clear();
         if changed {
@@ -195,8 +200,8 @@ impl Log {
         Ok(Some(self.epoch_checkpoint()))
     }
 
-    /// Retires the segments from index `from` on, durably renames `files` for removal, and then runs
-    /// `commit`, the step that cannot be undone. If resources are lacking, the files get their names back.
+    /// Invalidates the readers and calls [`retire`] for the segments from index `from` on. The renames are
+    /// durable before `commit` runs.
     fn replace_segments(
         &mut self,
         from: usize,
@@ -205,25 +210,12 @@ impl Log {
     ) -> Result<Removal, LogError> {
         self.names_changed += 1;
         self.generation.fetch_add(1, Ordering::AcqRel);
-        self.segments[from..].iter().for_each(|segment| segment.set_retired(true));
-        let mut renamed = Vec::new();
-        let mut outcome = files.iter().try_for_each(|path| {
-            renamed.extend(mark_deleted(&*self.disk, path)?.map(|to| (path, to)));
-            Ok(())
-        });
-        if !renamed.is_empty() {
-            outcome = outcome.and_then(|()| self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir));
-        }
-        let Err(error) = outcome.and_then(|()| commit()) else {
-            return Ok(Removal { paths: renamed.into_iter().map(|(_, to)| to).collect() });
-        };
-        if error.is_resource_exhaustion() {
-            if renamed.iter().rev().any(|(path, to)| self.disk.rename(to, path).is_err()) {
-                return Err(LogError::Offline { dir: self.dir.to_path_buf() });
+        retire(&self.segments[from..], files, |renamed| {
+            if renamed {
+                self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
             }
-            self.segments[from..].iter().for_each(|segment| segment.set_retired(false));
-        }
-        Err(error)
+            commit()
+        })
     }
 
     /// Writes the truncation marker if the target is below the recovery point.

@@ -24,7 +24,7 @@ pub struct ProducerBatch {
     pub last_sequence: Sequence,
     /// Offset of its last record.
     pub last_offset: Offset,
-    /// Last less first offset.
+    /// The last offset minus the base offset.
     pub offset_delta: i32,
     /// Its largest timestamp.
     pub timestamp: i64,
@@ -96,21 +96,21 @@ pub enum ProducerVerdict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerRefusal {
     /// A newer epoch of the producer has written.
-    #[error("producer {producer} writes with epoch {epoch}, but epoch {current} has written already")]
+    #[error("epoch {epoch} of producer {producer} is older than its current epoch {current}")]
     StaleEpoch {
         /// The producer.
         producer: ProducerId,
-        /// Of the batch.
+        /// The epoch of the batch.
         epoch: ProducerEpoch,
-        /// The newest known.
+        /// The producer's current epoch.
         current: ProducerEpoch,
     },
     /// The batch does not follow the last one.
-    #[error("producer {producer} with epoch {epoch}: sequence {first} came, {} was expected", expected.0)]
+    #[error("out-of-order sequence {first} from producer {producer} (epoch {epoch}): expected {expected}")]
     OutOfOrder {
         /// The producer.
         producer: ProducerId,
-        /// Of the batch.
+        /// The epoch of the batch.
         epoch: ProducerEpoch,
         /// Its first sequence.
         first: Sequence,
@@ -140,7 +140,7 @@ pub struct ProducerStates {
 }
 
 impl ProducerStates {
-    /// By id.
+    /// The producers by id.
     pub fn entries(&self) -> &BTreeMap<ProducerId, ProducerEntry> {
         &self.entries
     }
@@ -273,7 +273,7 @@ impl ProducerStates {
         before - self.entries.len()
     }
 
-    /// Forgets all.
+    /// Removes all producers.
     pub fn clear(&mut self) {
         *self = ProducerStates::default();
     }

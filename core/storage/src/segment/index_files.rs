@@ -73,6 +73,10 @@ impl Segment {
     }
 
     fn read_index_file(&self, kind: SegmentFile) -> Result<Option<Vec<u8>>, LogError> {
+        // The name may now belong to the segment that replaced this one.
+        if self.retired.load(Ordering::Acquire) {
+            return Ok(None);
+        }
         self.dir.within(|| read_derived(&*self.disk, &kind.path(&self.dir, self.base)))
     }
 

@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, PREFIX_BYTES};
+use minikafka_model::{Offset, WallMs};
 
 use crate::disk::{Disk, File};
 use crate::error::{At, Damage, DiskOp, LogError};
@@ -40,7 +40,7 @@ pub(crate) struct Segment {
     pub(crate) indexes_synced: AtomicBool,
     /// Whether the largest timestamp was compared with the batches after the last time entry.
     largest_known: AtomicBool,
-    /// Set once retention or truncation has taken the segment out of the log. Readers may still hold it.
+    /// Set once the segment is no longer part of the log. Readers may still hold it.
     retired: AtomicBool,
     /// `None` until first needed.
     indexes: RwLock<Option<Indexes>>,
@@ -91,11 +91,28 @@ impl Segment {
     }
 
     pub(crate) fn headers_from(&self, place: Place) -> HeaderWalk<'_> {
-        HeaderWalk::new(&*self.log, &self.path, self.base, self.dir.contiguous_from(), self.size(), place)
+        HeaderWalk::new(&*self.log, &self.path, self.base, self.dir.gaps_until(), self.size(), place)
     }
 
     pub(crate) fn batches_from(&self, place: Place) -> BatchScan<'_> {
-        BatchScan::new(&*self.log, &self.path, self.base, self.dir.contiguous_from(), self.size(), place)
+        BatchScan::new(&*self.log, &self.path, self.base, self.dir.gaps_until(), self.size(), place)
+    }
+
+    /// The largest timestamp or, if the records have none, the modification time of the file.
+    pub(crate) fn latest_time(&self) -> Result<Option<WallMs>, LogError> {
+        match self.largest()? {
+            Some(entry) => Ok(Some(entry.time())),
+            None => match self.disk.modified(&self.path) {
+                Err(_) if self.retired.load(Ordering::Acquire) => Ok(None),
+                modified => modified.at(DiskOp::Read, &self.path),
+            },
+        }
+    }
+
+    /// The largest timestamp of the first batch.
+    pub(crate) fn first_timestamp(&self) -> Result<Option<i64>, LogError> {
+        let first = self.headers_from(self.start()).next()?;
+        Ok(first.map(|(_, header)| header.max_timestamp).filter(|time| *time >= 0))
     }
 
     fn relative(&self, offset: Offset) -> u32 {
@@ -138,7 +155,11 @@ impl Segment {
         self.unreadable(Place::of(position, header), why)
     }
 
-    /// Reports the offsets from `place` up to `next` as lost, unless compaction may have removed them.
+    pub(crate) fn overlap(&self, position: u64, header: &BatchHeader) -> LogError {
+        self.unreadable(Place::of(position, header), "a batch overlaps the next segment")
+    }
+
+    /// Reports the offsets from `place` up to `next` as lost, unless Kafka's cleaner may have removed them.
     pub(crate) fn check_gap(&self, place: Place, next: Offset) -> Result<(), LogError> {
         if next <= place.offset.max(self.dir.contiguous_from()) {
             return Ok(());

@@ -111,9 +111,7 @@ impl Tail {
     /// For a segment that may have batches. Writes nothing.
     pub(crate) fn resume(segment: &Segment, now: WallMs) -> Result<Tail, LogError> {
         segment.largest()?;
-        let first = segment.headers_from(segment.start()).next()?;
-        let first_timestamp = first.map(|(_, header)| header.max_timestamp).filter(|time| *time >= 0);
-        Ok(Tail { first_timestamp, ..Tail::new(now) })
+        Ok(Tail { first_timestamp: segment.first_timestamp()?, ..Tail::new(now) })
     }
 
     /// Indexes batches that were just written at the end of the segment, and makes them visible to readers.

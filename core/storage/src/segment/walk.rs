@@ -33,10 +33,10 @@ impl Place {
 pub(crate) const NEVER: Offset = Offset(i64::MAX);
 
 /// Validates a batch header against its position in the segment.
-fn judge(
+fn validate(
     header: &BatchHeader,
     base: Offset,
-    contiguous_from: Offset,
+    gaps_until: Offset,
     place: Place,
     left: u64,
 ) -> Result<(), String> {
@@ -46,7 +46,7 @@ fn judge(
     if header.last_offset_delta < 0 || header.count < 0 {
         return Err("a batch has a negative count".to_owned());
     }
-    if header.base_offset < place.offset || header.base_offset > place.offset.max(contiguous_from) {
+    if header.base_offset < place.offset || header.base_offset > place.offset.max(gaps_until) {
         return Err(format!("unexpected batch at offset {}", header.base_offset));
     }
     let relative =
@@ -55,6 +55,28 @@ fn judge(
         return Err(format!("a batch of offset {} is too far from the base", header.base_offset));
     }
     Ok(())
+}
+
+/// Whether a batch that follows a gap reaches into the next one. The CRC does not cover the base offset, and
+/// a reader that trusted a damaged one would skip records. `buffered` starts at the batch.
+fn overlaps_next(
+    file: &dyn File,
+    path: &Path,
+    place: Place,
+    header: &BatchHeader,
+    buffered: &[u8],
+) -> Result<bool, LogError> {
+    if header.base_offset == place.offset {
+        return Ok(false);
+    }
+    let next = match buffered.get(header.size..header.size + HEADER_BYTES) {
+        Some(bytes) => BatchHeader::parse_prefix(bytes),
+        None => {
+            let bytes = file.read_bytes_at(place.position + header.size as u64, HEADER_BYTES);
+            BatchHeader::parse_prefix(&bytes.at(DiskOp::Read, path)?)
+        }
+    };
+    Ok(next.is_ok_and(|next| place.offset < next.base_offset && next.base_offset <= header.last_offset()))
 }
 
 /// Verifies a very large batch in pieces before it is read whole, so that a damaged length field cannot cause
@@ -92,7 +114,7 @@ pub(crate) struct HeaderWalk<'a> {
     file: &'a dyn File,
     path: &'a Path,
     base: Offset,
-    contiguous_from: Offset,
+    gaps_until: Offset,
     size: u64,
     place: Place,
     window: Vec<u8>,
@@ -104,16 +126,16 @@ impl<'a> HeaderWalk<'a> {
         file: &'a dyn File,
         path: &'a Path,
         base: Offset,
-        contiguous_from: Offset,
+        gaps_until: Offset,
         size: u64,
         place: Place,
     ) -> HeaderWalk<'a> {
-        HeaderWalk { file, path, base, contiguous_from, size, place, window: Vec::new(), window_at: 0 }
+        HeaderWalk { file, path, base, gaps_until, size, place, window: Vec::new(), window_at: 0 }
     }
 
     /// For a walk that starts where the exact offset is not known.
     pub(crate) fn allow_gaps(self) -> Self {
-        Self { contiguous_from: NEVER, ..self }
+        Self { gaps_until: NEVER, ..self }
     }
 
     pub(crate) fn place(&self) -> Place {
@@ -149,7 +171,12 @@ impl<'a> HeaderWalk<'a> {
         let start = (position - self.window_at) as usize;
         let header = BatchHeader::parse_prefix(&self.window[start..])
             .map_err(|error| self.damage(error.to_string()))?;
-        judge(&header, self.base, self.contiguous_from, self.place, left).map_err(|why| self.damage(why))?;
+        validate(&header, self.base, self.gaps_until, self.place, left).map_err(|why| self.damage(why))?;
+        if self.gaps_until != NEVER
+            && overlaps_next(self.file, self.path, self.place, &header, &self.window[start..])?
+        {
+            return Err(self.damage(format!("the batch at offset {} overlaps the next", header.base_offset)));
+        }
         self.place = Place { position: position + header.size as u64, offset: header.next_offset() };
         Ok(Some((position, header)))
     }
@@ -160,7 +187,7 @@ pub(crate) struct BatchScan<'a> {
     file: &'a dyn File,
     path: &'a Path,
     base: Offset,
-    contiguous_from: Offset,
+    gaps_until: Offset,
     size: u64,
     place: Place,
     window: Bytes,
@@ -171,16 +198,16 @@ impl<'a> BatchScan<'a> {
         file: &'a dyn File,
         path: &'a Path,
         base: Offset,
-        contiguous_from: Offset,
+        gaps_until: Offset,
         size: u64,
         place: Place,
     ) -> BatchScan<'a> {
-        BatchScan { file, path, base, contiguous_from, size, place, window: Bytes::new() }
+        BatchScan { file, path, base, gaps_until, size, place, window: Bytes::new() }
     }
 
     /// For a walk that starts where the exact offset is not known.
     pub(crate) fn allow_gaps(self) -> Self {
-        Self { contiguous_from: NEVER, ..self }
+        Self { gaps_until: NEVER, ..self }
     }
 
     pub(crate) fn place(&self) -> Place {
@@ -220,7 +247,11 @@ impl<'a> BatchScan<'a> {
         self.fill(HEADER_BYTES)?;
         let header =
             BatchHeader::parse_prefix(&self.window).map_err(|error| self.damage(error.to_string()))?;
-        judge(&header, self.base, self.contiguous_from, self.place, left).map_err(|why| self.damage(why))?;
+        validate(&header, self.base, self.gaps_until, self.place, left).map_err(|why| self.damage(why))?;
+        if self.gaps_until != NEVER && overlaps_next(self.file, self.path, self.place, &header, &self.window)?
+        {
+            return Err(self.damage(format!("the batch at offset {} overlaps the next", header.base_offset)));
+        }
         check_large(self.file, self.path, self.place, &header, self.window.len())?;
         self.fill(header.size)?;
         let bytes = self.window.split_to(header.size);

@@ -106,7 +106,7 @@ struct State {
     inodes: Vec<Inode>,
     tree: Tree,
     faults: Faults,
-    life: u64,
+    incarnation: u64,
     capacity: Option<u64>,
     short_reads: bool,
     modified: Option<WallMs>,
@@ -147,14 +147,14 @@ impl SimDisk {
     /// The process dies: written data stays, open files are dead, faults are cleared.
     pub fn process_crash(&self) {
         let state = &mut *self.state();
-        state.life += 1;
+        state.incarnation += 1;
         state.faults.clear();
     }
 
     /// Simulates a power loss. Synced data survives, and `unsynced` determines how much of the rest does.
     pub fn power_loss(&self, unsynced: Unsynced) {
         let state = &mut *self.state();
-        state.life += 1;
+        state.incarnation += 1;
         state.faults.clear();
         let mut random = match unsynced {
             Unsynced::Lost => None,
@@ -335,7 +335,12 @@ impl Disk for SimDisk {
             }
             (Err(error), _) => return Err(error),
         };
-        Ok(Arc::new(SimFile { disk: self.clone(), id, life: state.life, writable: mode != OpenMode::Read }))
+        Ok(Arc::new(SimFile {
+            disk: self.clone(),
+            id,
+            incarnation: state.incarnation,
+            writable: mode != OpenMode::Read,
+        }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -412,14 +417,14 @@ impl Disk for SimDisk {
 struct SimFile {
     disk: SimDisk,
     id: usize,
-    life: u64,
+    incarnation: u64,
     writable: bool,
 }
 
 impl SimFile {
     fn with<T>(&self, op: SimOp, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let state = &mut *self.disk.state();
-        if state.life != self.life {
+        if state.incarnation != self.incarnation {
             return Err(io::Error::other("the process that opened this file is dead"));
         }
         if !self.writable && matches!(op, SimOp::Write | SimOp::SetLen) {

@@ -144,3 +144,23 @@ fn a_partial_write_that_cannot_be_removed_at_once_is_removed_later() {
     fill(&mut log, 0, 1, 1);
     assert_eq!(open(&disk, unclean(0)).1.torn, None);
 }
+
+#[test]
+fn with_flush_messages_whatever_is_appended_survives_a_power_loss() {
+    let config = LogConfig { flush_messages: Some(1), ..small() };
+    for fault in [SimFault::NoSpace, SimFault::NoDescriptors] {
+        for nth in 1..60 {
+            let disk = new_disk();
+            let (mut log, _) = open_with(&disk, config.clone(), unclean(0)).unwrap();
+            log.sync().unwrap();
+            disk.fail_op(nth, fault);
+            // The second batch rolls. A replica acknowledges its log end unless the disk has failed.
+            let appended = log.append(&[batch(0, 0, 3, 200), batch(3, 0, 3, 200)], now());
+            if appended.and_then(|_| log.sync()).is_err_and(|error| !error.is_resource_exhaustion()) {
+                continue;
+            }
+            disk.power_loss(Unsynced::Lost);
+            assert_eq!(open(&disk, unclean(0)).0.end_offset(), log.end_offset(), "{fault:?} at {nth}");
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! One log on a disk in memory.
 
 mod append;
+mod compaction;
 mod damage;
 mod exhaustion;
 mod faults;

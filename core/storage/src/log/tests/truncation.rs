@@ -67,7 +67,8 @@ fn a_log_can_restart_at_another_offset() {
     let (log, _) = open(&disk, unclean(0));
     assert_eq!(
         (log.start_offset(), log.end_offset(), epochs(&log)),
-        (Offset(500), Offset(512), vec![(9, 510)])
+        (Offset(500), Offset(512), vec![(9, 500)]),
+        "the gap belongs to the epoch of the first batch"
     );
 }
 

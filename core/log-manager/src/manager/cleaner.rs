@@ -1,0 +1,325 @@
+//! Chooses the logs to compact and drives one round at a time.
+//!
+//! A round changes a log only while the metadata is current, the topic still has the settings that the round
+//! started with, and the replica is not known to be damaged.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use minikafka_model::{Mono, Offset, TopicPartition};
+use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round};
+
+use super::{Hosted, LogManager, Logs, lock};
+use crate::config::{LogManagerConfig, SeededBug};
+use crate::event::LogEvent;
+use crate::metadata::RegisteredImage;
+use crate::runtime::Runtime;
+use crate::tasks::Task;
+
+/// The longest pause, which bounds how long changed settings take to apply.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_STEP_BYTES: u64 = 1 << 20;
+const THROTTLED_STEPS_PER_SECOND: u64 = 10;
+const MAX_REPORTED_TOPICS: usize = 20;
+
+/// The cleaner's metrics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CleanerStats {
+    /// Searches for logs to compact.
+    pub searches: u64,
+    /// The time of the last search, or of the broker's start.
+    pub last_search: Mono,
+    /// The highest dirty ratio in that search.
+    pub max_dirty_percent: u64,
+    /// Completed rounds.
+    pub rounds: u64,
+    /// The records that they removed.
+    pub removed_records: u64,
+    /// Bytes read and written.
+    pub io_bytes: u64,
+    /// The memory that the keys of the current round take.
+    pub buffer_bytes: usize,
+    /// Logs whose last round failed.
+    pub uncleanable: usize,
+}
+
+/// The `log.cleaner.*` keys that can change at run time.
+struct Limits {
+    backoff: Duration,
+    buffer_bytes: usize,
+    bytes_per_second: u64,
+}
+
+impl Limits {
+    fn resolve(config: &LogManagerConfig, image: &RegisteredImage) -> Limits {
+        const RATE: &str = "log.cleaner.io.max.bytes.per.second";
+        let dynamic = image.dynamic_configs(config.broker);
+        let number = |key| config.defaults.int_now(key, dynamic).max(0).unsigned_abs();
+        let rate = [dynamic.broker, dynamic.all]
+            .into_iter()
+            .find_map(|values| values?.get(RATE)?.trim().parse().ok())
+            .unwrap_or_else(|| config.defaults.fraction(RATE));
+        Limits {
+            backoff: Duration::from_millis(number("log.cleaner.backoff.ms")).max(MIN_BACKOFF),
+            buffer_bytes: number("log.cleaner.dedupe.buffer.size").try_into().unwrap_or(usize::MAX),
+            bytes_per_second: if rate >= 1.0 { rate as u64 } else { u64::MAX },
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Running<H> {
+    hosted: Hosted<H>,
+    round: Round,
+    started: Mono,
+}
+
+#[derive(Debug)]
+pub(super) struct Cleaner<H> {
+    /// The logs that were due at the last search, the dirtiest last.
+    queue: Vec<TopicPartition>,
+    running: Option<Running<H>>,
+    /// A round ended with a full buffer, so the next search follows without a backoff.
+    behind: bool,
+    failed: BTreeSet<TopicPartition>,
+    last_step: Mono,
+    last_step_bytes: u64,
+}
+
+impl<H> Cleaner<H> {
+    pub(super) fn new(now: Mono) -> Cleaner<H> {
+        Cleaner {
+            queue: Vec::new(),
+            running: None,
+            behind: false,
+            failed: BTreeSet::new(),
+            last_step: now,
+            last_step_bytes: 0,
+        }
+    }
+
+    /// The time until the backoff or the throttle allows the next step.
+    fn pause(&self, limits: &Limits, now: Mono) -> Duration {
+        let pause = if self.running.is_none() && self.queue.is_empty() && !self.behind {
+            limits.backoff
+        } else {
+            Duration::from_micros(self.last_step_bytes * 1_000_000 / limits.bytes_per_second)
+        };
+        pause.saturating_sub(now.since(self.last_step)).min(MAX_PAUSE)
+    }
+}
+
+impl<H: Clone> LogManager<H> {
+    /// The cleaner's metrics.
+    pub fn cleaner_stats(&self) -> CleanerStats {
+        *lock(&self.cleaner_stats)
+    }
+
+    /// Takes one step of log compaction. Returns the time until the next, or `None` if it is disabled.
+    pub fn clean(&self, rt: &impl Runtime<Handle = H>) -> Option<Duration> {
+        if !self.cleaner_enabled() {
+            return None;
+        }
+        let Some(limits) = self.with_logs(|logs| Limits::resolve(&self.config, &logs.image)) else {
+            return Some(MAX_PAUSE);
+        };
+        let cleaner = &mut *lock(&self.cleaner);
+        if cleaner.pause(&limits, rt.now().mono).is_zero() {
+            cleaner.last_step_bytes = 0;
+            if let Some(running) = cleaner.running.take() {
+                self.continue_round(rt, cleaner, running, &limits);
+            } else if lock(&self.lease).current(rt.now().mono).is_none() {
+                return Some(limits.backoff.min(MAX_PAUSE));
+            } else if let Some(at) = cleaner.queue.pop() {
+                cleaner.running = self.start_round(rt, cleaner, at, &limits);
+            } else {
+                self.search(rt, cleaner);
+            }
+            cleaner.last_step = rt.now().mono;
+            let mut stats = lock(&self.cleaner_stats);
+            stats.io_bytes += cleaner.last_step_bytes;
+            stats.buffer_bytes = cleaner.running.as_ref().map_or(0, |running| running.round.buffer_bytes());
+            stats.uncleanable = cleaner.failed.len();
+        }
+        Some(cleaner.pause(&limits, rt.now().mono))
+    }
+
+    fn cleaner_enabled(&self) -> bool {
+        self.config.defaults.flag("log.cleaner.enable")
+    }
+
+    /// Abandons the current round and removes its temporary file.
+    pub(super) fn stop_cleaner(&self) {
+        lock(&self.cleaner).running = None;
+    }
+
+    pub(super) fn report_compacted_topics(&self, rt: &impl Runtime, logs: &Logs<H>) {
+        let topics: BTreeSet<&str> = logs.compacted().map(|hosted| &*hosted.topic).collect();
+        if !topics.is_empty() {
+            rt.emit(LogEvent::CompactedTopics {
+                count: topics.len(),
+                topics: topics.into_iter().take(MAX_REPORTED_TOPICS).map(str::to_owned).collect(),
+                cleaner_enabled: self.cleaner_enabled(),
+            });
+        }
+    }
+
+    fn search(&self, rt: &impl Runtime<Handle = H>, cleaner: &mut Cleaner<H>) {
+        let compacted: Vec<_> =
+            self.with_logs(|logs| logs.compacted().cloned().collect()).unwrap_or_default();
+        cleaner.failed.retain(|at| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
+        let (mut due, mut max_ratio) = (Vec::new(), 0.0);
+        for hosted in &compacted {
+            match self.close_segments(rt, hosted).and_then(|()| self.assess(rt, hosted)) {
+                Ok(backlog) => {
+                    max_ratio = backlog.dirty_ratio.max(max_ratio);
+                    if backlog.due {
+                        due.push((backlog.dirty_ratio, hosted.at));
+                    } else {
+                        cleaner.failed.remove(&hosted.at);
+                    }
+                }
+                Err(error) => self.round_failed(rt, cleaner, hosted, &error),
+            }
+        }
+        due.sort_by(|a, b| a.0.total_cmp(&b.0));
+        cleaner.queue = due.into_iter().map(|(_, at)| at).collect();
+        cleaner.behind = false;
+        let mut stats = lock(&self.cleaner_stats);
+        stats.searches += 1;
+        stats.last_search = rt.now().mono;
+        stats.max_dirty_percent = (max_ratio * 100.0) as u64;
+    }
+
+    /// Rolls an overdue active segment and syncs the closed ones, which makes them eligible.
+    fn close_segments(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+    ) -> Result<(), CompactionError> {
+        let config = hosted.settings.compaction.ok_or(CompactionError::Interrupted)?;
+        self.with_cleanable_log(rt, hosted, |log, _| log.roll_for_compaction(&config, rt.now().wall))??;
+        Ok(self.run_task(rt, hosted, Task::SyncSealed)?)
+    }
+
+    fn assess(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Result<Backlog, CompactionError> {
+        let config = hosted.settings.compaction.ok_or(CompactionError::Interrupted)?;
+        let candidate = self.with_cleanable_log(rt, hosted, |log, mut high_watermark| {
+            if self.config.has(SeededBug::CompactionAboveHighWatermark) {
+                high_watermark = log.end_offset();
+            }
+            log.compaction_candidate(config, high_watermark, rt.now().wall)
+        })?;
+        candidate.assess()
+    }
+
+    fn start_round(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        cleaner: &mut Cleaner<H>,
+        at: TopicPartition,
+        limits: &Limits,
+    ) -> Option<Running<H>> {
+        let hosted = self.hosted(at)?;
+        let backlog =
+            self.assess(rt, &hosted).inspect_err(|error| self.round_failed(rt, cleaner, &hosted, error));
+        let backlog = backlog.ok().filter(|backlog| backlog.due)?;
+        let round = hosted.with_log(rt, |log| log.start_round(backlog, limits.buffer_bytes, rt.random()))?;
+        Some(Running { hosted, round, started: rt.now().mono })
+    }
+
+    fn continue_round(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        cleaner: &mut Cleaner<H>,
+        mut running: Running<H>,
+        limits: &Limits,
+    ) {
+        let Running { hosted, round, started } = &mut running;
+        let io_before = round.stats().io_bytes;
+        let complete = if round.needs_log() {
+            self.with_cleanable_log(rt, hosted, |log, _| log.advance_round(round)).and_then(|result| result)
+        } else if self.with_logs(|logs| logs.still_compacts(hosted)) == Some(true) {
+            round
+                .work((limits.bytes_per_second / THROTTLED_STEPS_PER_SECOND).min(MAX_STEP_BYTES))
+                .map(|()| false)
+        } else {
+            Err(CompactionError::Interrupted)
+        };
+        let done = round.stats();
+        cleaner.last_step_bytes = done.io_bytes - io_before;
+        match complete {
+            Ok(false) => cleaner.running = Some(running),
+            Ok(true) => {
+                cleaner.behind |= done.buffer_full;
+                cleaner.failed.remove(&hosted.at);
+                rt.emit(LogEvent::LogCompacted {
+                    topic: hosted.topic.to_string(),
+                    partition: hosted.at.partition.0,
+                    end_offset: round.end_offset(),
+                    removed_records: done.removed_records,
+                    bytes_before: done.bytes_before,
+                    bytes_after: done.bytes_after,
+                    took_ms: rt.now().mono.since(*started).as_millis() as u64,
+                });
+                let mut stats = lock(&self.cleaner_stats);
+                stats.rounds += 1;
+                stats.removed_records += done.removed_records;
+            }
+            Err(error) => self.round_failed(rt, cleaner, hosted, &error),
+        }
+    }
+
+    /// Runs `work` with the log and its high watermark, under the conditions at the top of this file. No
+    /// metadata is applied meanwhile.
+    fn with_cleanable_log<T>(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+        work: impl FnOnce(&mut Log, Offset) -> T,
+    ) -> Result<T, CompactionError> {
+        let result = self.with_logs(|logs| {
+            lock(&self.lease).current(rt.now().mono)?;
+            rt.update(&hosted.handle, |replica, out| {
+                if !logs.still_compacts(hosted) || replica.damage().is_some() {
+                    return None;
+                }
+                replica.with_log(out, |log, high_watermark| Ok(work(log, high_watermark)))
+            })
+        });
+        result.flatten().ok_or(CompactionError::Interrupted)
+    }
+
+    fn round_failed(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        cleaner: &mut Cleaner<H>,
+        hosted: &Hosted<H>,
+        error: &CompactionError,
+    ) {
+        match error {
+            CompactionError::Interrupted => return,
+            // Damage in deleted records needs no repair. Retention removes the segment in time.
+            CompactionError::Log(LogError::Unreadable(damage))
+                if hosted.with_log(rt, |log| log.start_offset()) > Some(damage.offset) => {}
+            CompactionError::Log(error) => self.replica_error(rt, &hosted.handle, error),
+            _ => {}
+        }
+        if cleaner.failed.insert(hosted.at) {
+            let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+            rt.emit(LogEvent::CompactionFailed { topic, partition, reason: error.to_string() });
+        }
+    }
+}
+
+impl<H> Logs<H> {
+    fn compacted(&self) -> impl Iterator<Item = &Hosted<H>> {
+        self.hosted.values().filter(|hosted| hosted.settings.compaction.is_some())
+    }
+
+    fn still_compacts(&self, earlier: &Hosted<H>) -> bool {
+        self.hosted.get(&earlier.at).is_some_and(|now| now.settings.compaction == earlier.settings.compaction)
+    }
+}

@@ -1,0 +1,117 @@
+//! Decides how far a log may be compacted, and whether it is due.
+
+use std::sync::Arc;
+
+use minikafka_model::{Offset, WallMs};
+
+use super::error::CompactionError;
+use crate::config::CompactionConfig;
+use crate::error::LogError;
+use crate::log::read::segments_from;
+use crate::log::{Cleaned, Log, LogReader};
+use crate::segment::Segment;
+
+/// A snapshot of a log, to be assessed without its lock.
+#[derive(Debug)]
+pub struct Candidate {
+    pub(super) reader: LogReader,
+    pub(super) config: CompactionConfig,
+    pub(super) now: WallMs,
+    pub(super) high_watermark: Offset,
+    recovery_point: Offset,
+    cleaned: Cleaned,
+}
+
+/// A closed segment, and the base offset of the next.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) segment: Arc<Segment>,
+    pub(super) end: Offset,
+}
+
+/// The part of a log that may be compacted.
+#[derive(Debug)]
+pub struct Backlog {
+    /// The fraction of its bytes that has not been compacted.
+    pub dirty_ratio: f64,
+    /// Whether the dirty ratio, the maximum lag or an expired tombstone calls for a round.
+    pub due: bool,
+    pub(super) candidate: Candidate,
+    pub(super) sources: Vec<Source>,
+    pub(super) first_dirty: Offset,
+}
+
+impl Log {
+    /// The offset below which compaction may have removed records, here or on the leader.
+    pub fn compacted_below(&self) -> Offset {
+        self.dir.compacted_below()
+    }
+
+    /// Rolls the active segment, which is never compacted, if it has exceeded `max.compaction.lag.ms`.
+    ///
+    /// # Errors
+    /// As [`Log::roll_now`].
+    pub fn roll_for_compaction(&mut self, config: &CompactionConfig, now: WallMs) -> Result<(), LogError> {
+        let since = self.tail.first_timestamp.unwrap_or(self.tail.created.0);
+        if now.0.saturating_sub(since) > config.max_lag_ms { self.roll_now(now) } else { Ok(()) }
+    }
+
+    /// Takes the snapshot that a compaction round starts from.
+    pub fn compaction_candidate(
+        &self,
+        config: CompactionConfig,
+        high_watermark: Offset,
+        now: WallMs,
+    ) -> Candidate {
+        let Log { recovery_point, cleaned, .. } = *self;
+        Candidate { reader: self.reader(), config, now, high_watermark, recovery_point, cleaned }
+    }
+}
+
+impl Candidate {
+    /// Determines the backlog. It reads from the disk only if a compaction lag is set.
+    ///
+    /// # Errors
+    /// A segment cannot be read, or the log was truncated.
+    pub fn assess(self) -> Result<Backlog, CompactionError> {
+        let reader = self.reader.clone();
+        Ok(reader.fresh(self.into_backlog())?)
+    }
+
+    fn into_backlog(self) -> Result<Backlog, LogError> {
+        // A record may supersede another only if neither truncation (KAFKA-13194) nor a power loss can
+        // remove it.
+        let limit = self.high_watermark.min(self.recovery_point);
+        let segments = segments_from(&self.reader.segments, self.reader.start);
+        let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
+        let (mut sources, mut total, mut dirty) = (Vec::new(), 0, 0);
+        let mut overdue = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
+        for pair in segments.windows(2).take_while(|pair| pair[1].base <= limit) {
+            let (segment, end) = (Arc::clone(&pair[0]), pair[1].base);
+            if end > first_dirty {
+                if self.is_too_recent(&segment)? {
+                    break;
+                }
+                overdue = overdue || self.is_overdue(&segment)?;
+                dirty += segment.size();
+            }
+            total += segment.size();
+            sources.push(Source { segment, end });
+        }
+        let dirty_ratio = dirty as f64 / total.max(1) as f64;
+        let due = (overdue || dirty_ratio > self.config.min_dirty_ratio)
+            && sources.last().is_some_and(|last| last.end >= first_dirty);
+        Ok(Backlog { dirty_ratio, due, candidate: self, sources, first_dirty })
+    }
+
+    fn is_too_recent(&self, segment: &Segment) -> Result<bool, LogError> {
+        let lag = self.config.min_lag_ms;
+        Ok(lag > 0 && segment.latest_time()?.is_none_or(|time| self.now.0.saturating_sub(time.0) < lag))
+    }
+
+    fn is_overdue(&self, segment: &Segment) -> Result<bool, LogError> {
+        let lag = self.config.max_lag_ms;
+        Ok(lag < i64::MAX
+            && segment.first_timestamp()?.is_none_or(|time| self.now.0.saturating_sub(time) > lag))
+    }
+}

@@ -1,0 +1,294 @@
+//! One compaction round, as a series of short steps.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use minikafka_model::Offset;
+use minikafka_model::batch::{BatchHeader, FilterError};
+
+use super::backlog::{Backlog, Source};
+use super::copy::{SegmentCopy, temporary_path};
+use super::error::CompactionError;
+use super::key_map::KeyMap;
+use super::rules::Rules;
+use crate::config::LogConfig;
+use crate::disk::Disk;
+use crate::error::{At, DiskOp, LogError};
+use crate::log::removal::{Removal, remove};
+use crate::log::{Cleaned, Extent, GuardedDir, Log};
+use crate::segment::Segment;
+use crate::segment::walk::Place;
+
+/// What a round has done so far.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoundStats {
+    /// The size of the processed segments before compaction.
+    pub bytes_before: u64,
+    /// Their size afterwards.
+    pub bytes_after: u64,
+    /// The number of records removed.
+    pub removed_records: u64,
+    /// The bytes read and written.
+    pub io_bytes: u64,
+    /// Whether the keys filled the buffer, so that the round covers only a part of the backlog.
+    pub buffer_full: bool,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// Mapping the keys of the dirty records.
+    Map,
+    /// Waiting for the log to record where gaps will be.
+    AllowGaps,
+    /// About to copy the next segments.
+    Start,
+    Copy(Box<SegmentCopy>, Place),
+    /// Waiting for the log to replace this many segments with their copy.
+    Swap(usize, Arc<Segment>),
+    /// Deleting the files that the swap replaced.
+    Release(usize, Arc<Segment>),
+    /// Waiting for the log to record the first dirty offset.
+    Finish,
+    Ended,
+}
+
+/// Where the scan of a segment stopped.
+enum Scanned {
+    Paused(Place),
+    Stopped,
+    End,
+}
+
+/// A compaction round. Call [`Round::work`] without the log's lock, and [`Log::advance_round`] whenever
+/// [`Round::needs_log`]. It can be dropped at any point, and must be after an error. A log may have only one.
+#[derive(Debug)]
+pub struct Round {
+    disk: Arc<dyn Disk>,
+    dir: Arc<GuardedDir>,
+    config: LogConfig,
+    generation: u64,
+    current_generation: Arc<AtomicU64>,
+    /// The segments left to process. Dropping a replaced one frees its space.
+    sources: VecDeque<Source>,
+    rules: Rules,
+    phase: Phase,
+    replaced: Removal,
+    stats: RoundStats,
+}
+
+impl Log {
+    /// Starts a round on a backlog of this log, with at most `buffer_bytes` for keys. `seed` must be random.
+    pub fn start_round(&self, backlog: Backlog, buffer_bytes: usize, seed: u128) -> Round {
+        Round {
+            disk: Arc::clone(&self.disk),
+            dir: Arc::clone(&self.dir),
+            config: self.config.clone(),
+            generation: backlog.candidate.reader.generation,
+            current_generation: Arc::clone(&self.generation),
+            rules: Rules::new(&backlog, &self.producers, KeyMap::new(buffer_bytes, seed)),
+            sources: backlog.sources.into(),
+            phase: Phase::Map,
+            replaced: Removal::default(),
+            stats: RoundStats::default(),
+        }
+    }
+
+    /// Takes the step that the round waits for, which only renames files. Returns whether it is complete.
+    ///
+    /// # Errors
+    /// The log has changed or a rename fails. After resource exhaustion the log is as it was.
+    pub fn advance_round(&mut self, round: &mut Round) -> Result<bool, CompactionError> {
+        if !self.config.compact || !Arc::ptr_eq(&self.dir, &round.dir) || round.is_stale() {
+            return Err(CompactionError::Interrupted);
+        }
+        round.phase = match &round.phase {
+            Phase::AllowGaps => {
+                let compacted_below = self.compacted_below().max(round.end_offset());
+                self.modify(|log| log.save_extent(Extent { compacted_below, ..log.current_extent() }))?;
+                self.dir.set_compacted_below(compacted_below);
+                Phase::Start
+            }
+            Phase::Swap(count, copy) => {
+                // Retention deletes from the front, so the other sources exist if the first does.
+                let first = self.segments.iter().position(|it| Arc::ptr_eq(it, &round.sources[0].segment));
+                let first = first.ok_or(CompactionError::Interrupted)?;
+                let path = temporary_path(&self.dir);
+                round.replaced = self.modify(|log| log.swap(first..first + count, copy, &path))?;
+                Phase::Release(*count, Arc::clone(copy))
+            }
+            Phase::Finish => {
+                let cleaned =
+                    Cleaned { first_dirty: round.end_offset(), next_horizon: round.rules.next_horizon };
+                self.modify(|log| log.save_cleaned(cleaned))?;
+                Phase::Ended
+            }
+            _ => return Ok(false),
+        };
+        Ok(matches!(round.phase, Phase::Ended))
+    }
+}
+
+impl Round {
+    /// What the round has done so far.
+    pub fn stats(&self) -> RoundStats {
+        self.stats
+    }
+
+    /// The offset up to which the keys are mapped.
+    pub fn end_offset(&self) -> Offset {
+        self.rules.mapped_end
+    }
+
+    /// The memory that the keys take.
+    pub fn buffer_bytes(&self) -> usize {
+        self.rules.keys.bytes_used()
+    }
+
+    /// Whether the next step is [`Log::advance_round`].
+    pub fn needs_log(&self) -> bool {
+        matches!(self.phase, Phase::AllowGaps | Phase::Swap(..) | Phase::Finish)
+    }
+
+    fn is_stale(&self) -> bool {
+        self.current_generation.load(Ordering::Acquire) != self.generation
+    }
+
+    /// Takes one step, which reads about `max_bytes` and at least one batch.
+    ///
+    /// # Errors
+    /// See [`CompactionError`].
+    pub fn work(&mut self, max_bytes: u64) -> Result<(), CompactionError> {
+        let next = match std::mem::replace(&mut self.phase, Phase::Ended) {
+            Phase::Map => self.map(max_bytes),
+            Phase::Start => self.start_copy(),
+            Phase::Copy(copy, place) => self.copy(copy, place, max_bytes),
+            Phase::Release(count, copy) => self.release(count, &copy),
+            waiting => Ok(waiting),
+        };
+        // A concurrent truncation looks like damage.
+        if self.is_stale() {
+            return Err(CompactionError::Interrupted);
+        }
+        self.phase = next?;
+        Ok(())
+    }
+
+    fn map(&mut self, max_bytes: u64) -> Result<Phase, CompactionError> {
+        let from = self.rules.mapped_end;
+        let index = self.sources.partition_point(|source| source.end <= from);
+        let Some(Source { segment, .. }) = self.sources.get(index) else { return Ok(Phase::AllowGaps) };
+        let place = match segment.locate(from)? {
+            Some((position, header)) => Place::of(position, &header),
+            None => Place { position: segment.size(), offset: from },
+        };
+        match self.scan(index, place, max_bytes, Rules::map)? {
+            Scanned::Paused(_) => {}
+            // A gap at the end of a segment counts as cleaned (KAFKA-8764).
+            Scanned::End => self.rules.mapped_end = self.sources[index].end,
+            Scanned::Stopped => {
+                self.stats.buffer_full = true;
+                self.sources.retain(|source| source.segment.base < self.rules.mapped_end);
+                return Ok(Phase::AllowGaps);
+            }
+        }
+        Ok(Phase::Map)
+    }
+
+    fn start_copy(&self) -> Result<Phase, CompactionError> {
+        let Some(Source { segment, .. }) = self.sources.front() else { return Ok(Phase::Finish) };
+        Ok(Phase::Copy(Box::new(SegmentCopy::create(segment, &self.config)?), segment.start()))
+    }
+
+    fn copy(
+        &mut self,
+        mut copy: Box<SegmentCopy>,
+        place: Place,
+        max_bytes: u64,
+    ) -> Result<Phase, CompactionError> {
+        let scanned = self.scan(copy.sources, place, max_bytes, |rules, header, bytes| {
+            copy.add(header, bytes, rules.filter(header, bytes)?, rules.needs_header(header));
+            Ok(!copy.overflows())
+        })?;
+        self.stats.io_bytes += copy.write()?;
+        match scanned {
+            Scanned::Paused(place) => return Ok(Phase::Copy(copy, place)),
+            Scanned::End => {
+                copy.end_source();
+                if let Some(next) = self.sources.get(copy.sources)
+                    && copy.accepts(next)?
+                {
+                    return Ok(Phase::Copy(copy, next.segment.start()));
+                }
+            }
+            Scanned::Stopped => {}
+        }
+        let (count, first) = (copy.sources, &*self.sources[0].segment);
+        self.stats.removed_records += copy.removed_records();
+        let segment = copy.finish(first)?;
+        self.stats.bytes_before += self.sources.range(..count).map(|it| it.segment.size()).sum::<u64>();
+        self.stats.bytes_after += segment.as_ref().unwrap_or(first).size();
+        let Some(segment) = segment else {
+            self.sources.pop_front();
+            return Ok(Phase::Start);
+        };
+        // The extent must allow the gaps before they appear.
+        self.sync_directory()?;
+        Ok(Phase::Swap(count, Arc::new(segment)))
+    }
+
+    fn release(&mut self, count: usize, copy: &Segment) -> Result<Phase, CompactionError> {
+        self.sync_directory()?;
+        self.dir.within(|| self.replaced.run(&*self.disk))?;
+        self.replaced = Removal::default();
+        self.sources.drain(..count);
+        copy.save_indexes(0)?;
+        Ok(Phase::Start)
+    }
+
+    fn sync_directory(&self) -> Result<(), LogError> {
+        self.dir.within(|| self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir))
+    }
+
+    /// Visits the batches of a source until `visit` returns false. They are verified as for a fetch, because
+    /// a copy would give damaged data a valid checksum and make missing data look compacted.
+    fn scan(
+        &mut self,
+        index: usize,
+        from: Place,
+        max_bytes: u64,
+        mut visit: impl FnMut(&mut Rules, &BatchHeader, &Bytes) -> Result<bool, FilterError>,
+    ) -> Result<Scanned, CompactionError> {
+        let Source { segment, end } = &self.sources[index];
+        let mut scan = segment.batches_from(from);
+        while let Some((position, header, bytes)) = scan.next()? {
+            if !self.rules.epochs.matches(&header) {
+                return Err(segment.wrong_epoch(position, &header).into());
+            }
+            if header.last_offset() >= *end {
+                return Err(segment.overlap(position, &header).into());
+            }
+            self.stats.io_bytes += bytes.len() as u64;
+            let visited = visit(&mut self.rules, &header, &bytes);
+            if !visited.map_err(|error| CompactionError::Batch(header.base_offset, error))? {
+                return Ok(Scanned::Stopped);
+            }
+            if scan.place().position - from.position >= max_bytes {
+                return Ok(Scanned::Paused(scan.place()));
+            }
+        }
+        segment.check_gap(scan.place(), *end)?;
+        Ok(Scanned::End)
+    }
+}
+
+impl Drop for Round {
+    fn drop(&mut self) {
+        // The next start removes whatever is left.
+        let _ = self
+            .dir
+            .within(|| remove(&*self.disk, &temporary_path(&self.dir)).and(self.replaced.run(&*self.disk)));
+    }
+}

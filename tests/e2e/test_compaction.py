@@ -1,0 +1,284 @@
+"""Log compaction on real brokers: settings, clients, replication and crashes."""
+
+import contextlib
+import pathlib
+import re
+import subprocess
+
+import confluent_kafka
+import kafka
+import pytest
+from clients import BROKER, TOPIC, ask, codec, read_all
+from cluster import BINARY, eventually
+from config_support import DAY, HOUR, Log, covers, restart, small_cluster
+from metrics import Metrics
+
+BACKOFF, BUFFER = "log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size"
+RATE = "log.cleaner.io.max.bytes.per.second"
+CONFIG = {BACKOFF: 20, "log.retention.check.interval.ms": 50, "broker.session.timeout.ms": 4000}
+COMPACT = {"cleanup.policy": "compact"}
+# Compacts everything, including the active segment.
+EAGER = {**COMPACT, "max.compaction.lag.ms": 1}
+INVALID_RECORD = 87
+
+
+@pytest.fixture(scope="module")
+def c():
+    with small_cluster(CONFIG, brokers=2) as running:
+        yield running
+
+
+def wait(what, condition):
+    return eventually(what, condition, 60)
+
+
+def metric(node, name):
+    return Metrics(node)(f"minikafka_log_cleaner_{name}")
+
+
+def settle(node):
+    """Waits until the cleaner has done everything that is due now."""
+    before = metric(node, "searches_total")
+    wait("three searches", lambda: metric(node, "searches_total") >= before + 3)
+
+
+def stored(log, node=None):
+    """The offsets of the records that a broker serves."""
+    found, position = [], 0
+    while True:
+        partition = {"Partition": 0, "FetchOffset": position, "PartitionMaxBytes": 1 << 20}
+        request = {"SessionEpoch": -1, "Topics": [{"Topic": log.name, "Partitions": [partition]}]}
+        response = ask(node or log.broker, "Fetch", 12, request)["Responses"][0]["Partitions"][0]
+        assert response["ErrorCode"] == 0
+        if not response["Records"]:
+            return found
+        for batch in codec.batches(response["Records"]):
+            found += [batch["base"] + record[0] for record in batch["records"]]
+            position = batch["base"] + batch["lastOffsetDelta"] + 1
+
+
+def wait_for(log, offsets, node=None):
+    def condition():
+        assert stored(log, node) == offsets
+        return True
+
+    wait("the expected records", condition)
+
+
+def put(log, keys, **batch):
+    for key in keys:
+        log.append(key=key.encode(), **batch)
+
+
+def produce(log, records, **config):
+    servers = {"bootstrap.servers": log.broker.kafka}
+    producer = confluent_kafka.Producer({**servers, "enable.idempotence": True, **config})
+    for key, value in records:
+        producer.produce(log.name, value, key)
+    assert producer.flush(60) == 0
+
+
+@contextlib.contextmanager
+def broker_config(log, config):
+    log.alter(BROKER, "", config)
+    try:
+        yield
+    finally:
+        log.alter(BROKER, "", dict.fromkeys(config))
+
+
+def await_leader(log, node):
+    wait(f"{node} leads", lambda: log.state(node.id).get("role") == "leader")
+    log.broker = node
+
+
+def test_clients_and_the_dump_tool_read_a_compacted_log(c):
+    log, written = Log(c, EAGER), []
+    for name in ("none", "gzip", "snappy", "lz4", "zstd"):
+        keys = [b"%s-%d" % (name.encode(), n) if n % 30 == 5 else b"%d" % (n % 7) for n in range(100)]
+        records = [(key, key * 20) for key in keys] + [(keys[5], None)]
+        produce(log, records, **{"compression.type": name, "batch.num.messages": 10})
+        written += records
+    latest = sorted({key: (offset, value) for offset, (key, value) in enumerate(written)}.values())
+    wait("only the latest values", lambda: read_all(c.bootstrap, log.name) == latest)
+    assert read_all(c.bootstrap, log.name, start=41) == [record for record in latest if record[0] >= 41]
+    assert log.produce(key=None) == INVALID_RECORD
+    settle(log.broker)
+    first, _active = sorted(log.directory.glob("0*.log"))
+    dump = subprocess.run([BINARY, "log", "dump", first], capture_output=True, text=True, check=True).stdout
+    assert "count: 0" in dump
+    assert re.search(r"deleteHorizonMs: OptionalLong\[\d+", dump)
+    assert metric(log.broker, "removed_records_total") >= len(written) - len(latest)
+    assert f"{log.name}-0] Compacted up to offset {len(written)}" in log.broker.log()
+
+
+def test_consumers_reach_the_end_of_a_log_that_ends_in_an_empty_batch(c):
+    log = Log(c, {**EAGER, "delete.retention.ms": 0})
+    put(log, "aabb")
+    put(log, "b", value=None)
+    wait_for(log, [1])
+    assert read_all(c.bootstrap, log.name) == [(1, b"v")]
+    command = [BINARY, "consume", log.name, "--from=beginning", "--exit-eof", "-b", c.bootstrap]
+    assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == b"v\n"
+    partition = kafka.TopicPartition(log.name, 0)
+    with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=log.broker.kafka)) as consumer:
+        consumer.assign([partition])
+        consumer.seek(partition, 2)
+        wait("the log end", lambda: not consumer.poll(100) and consumer.position(partition) == 5)
+        assert consumer.offsets_for_times({partition: 0})[partition].offset == 1
+
+
+# The topic key, its broker default, other settings, and two values, each with the offsets that it leaves.
+SETTINGS = [
+    ("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", COMPACT, {1: [0, 1, 2], 0.9: [1, 2]}),
+    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", COMPACT, {DAY: [0, 1, 2], HOUR: [1, 2]}),
+    ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", COMPACT, {DAY: [1, 2], HOUR: [2]}),
+    ("delete.retention.ms", "log.cleaner.delete.retention.ms", EAGER, {DAY: [2], 50: []}),
+]
+
+
+@covers(*(key for setting in SETTINGS for key in setting[:2]))
+@pytest.mark.parametrize(("key", "default", "others", "outcomes"), SETTINGS)
+def test_a_topic_setting_and_its_broker_default(c, key, default, others, outcomes):
+    def check(log, offsets):
+        log.append(records=2, age=5 * HOUR)
+        log.append(value=None, age=2 * HOUR)
+        wait_for(log, offsets)
+        settle(log.broker)
+        assert stored(log) == offsets
+
+    for value, offsets in outcomes.items():
+        check(Log(c, {**others, "segment.ms": HOUR, key: value}), offsets)
+        log = Log(c, {**others, "segment.ms": HOUR})
+        with broker_config(log, {default: value}):
+            check(log, offsets)
+
+
+def test_retention_and_delete_records_apply_with_both_policies(c):
+    log = Log(c, {**EAGER, "cleanup.policy": "compact,delete"})
+    put(log, "abbbc", age=HOUR)
+    wait_for(log, [0, 3, 4])
+    topics = [{"Name": log.name, "Partitions": [{"PartitionIndex": 0, "Offset": 2}]}]
+    ask(log.broker, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})
+    assert [offset for offset, _ in read_all(c.bootstrap, log.name, start=2)] == [3, 4]
+    log.alter(TOPIC, log.name, {"retention.ms": 1000})
+    wait("retention", lambda: log.state()["log_start_offset"] == 5)
+
+
+@covers(BACKOFF)
+def test_the_backoff_delays_the_next_search(c):
+    log = Log(c, EAGER)
+    with broker_config(log, {BACKOFF: HOUR}):
+        idle = "kafka_log_logcleanermanager_time_since_last_run_ms"
+        wait("a long pause", lambda: Metrics(log.broker)(idle) > 700)
+        put(log, "aa")
+        assert stored(log) == [0, 1]
+    wait_for(log, [1])
+
+
+@covers(BUFFER)
+def test_a_small_buffer_takes_more_rounds(c):
+    log = Log(c)
+    put(log, "abcdefabcdef")
+    with broker_config(log, {BUFFER: 50}):
+        log.alter(TOPIC, log.name, EAGER)
+        wait_for(log, list(range(6, 12)))
+        settle(log.broker)
+    assert log.broker.log().count(f"{log.name}-0] Compacted") == 6
+
+
+def test_the_buffer_is_returned_to_the_system(c):
+    def megabytes(field):
+        status = pathlib.Path(f"/proc/{log.broker.pid}/status").read_text()
+        return int(re.search(rf"{field}:\s+(\d+)", status)[1]) / 1024
+
+    log = Log(c)
+    produce(log, [(b"%04000d" % n, b"v") for n in range(12000)])
+    log.alter(TOPIC, log.name, EAGER)
+    wait("the round", lambda: f"{log.name}-0] Compacted" in log.broker.log())
+    settle(log.broker)
+    assert metric(log.broker, "buffer_bytes") == 0
+    assert megabytes("VmHWM") - megabytes("VmRSS") > 35
+    assert log.delete() == 0
+
+
+@covers(RATE)
+def test_a_throttled_round_ends_at_a_policy_change_and_survives_a_kill(c):
+    def start_round():
+        log.alter(TOPIC, log.name, EAGER)
+        wait("the round is copying", (log.directory / "cleaned.tmp").exists)
+
+    log = Log(c, EAGER)
+    produce(log, [(b"%d" % n, bytes(1000)) for n in range(200)], **{"batch.num.messages": 1})
+    settle(log.broker)
+    # Mapping one record is quick, but copying the log takes minutes.
+    with broker_config(log, {RATE: 2000}):
+        put(log, "0")
+        start_round()
+        log.alter(TOPIC, log.name, {"cleanup.policy": "delete"})
+        wait("the round is abandoned", lambda: not (log.directory / "cleaned.tmp").exists())
+        start_round()
+        log.broker.kill()
+        restart(log.broker, {})
+        wait_for(log, list(range(201)))
+    wait_for(log, list(range(1, 201)))
+
+
+@covers("log.cleaner.enable")
+def test_the_cleaner_can_be_disabled_and_an_unclean_election_restores_old_values(c):
+    one, two = c.brokers[1], c.brokers[2]
+    log = Log(c, {**EAGER, "unclean.leader.election.enable": "true"}, replicas=(1, 2))
+    restart(two, {"log.cleaner.enable": "false"})
+    assert "They are not compacted, because log.cleaner.enable=false" in two.log()
+    put(log, "aab")
+    wait_for(log, [1, 2])
+    wait_for(log, [0, 1, 2], two)
+    assert metric(two, "searches_total") == 0
+
+    two.stop()
+    put(log, "a")
+    wait_for(log, [2, 3])
+    one.stop()
+    restart(two, {})
+    assert "log.cleaner.enable=false prevents that" in two.log()
+    await_leader(log, two)
+    restart(one, {})
+    wait_for(log, [1, 2], one)
+
+
+def test_a_repaired_follower_copies_gaps_and_producer_state_under_the_delete_policy(c):
+    one, two = c.brokers[1], c.brokers[2]
+    log = Log(c, EAGER, replicas=(1, 2))
+    for sequence in range(8):
+        put(log, "a", pid=5, pepoch=0, seq=sequence)
+    put(log, "babac")
+    for node in (one, two):
+        wait_for(log, [10, 11, 12], node)
+    log.alter(TOPIC, log.name, {"cleanup.policy": "delete"})
+    two.stop()
+    min((two.data / log.directory.name).glob("0*.log")).unlink()
+    restart(two, {})
+    wait("the repair", lambda: "repair_completed" in {event["kind"] for event in c.kinds(two)})
+    one.stop()
+    restart(two, {})
+    await_leader(log, two)
+    wait("the oldest retry is recognised", lambda: log.produce(pid=5, pepoch=0, seq=3) == 0)
+    put(log, "a", pid=5, pepoch=0, seq=8)
+    restart(one, {})
+    settle(two)
+    wait_for(log, [10, 11, 12, 13])
+
+
+def test_compaction_pauses_while_the_controllers_are_unreachable(c):
+    def silence():
+        return Metrics(log.broker)("minikafka_controller_silence_seconds")
+
+    log, controller = Log(c, EAGER), c.controllers[101]
+    controller.stop()
+    wait("the lease has expired", lambda: silence() > 2.5)
+    put(log, "aa")
+    written = silence()
+    wait("many backoffs", lambda: silence() > written + 0.5)
+    assert stored(log) == [0, 1]
+    controller.start()
+    wait_for(log, [1])
