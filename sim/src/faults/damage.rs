@@ -155,6 +155,10 @@ impl Injector {
 
     /// Damages a leader while its followers are down. It must keep every segment until they are back.
     pub(super) fn damage_last_replica(&mut self) -> Checked<bool> {
+        // Compaction replaces segments until the damage is found.
+        if self.cx.setup.compacts() {
+            return Ok(false);
+        }
         self.settle()?;
         let Some((at, leader, followers)) = self.roles(ARCHIVE) else { return Ok(false) };
         let segments =
