@@ -6,11 +6,8 @@ docs/configuration.md is generated from the key tables, and a Rust test keeps it
 import re
 
 import pytest
-<<<<<<< HEAD
-import test_config_groups
-=======
 import test_compaction
->>>>>>> a203ca8 (Add log compaction)
+import test_config_groups
 import test_config_nodes
 import test_config_topics
 from cluster import ROOT
@@ -38,12 +35,8 @@ def working_keys():
 
 
 def test_every_working_key_has_a_test():
-<<<<<<< HEAD
     members = vars(test_config_groups) | vars(test_config_nodes) | vars(test_config_topics)
-=======
-    members = vars(test_config_nodes) | vars(test_config_topics)
     members |= vars(test_compaction)
->>>>>>> a203ca8 (Add log compaction)
     tests = [test for name, test in members.items() if name.startswith("test_")]
     covered = {key for test in tests for key in getattr(test, "config_keys", ())}
     assert set(working_keys()) == covered | set(ELSEWHERE)

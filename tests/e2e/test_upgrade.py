@@ -4,14 +4,9 @@ import subprocess
 
 import cluster as lab
 import pytest
-<<<<<<< HEAD
-from clients import produce_all, read_all
-from group_support import Group
-from upgrade_fixture import FIXTURES, PARTITIONS, in_sync, values
-=======
 from clients import TOPIC, configure, produce_all, read_all
+from group_support import Group
 from upgrade_fixture import COMPACTED, FIXTURES, PARTITIONS, in_sync, values
->>>>>>> a203ca8 (Add log compaction)
 
 FORMAT_VERSIONS = [1, 2]
 
@@ -31,14 +26,11 @@ def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
                 written = produce_all(c.bootstrap, topic, added[-1:], partition, enable_idempotence=True)
                 assert written == [(added[-1], None, len(expected) - 1)]
                 assert read_all(c.bootstrap, topic, partition, count=len(expected)) == expected
-<<<<<<< HEAD
             group = Group(c, "upgraded")
             assert group.offsets() == [7] * (len(added) - 1)
             lab.eventually("a commit succeeds", lambda g=group, t=topic: g.commit(t, 7) == 0, 60)
-=======
             if version >= 3:
                 assert read_all(c.bootstrap, "compacted", count=len(COMPACTED)) == COMPACTED
->>>>>>> a203ca8 (Add log compaction)
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
     assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"
