@@ -4,6 +4,8 @@
 #   docker compose -f compose.combined.yml ps                   healthy = registered, unfenced, log recovered
 #   docker compose -f compose.combined.yml down                 keeps the data; `down -v` removes it
 #
+# Web UI: http://127.0.0.1:9442. Its buttons need the address with the key, which `logs lab` prints.
+#
 # To simulate failures, use `stop kafka1` (a controlled shutdown), `kill kafka1` (a crash) or `pause kafka1`
 # (a hang with open connections). Undo them with `start` or `unpause`.
 #
@@ -17,7 +19,8 @@
 #   MINIKAFKA_PREFIX         prefix of the container names. A second cluster needs its own prefix, ports and
 #                            project (COMPOSE_PROJECT_NAME or -p), or it replaces the first
 #   MINIKAFKA_SESSION_MS, MINIKAFKA_HEARTBEAT_MS, MINIKAFKA_LAG_MS, MINIKAFKA_REBALANCE_SECONDS    timers
-#   MINIKAFKA_FAULTS         true enables /v1/faults on each node's loopback (docs/containers.md)
+#   MINIKAFKA_FAULTS         false disables /v1/faults on each node's loopback, and the UI's disk and link faults
+#   MINIKAFKA_UI_PORT        the port of the web UI (9442), which is always published on 127.0.0.1
 #   MINIKAFKA_IMAGE, MINIKAFKA_DOCKERFILE, RUST_IMAGE, BASE_IMAGE    image name and build inputs
 
 x-node: &node
@@ -44,7 +47,9 @@ x-cluster: &cluster
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka1:9093,2@kafka2:9093,3@kafka3:9093
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
-  KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE: ${MINIKAFKA_FAULTS:-false}
+  KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE: ${MINIKAFKA_FAULTS:-true}
+  # The entry point connects to the lab service, and stops or starts its node on request.
+  MINIKAFKA_LAB: lab:19442
   # Controllers need this too: the first one stores it as the cluster default, which overrides a broker's
   # static value.
   KAFKA_MIN_INSYNC_REPLICAS: 2
@@ -113,6 +118,19 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka3:19092,HOST://${MINIKAFKA_HOST:-127.0.0.1}:${KAFKA3_PORT:-9096}
     ports: ["${MINIKAFKA_BIND:-127.0.0.1}:${KAFKA3_PORT:-9096}:${KAFKA3_PORT:-9096}"]
     volumes: ["node3-data:/var/lib/kafka/data"]
+
+  # The web UI. `docker compose exec lab minikafka lab status` is its command line.
+  lab:
+    <<: *node
+    container_name: ${MINIKAFKA_PREFIX:-}lab
+    hostname: lab
+    entrypoint: ["/usr/bin/minikafka"]
+    command: ["ui", "--lab", "--listen", ":${MINIKAFKA_UI_PORT:-9442}", "--agents", ":19442"]
+    environment:
+      MINIKAFKA_UI_FILE: /tmp/ui-address
+      # Read by the health check.
+      KAFKA_MINIKAFKA_HTTP_LISTEN: 127.0.0.1:${MINIKAFKA_UI_PORT:-9442}
+    ports: ["127.0.0.1:${MINIKAFKA_UI_PORT:-9442}:${MINIKAFKA_UI_PORT:-9442}"]
 
 volumes:
   node1-data:

@@ -85,7 +85,7 @@ impl Explainer {
         brokers.chain(controllers).collect()
     }
 
-    fn facts(&self, question: &Question) -> BrokerFacts {
+    pub(crate) fn facts(&self, question: &Question) -> BrokerFacts {
         let now = self.clock.mono();
         let image = self.metadata.load();
         let hosted = find(&image, question).and_then(|at| self.partitions.get(at));

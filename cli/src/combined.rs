@@ -193,6 +193,10 @@ impl HttpHandler for CombinedHandler {
         self.broker.ask(inquiry, params)
     }
 
+    fn watch(&self, request: &str) -> serde_json::Result<Value> {
+        Ok(joined(self.broker.watch(request)?, self.controller.watch(request)?))
+    }
+
     fn metrics(&self, scrape: &mut Scrape) {
         self.broker.metrics(scrape);
         self.controller.metrics(scrape);

@@ -8,7 +8,9 @@ mod chaos;
 mod combined;
 mod commands;
 mod container;
+mod lab;
 mod role;
+mod ui;
 mod up;
 
 use std::process::ExitCode;
@@ -37,6 +39,12 @@ fn main() -> ExitCode {
     if let Command::Container(args) = &arguments.command {
         return container::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
+    if let Command::Up(args) = &arguments.command
+        && args.detach
+        && !args.background
+    {
+        return up::detach().map_or_else(|failure| failure.report(output), ExitCode::from);
+    }
     match run(&arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(output),
@@ -56,6 +64,9 @@ fn log_config_warnings() {
 fn run(command: &Command) -> Outcome {
     match command {
         Command::Up(args) => up::run(args),
+        Command::Down(args) => up::down(args),
+        Command::Lab(args) => lab::run(args),
+        Command::Ui(args) => ui::run(args),
         Command::Broker(args) => role::broker(args),
         Command::Controller(args) => role::controller(args),
         Command::Node(args) => role::node(args),

@@ -123,7 +123,7 @@ impl ClusterService {
 
     /// The faults of the lab, on the way in.
     async fn pass(&self, kind: FaultKind, broker: BrokerId, direction: Direction) -> Result<(), Status> {
-        let passed = self.shared.faults.pass(kind, broker.0, direction).await;
+        let passed = self.shared.faults.pass_as_controller(kind, broker.0, direction).await;
         passed.map_err(|blocked| Status::unavailable(blocked.to_string()))
     }
 

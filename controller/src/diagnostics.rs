@@ -83,7 +83,7 @@ impl ControllerDiagnostics {
         partitions.iter().flat_map(about).collect()
     }
 
-    fn facts(&self, question: &Question) -> ControllerFacts {
+    pub(crate) fn facts(&self, question: &Question) -> ControllerFacts {
         let (picture, now) = (self.shared.picture.load(), self.shared.clock.mono());
         let contacts = self.shared.contacts.lock();
         let ms = |span: std::time::Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);

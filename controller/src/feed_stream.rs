@@ -85,7 +85,8 @@ impl Stream {
     }
 
     async fn send(&mut self, body: Body) -> Option<()> {
-        let passed = self.shared.faults.pass(FaultKind::Metadata, self.broker.0, Direction::Out).await;
+        let passed =
+            self.shared.faults.pass_as_controller(FaultKind::Metadata, self.broker.0, Direction::Out).await;
         passed.ok()?;
         self.chunks.send(Ok(MetadataChunk { body: Some(body) })).await.ok()
     }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::Question;
+use minikafka_explain::{Facts, Question};
 use minikafka_model::TraceId;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use minikafka_raft::VoterStatus;
+use minikafka_watch::{ControllerReport, Metadata, Raft, Roles, WatchRequest};
 use serde_json::{Value, json};
 
 use crate::diagnostics::ControllerDiagnostics;
+use crate::settings::ControllerSettings;
 use crate::shared::{Picture, Shared};
 
 /// The controller's side of the node's HTTP server.
@@ -18,7 +20,7 @@ use crate::shared::{Picture, Shared};
 pub(crate) struct ControllerHttpHandler {
     pub(crate) shared: Arc<Shared>,
     pub(crate) diagnostics: ControllerDiagnostics,
-    pub(crate) given: BTreeMap<String, String>,
+    pub(crate) settings: ControllerSettings,
 }
 
 fn ms(span: Duration) -> u64 {
@@ -65,7 +67,7 @@ impl HttpHandler for ControllerHttpHandler {
     }
 
     fn config(&self) -> Value {
-        json!({ "config": self.given })
+        json!({ "config": self.settings.given })
     }
 
     fn ask(&self, inquiry: DiagnosticQuery, words: BTreeMap<String, String>) -> DiagnosticFuture {
@@ -80,6 +82,24 @@ impl HttpHandler for ControllerHttpHandler {
                 Box::pin(async move { Ok(diagnostics.trace(id.map_err(|error| error.to_string())?).await) })
             }
         }
+    }
+
+    fn watch(&self, request: &str) -> serde_json::Result<Value> {
+        let request: WatchRequest = serde_json::from_str(request)?;
+        let ControllerSettings { voters, control, timers, given, .. } = &self.settings;
+        let Picture { quorum, active, sessions, image, .. } = &**self.shared.picture.load();
+        let configured = |key: &str| given.get(key).map(String::as_str);
+        let report = ControllerReport {
+            raft: Raft { role: quorum.role.word().to_owned(), term: quorum.term.0, active: *active },
+            voters: voters.len(),
+            session_ms: ms(control.session_timeout),
+            election_ms: ms(timers.patience.max + timers.retry.max),
+            sessions_ms: sessions.iter().filter_map(|(id, left)| Some((id.0, ms((*left)?)))).collect(),
+            metadata: Metadata::newer_than(request.metadata_offset, image, configured),
+            facts: request
+                .answers(|it| Some(Facts { broker: None, controller: Some(self.diagnostics.facts(it)) })),
+        };
+        serde_json::to_value(Roles { broker: None, controller: Some(report) })
     }
 
     fn metrics(&self, scrape: &mut Scrape) {

@@ -125,8 +125,11 @@ impl Controller {
         let opened = start_network(settings, &diagnostics, &work, &stop_network)?;
         let engine = RaftThread::new(Arc::clone(&shared), engine, opened.peers);
         let raft = start_engine(engine, queue, &shared)?;
-        let given = settings.given.clone();
-        let handler = Arc::new(ControllerHttpHandler { shared: Arc::clone(&shared), diagnostics, given });
+        let handler = Arc::new(ControllerHttpHandler {
+            shared: Arc::clone(&shared),
+            diagnostics,
+            settings: settings.clone(),
+        });
         let http = start_http(settings, &handler, &shared, &stop_rest)?;
         let addresses =
             ControllerAddresses { listener: opened.address, http: http.as_ref().map(|it| it.address) };

@@ -75,7 +75,8 @@ pub enum Action {
 pub struct FaultSpec {
     /// The affected activity.
     pub kind: FaultKind,
-    /// Node id of the other side, or `*`.
+    /// Node id of the other side, `*`, or `controllers`. Unlike `*`, the last spares the traffic that a
+    /// combined node serves as a controller.
     #[serde(default = "any_peer")]
     pub peer: String,
     /// The affected direction.
@@ -92,6 +93,15 @@ pub struct FaultSpec {
 
 fn any_peer() -> String {
     "*".to_owned()
+}
+
+const CONTROLLERS: &str = "controllers";
+
+/// The other side of a message.
+#[derive(Clone, Copy)]
+struct Peer {
+    id: i32,
+    is_controller: bool,
 }
 
 /// The longest a fault may last.
@@ -173,8 +183,8 @@ impl Faults {
                 spec.kind, spec.action
             ));
         }
-        if spec.peer != "*" && spec.peer.parse::<i32>().is_err() {
-            return Err(format!("peer '{}' is neither a node id nor *", spec.peer));
+        if spec.peer != "*" && spec.peer != CONTROLLERS && spec.peer.parse::<i32>().is_err() {
+            return Err(format!("peer '{}' is neither a node id nor * nor {CONTROLLERS}", spec.peer));
         }
         if spec.for_ms == 0 || Duration::from_millis(spec.for_ms) > MAX_DURATION {
             return Err(format!(
@@ -243,6 +253,23 @@ impl Faults {
     /// # Errors
     /// [`Blocked`] if the message is dropped.
     pub async fn pass(&self, kind: FaultKind, peer: i32, direction: Direction) -> Result<(), Blocked> {
+        self.apply(kind, Peer { id: peer, is_controller: kind != FaultKind::Replication }, direction).await
+    }
+
+    /// Like [`Faults::pass`], for a message that a controller exchanges with `broker`.
+    ///
+    /// # Errors
+    /// [`Blocked`] if the message is dropped.
+    pub async fn pass_as_controller(
+        &self,
+        kind: FaultKind,
+        broker: i32,
+        direction: Direction,
+    ) -> Result<(), Blocked> {
+        self.apply(kind, Peer { id: broker, is_controller: false }, direction).await
+    }
+
+    async fn apply(&self, kind: FaultKind, peer: Peer, direction: Direction) -> Result<(), Blocked> {
         if !self.any.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -288,7 +315,7 @@ impl Faults {
     fn strongest(
         &self,
         kind: FaultKind,
-        peer: Option<i32>,
+        peer: Option<Peer>,
         direction: Direction,
         counts: bool,
     ) -> Option<(Action, Duration, Instant)> {
@@ -318,16 +345,29 @@ fn expire(table: &mut Table) {
     table.faults.retain(|fault| fault.until > now);
 }
 
-fn hits(spec: &FaultSpec, kind: FaultKind, peer: Option<i32>, direction: Direction) -> bool {
+fn hits(spec: &FaultSpec, kind: FaultKind, peer: Option<Peer>, direction: Direction) -> bool {
     let way =
         spec.direction == Direction::Both || direction == Direction::Both || spec.direction == direction;
-    let side = peer.is_none_or(|peer| spec.peer == "*" || spec.peer == peer.to_string());
+    let side = peer.is_none_or(|peer| {
+        spec.peer == "*"
+            || spec.peer == peer.id.to_string()
+            || (spec.peer == CONTROLLERS && peer.is_controller)
+    });
     spec.kind == kind && way && side
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn cutting_a_combined_node_from_the_controllers_spares_other_brokers() {
+        let faults = Faults::new();
+        let cut = r#"{"kind": "heartbeats", "peer": "controllers", "action": "drop", "for_ms": 60000}"#;
+        faults.set(serde_json::from_str(cut).unwrap()).unwrap();
+        assert_eq!(faults.pass(FaultKind::Heartbeats, 2, Direction::Out).await, Err(Blocked));
+        assert_eq!(faults.pass_as_controller(FaultKind::Heartbeats, 2, Direction::In).await, Ok(()));
+    }
 
     fn spec(kind: FaultKind, action: Action) -> FaultSpec {
         FaultSpec {

@@ -1,10 +1,11 @@
 //! A node's HTTP server: `/health/live`, `/health/ready`, `/metrics`, `/v1/state`, `/v1/events`,
-//! `/v1/config`, `/v1/explain`, `/v1/trace` and, if enabled, `/v1/faults`.
+//! `/v1/config`, `/v1/explain`, `/v1/trace`, `/v1/watch` and, if enabled, `/v1/faults`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Json;
@@ -13,12 +14,13 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderName, StatusCode, header};
 use axum::routing::{get, post};
 use minikafka_model::metric::node;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::http_guard::reject_browsers;
 use crate::metrics::METRICS_TEXT;
 use crate::net::{self, BoundSocket, Listener};
-use crate::{FaultKind, FaultSpec, Faults, Scrape, Shutdown};
+use crate::{Clock, FaultKind, FaultSpec, Faults, ListedFault, Scrape, Shutdown};
 
 /// A diagnostic query that needs data from other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +49,13 @@ pub trait HttpHandler: Send + Sync + 'static {
     fn ask(&self, inquiry: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture;
     /// Adds this node's metrics to a scrape.
     fn metrics(&self, scrape: &mut Scrape);
+    /// The fields that the node's roles add to the response of `/v1/watch`.
+    ///
+    /// # Errors
+    /// The JSON request is malformed.
+    fn watch(&self, _request: &str) -> serde_json::Result<Value> {
+        Ok(json!({}))
+    }
 }
 
 /// A bound HTTP server, not serving yet.
@@ -64,6 +73,28 @@ struct Shared {
     handler: Arc<dyn HttpHandler>,
     faults: Option<Arc<Faults>>,
     begun: Instant,
+    /// The start time in microseconds, which distinguishes the processes of one node.
+    incarnation: u64,
+    polls: Arc<AtomicU64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct EventCursor {
+    incarnation: u64,
+    after: u64,
+}
+
+#[derive(Serialize)]
+struct WatchResponse {
+    incarnation: u64,
+    /// The number of earlier requests.
+    polls: u64,
+    not_ready: Vec<String>,
+    events: Vec<Value>,
+    faults: Vec<ListedFault>,
+    #[serde(flatten)]
+    roles: Value,
 }
 
 #[derive(Deserialize)]
@@ -115,7 +146,7 @@ impl HttpServer {
         faults: Option<Arc<Faults>>,
         shutdown: Shutdown,
     ) -> std::io::Result<()> {
-        let mut routes = Router::new()
+        let routes = Router::new()
             .route("/health/live", get(async || "ok\n"))
             .route("/health/ready", get(ready))
             .route("/metrics", get(metrics))
@@ -130,12 +161,16 @@ impl HttpServer {
                 "/v1/trace",
                 get(async |state, params| inquire(DiagnosticQuery::Trace, state, params).await),
             );
+        let mut guarded = Router::new().route("/v1/watch", post(watch));
         if faults.is_some() {
-            routes = routes
+            guarded = guarded
                 .route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults))
                 .route("/v1/faults/panic", post(inject_panic));
         }
-        let app = routes.with_state(Shared { handler, faults, begun: Instant::now() });
+        let guard = axum::middleware::from_fn_with_state(self.address(), reject_browsers);
+        let incarnation = Clock::new().wall_us().unsigned_abs();
+        let shared = Shared { handler, faults, begun: Instant::now(), incarnation, polls: Arc::default() };
+        let app = routes.merge(guarded.route_layer(guard)).with_state(shared);
         let asked = shutdown.clone();
         let serving =
             axum::serve(self.listener, app).with_graceful_shutdown(async move { asked.wait().await });
@@ -180,6 +215,24 @@ async fn inquire(
 async fn events(State(shared): State<Shared>, Query(query): Query<After>) -> Json<Value> {
     let most = query.limit.unwrap_or(MAX_EVENTS).min(MAX_EVENTS);
     Json(json!({"events": shared.handler.events(query.after, most)}))
+}
+
+async fn watch(
+    State(shared): State<Shared>,
+    body: String,
+) -> Result<Json<WatchResponse>, (StatusCode, Json<Value>)> {
+    let invalid =
+        |error| (StatusCode::BAD_REQUEST, Json(json!({"error": format!("invalid request: {error}")})));
+    let cursor: EventCursor = serde_json::from_str(&body).map_err(invalid)?;
+    let after = if cursor.incarnation == shared.incarnation { cursor.after } else { 0 };
+    Ok(Json(WatchResponse {
+        incarnation: shared.incarnation,
+        polls: shared.polls.fetch_add(1, Ordering::Relaxed),
+        not_ready: shared.handler.not_ready_because(),
+        events: shared.handler.events(after, MAX_EVENTS),
+        faults: shared.faults.map(|faults| faults.list()).unwrap_or_default(),
+        roles: shared.handler.watch(&body).map_err(invalid)?,
+    }))
 }
 
 async fn list_faults(State(shared): State<Shared>) -> Json<Value> {

@@ -45,6 +45,11 @@ class Service:
         self.patience = int(asked.get("stop_grace_period", "10s").removesuffix("s"))
         # The health check asks 127.0.0.1, so here the port has to differ.
         self.http = f"127.0.0.1:{FIRST_PORT + 40 + number}"
+        self.http = self.environment.get("KAFKA_MINIKAFKA_HTTP_LISTEN", self.http)
+        self.command = [re.sub(r"^:(\d+)$", lambda match: self.bound(match[1]), word) for word in asked.get("command", ["container"])]
+
+    def bound(self, port):
+        return f"{'127.0.0.1' if port in self.published else self.address}:{port}"
 
     def pid(self):
         """The process id while it runs (paused included)."""
@@ -57,11 +62,10 @@ class Service:
 
     def surroundings(self, addresses):
         """The environment of a process "inside" this service."""
-        def bound(match):
-            return f"://{'127.0.0.1' if match[1] in self.published else self.address}:{match[1]}"
         known = {name: os.environ[name] for name in PASSED_ON if name in os.environ}
         said = {key: named(value, addresses) for key, value in self.environment.items()}
-        said["KAFKA_LISTENERS"] = re.sub(r"://:(\d+)", bound, said["KAFKA_LISTENERS"])
+        said["KAFKA_LISTENERS"] = re.sub(r"://:(\d+)", lambda match: f"://{self.bound(match[1])}", said.get("KAFKA_LISTENERS", ""))
+        said["MINIKAFKA_UI_FILE"] = str(self.home / "ui-address")
         return {**known, **said, "PATH": f"{TOOLS}:{known.get('PATH', '')}", "KAFKA_LOG_DIRS": str(self.home / "data"),
                 "KAFKA_MINIKAFKA_HTTP_LISTEN": self.http}
 
@@ -70,7 +74,7 @@ class Service:
             return
         (self.home / "data").mkdir(parents=True, exist_ok=True)
         with open(self.home / "log", "ab") as log:
-            child = subprocess.Popen([BINARY, "container"], env=self.surroundings(addresses), cwd=self.home,
+            child = subprocess.Popen([BINARY, *self.command], env=self.surroundings(addresses), cwd=self.home,
                                      stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         (self.home / "pid").write_text(str(child.pid))
 

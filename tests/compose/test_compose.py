@@ -1,9 +1,11 @@
 """Both compose files: up with one command, reachable from both sides, whole again after stop, kill, pause, down and a lost volume."""
+import json
 import time
 
 import pytest
 
 import clients
+from lab_client import Lab
 from lab import INSIDE, OUTSIDE, Compose, eventually
 
 # Kafka's: after so many seconds without its heartbeats the controllers give a broker up.
@@ -48,6 +50,24 @@ def test_a_broker_goes_and_returns(c, way, back):
     c.whole(topic)
     c.healthy()
     assert [value for _, value in clients.read_all(OUTSIDE, topic, count=2)] == [b"before", b"meanwhile"]
+
+
+def test_the_web_ui_stops_and_starts_a_node(c):
+    c.healthy(["lab"])
+    status = c.inside("lab", "minikafka", "lab", "status", "-o", "json")
+    ui = Lab(json.loads(status[status.index("{"):].splitlines()[0])["ui"])
+    assert ui.url in c("logs", "lab")
+    ui.until("all nodes have connected", lambda t: len(t["nodes"]) == len(c.nodes))
+    ui.heal()
+    ui.call("PUT", "/v1/lab/producer", {})
+    ui.act("cut", 2, peer=1)
+    ui.act("stop", 3)
+    ui.until("the fault is set and the node is gone", lambda t: t["nodes"]["2"]["faults"] and t["nodes"]["3"]["state"] == "exited")
+    assert "no response" in c.inside("kafka3", "minikafka", "health", check=False)
+    ui.heal()
+    ui.until("a write succeeds", lambda t: t["meta"]["producer"]["counts"]["ok"])
+    ui.call("DELETE", "/v1/lab/producer")
+    c.healthy()
 
 
 def test_an_emptied_broker_takes_nothing_along(c):

@@ -16,6 +16,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("history", &["model"]),
     ("coordinator", &["model", "storage", "metadata", "replication"]),
     ("group", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
+    ("watch", &["model", "metadata", "explain"]),
+    ("lab", &["model", "metadata", "explain", "watch"]),
+    ("ui", &["model", "metadata", "explain", "watch", "lab", "wire", "storage", "node", "client", "cluster"]),
     ("quorum", &["model", "storage", "metadata", "control", "raft"]),
     ("log-manager", &["model", "storage", "metadata", "replication"]),
     ("cluster", &["model", "storage", "node"]),
@@ -30,6 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "model",
             "explain",
+            "watch",
             "proto",
             "node",
             "wire",
@@ -43,7 +47,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "controller",
-        &["model", "explain", "proto", "node", "storage", "metadata", "control", "raft", "quorum"],
+        &["model", "explain", "watch", "proto", "node", "storage", "metadata", "control", "raft", "quorum"],
     ),
     ("client", &["model", "wire"]),
     (
@@ -59,6 +63,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "cluster",
             "chaos",
+            "lab",
+            "ui",
             "command",
             "bench",
             "kafka-tools",

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use minikafka_explain::Question;
 use minikafka_model::TraceId;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
+use minikafka_watch::{BrokerReport, Roles};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -87,6 +88,15 @@ impl HttpHandler for BrokerHttp {
                 Box::pin(async move { Ok(explainer.trace(id.map_err(|error| error.to_string())?).await) })
             }
         }
+    }
+
+    fn watch(&self, request: &str) -> serde_json::Result<Value> {
+        let report = BrokerReport {
+            registered: self.registered.get().is_some(),
+            stopping: self.stopping.requested(),
+            ..super::watch::report(&self.explainer, &serde_json::from_str(request)?)
+        };
+        serde_json::to_value(Roles { broker: Some(report), controller: None })
     }
 
     fn metrics(&self, scrape: &mut Scrape) {

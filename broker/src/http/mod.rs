@@ -3,6 +3,7 @@
 mod gauges;
 mod handler;
 mod state;
+mod watch;
 
 pub(crate) use gauges::Gauges;
 pub(crate) use handler::BrokerHttp;

@@ -3,6 +3,7 @@
 mod admin;
 mod chaos;
 mod explain;
+mod lab;
 mod values;
 
 use std::path::PathBuf;
@@ -19,6 +20,7 @@ pub(crate) use admin::{
 };
 pub(crate) use chaos::Chaos;
 pub(crate) use explain::{Explain, LocalNode};
+pub(crate) use lab::{Down, Lab, LabCommand, Target, Ui};
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position};
 
@@ -43,6 +45,9 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// Run a local cluster until Ctrl-C
     Up(Up),
+    Down(Down),
+    Lab(Lab),
+    Ui(Ui),
     /// Run one broker in the foreground
     Broker(Role),
     /// Run one controller in the foreground
@@ -104,10 +109,11 @@ pub(crate) enum Command {
 /// Controllers (ids from 101) and brokers (ids from 1) run as separate processes on 127.0.0.1. With base port
 /// P, brokers listen on P, P+2, P+4 and so on, and controllers from P+100. HTTP ports start at P+200 for
 /// brokers and at P+300 for controllers. A restart in the same directory keeps all data. Ctrl-C stops the
-/// brokers and then the controllers; a second Ctrl-C kills them.
+/// brokers and then the controllers; a second Ctrl-C kills them. The web UI is on P+350.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka up
+  minikafka up --lab --detach
   minikafka up --brokers 1 --controllers 1 --fresh
   minikafka up --combined -X min.insync.replicas=2
   minikafka up --base-port 19092 --data-dir /srv/minikafka --json")]
@@ -138,6 +144,18 @@ pub(crate) struct Up {
     /// Set a config on all nodes
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
+    /// Allow the web UI and `minikafka lab` to kill, pause and disconnect nodes
+    #[arg(long)]
+    pub(crate) lab: bool,
+    /// Return when the cluster is ready, and keep it running until `minikafka down`
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+    /// Run as the background process of --detach
+    #[arg(long, hide = true)]
+    pub(crate) background: bool,
+    /// Serve the web UI's files from this directory, for development
+    #[arg(long, value_name = "DIR")]
+    pub(crate) ui_dir: Option<PathBuf>,
     /// Print events as one JSON object per line
     #[arg(long)]
     pub(crate) json: bool,
@@ -167,6 +185,9 @@ pub(crate) struct Container {
     /// Configuration file, overridden by the environment [default: /mnt/shared/config/server.properties]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
+    /// Let the UI server with this --agents address watch, stop and start the node
+    #[arg(long, value_name = "HOST:PORT", env = "MINIKAFKA_LAB")]
+    pub(crate) lab: Option<String>,
     /// Print the generated configuration and exit
     #[arg(long)]
     pub(crate) print: bool,
@@ -396,6 +417,8 @@ impl Command {
     pub(crate) fn output(&self) -> Output {
         let connection = match self {
             Command::Up(_)
+            | Command::Down(_)
+            | Command::Ui(_)
             | Command::Broker(_)
             | Command::Controller(_)
             | Command::Node(_)
@@ -404,6 +427,7 @@ impl Command {
             | Command::Health(_) => {
                 return Output::Table;
             }
+            Command::Lab(args) => return args.output,
             Command::Explain(args) => return args.output,
             Command::Log(Log::Dump(args)) => {
                 return if args.json { Output::Json } else { Output::Table };

@@ -1,23 +1,28 @@
 //! `minikafka container`: the entry point (PID 1) of a container.
 //!
 //! It derives the configuration from the environment, starts the node as a child, forwards signals, reaps
-//! orphaned processes, and exits with the node's exit code.
+//! orphaned processes, and exits with the node's exit code. With `MINIKAFKA_LAB` it also lets a UI server
+//! watch, stop and start the node.
 
+mod process;
 mod settings;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::sync::Arc;
 
+use minikafka_cluster::{Http, Signal};
 use minikafka_command::{Failure, Outcome, read_text};
+use minikafka_lab::view;
+use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process};
+use minikafka_ui::{Agent, Supervisor, serve_agent};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Container;
-use settings::Settings;
+use process::NodeProcess;
+use settings::{Role, Settings};
 
 /// Where Apache's image looks for a mounted configuration.
 const MOUNTED: &str = "/mnt/shared/config/server.properties";
@@ -36,12 +41,13 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     if args.print {
         return io::stdout().write_all(settings.properties.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
-    // Signal handlers are installed before the child starts, so that no signal is lost.
+    let lab = args.lab.as_ref().filter(|it| !it.is_empty()).and_then(|it| LabLink::new(it, &settings, env));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    runtime
-        .block_on(watch(&settings))
-        .map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
+    let code = runtime.block_on(supervise(settings, lab));
+    // Do not wait for a DNS lookup of the agent.
+    runtime.shutdown_background();
+    code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
 }
 
 fn mounted(path: Option<&Path>) -> Outcome<Option<String>> {
@@ -55,74 +61,62 @@ fn mounted(path: Option<&Path>) -> Outcome<Option<String>> {
         .map_err(|error| Failure::error(format!("configuration {}: {error}", path.display())))
 }
 
-/// Starts the node with its configuration on standard input, which works in a read-only container.
-///
-/// The node gets its own process group. Otherwise it would receive Ctrl-C from both the terminal and this
-/// process, and a second signal makes it exit immediately.
-fn start(settings: &Settings) -> io::Result<Child> {
-    let mut command = std::process::Command::new(std::env::current_exe()?);
-    command.args([
-        settings.role.name(),
-        "--config",
-        "/dev/stdin",
-        "--supervisor",
-        &std::process::id().to_string(),
-    ]);
-    for name in &settings.consumed_variables {
-        command.env_remove(name);
-    }
-    let mut child = command.stdin(Stdio::piped()).process_group(0).spawn()?;
-    if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(settings.properties.as_bytes())?;
-    }
-    Ok(child)
+/// What the container's agent needs to connect the node to a UI server.
+struct LabLink {
+    server: String,
+    id: i32,
+    role: view::Role,
+    http: Http,
 }
 
-async fn watch(settings: &Settings) -> io::Result<u8> {
-    let mut ended = signal(SignalKind::child())?;
+impl LabLink {
+    /// Returns `None` if the configuration is invalid, which the node itself reports.
+    fn new(server: &str, settings: &Settings, mut env: BTreeMap<String, String>) -> Option<Self> {
+        env.retain(|name, _| !settings.consumed_variables.contains(name));
+        let config = load_config_text("", &settings.properties, env, &[]).ok()?.resolved;
+        let listen = config.text("minikafka.http.listen")?;
+        let http = match crate::ui::resolve(listen) {
+            Ok(address) if !address.ip().is_unspecified() => Http::at(address),
+            _ => Http::new(listen.rsplit(':').next()?.parse().ok()?),
+        };
+        let role = match settings.role {
+            Role::Broker => view::Role::Broker,
+            Role::Controller => view::Role::Controller,
+            Role::Node => view::Role::Combined,
+        };
+        Some(Self { server: server.to_owned(), id: config.node_id()?, role, http })
+    }
+}
+
+async fn supervise(settings: Settings, lab: Option<LabLink>) -> io::Result<u8> {
+    // Signal handlers are installed before the child starts, so that no signal is lost.
+    let mut child_exited = signal(SignalKind::child())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hang_up = signal(SignalKind::hangup())?;
     let mut quit = signal(SignalKind::quit())?;
-    let child = start(settings)?;
-    let node = i32::try_from(child.id())
-        .ok()
-        .and_then(Pid::from_raw)
-        .ok_or_else(|| io::Error::other("no process id"))?;
+    let node = Arc::new(NodeProcess::new(settings));
+    node.start()?;
+    let agent = lab.map(|LabLink { server, id, role, http }| {
+        let agent = Agent::new(http, Some(node.clone()));
+        tokio::spawn(serve_agent(Arc::clone(&agent), id, role, server));
+        agent
+    });
     loop {
-        let passed_on = tokio::select! {
-            _ = ended.recv() => {
-                if let Some(code) = reap(node)? {
-                    return Ok(code);
-                }
-                continue;
-            }
+        node.reap()?;
+        if let Some(code) = node.exit_code() {
+            return Ok(code);
+        }
+        let received = tokio::select! {
+            _ = child_exited.recv() => continue,
             _ = terminate.recv() => Signal::TERM,
             _ = interrupt.recv() => Signal::INT,
             _ = hang_up.recv() => Signal::HUP,
             _ = quit.recv() => Signal::QUIT,
         };
-        // This fails only if the node has exited, in which case SIGCHLD follows.
-        let _ = kill_process(node, passed_on);
-    }
-}
-
-/// Reaps all exited children, including inherited orphans. Returns the node's exit code if it has exited.
-fn reap(node: Pid) -> io::Result<Option<u8>> {
-    let mut code = None;
-    loop {
-        match rustix::process::wait(WaitOptions::NOHANG) {
-            Ok(Some((pid, status))) if pid == node => code = Some(code_of(status)),
-            Ok(Some(_)) => {}
-            Ok(None) | Err(rustix::io::Errno::CHILD) => return Ok(code),
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
+        if let Some(agent) = &agent {
+            agent.close().await;
         }
+        node.forward(received);
     }
-}
-
-/// Returns the exit code, or 128 plus the signal number, as a shell does.
-fn code_of(status: WaitStatus) -> u8 {
-    let code = status.exit_status().or_else(|| status.terminating_signal().map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
 }

@@ -51,7 +51,14 @@ pub(crate) enum Event<'a> {
     /// A node is not ready, and says why.
     Waiting { role: &'static str, id: i32, because: &'a [String] },
     /// Every node is ready.
-    Ready { ready_ms: u64, bootstrap: &'a str, data: &'a Path, processes: &'a [Process] },
+    Ready {
+        ready_ms: u64,
+        bootstrap: &'a str,
+        data: &'a Path,
+        processes: &'a [Process],
+        ui: &'a str,
+        detached: bool,
+    },
     /// A process exited unexpectedly.
     Ended { role: &'static str, id: i32, pid: u32, how: &'a str, log: &'a [String], restart: &'a str },
     /// Processes were asked to stop.
@@ -87,7 +94,12 @@ fn to_text(event: &Event<'_>) -> String {
             text
         }
         Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
-        Event::Ready { ready_ms, bootstrap, .. } => {
+        Event::Ready { ready_ms, bootstrap, ui, detached, data, .. } => {
+            let stop = if *detached {
+                format!("`minikafka down --data-dir {}`", data.display())
+            } else {
+                "Ctrl-C".to_owned()
+            };
             let first = bootstrap.split(',').next().unwrap_or(bootstrap);
             let seconds = Duration::from_millis(*ready_ms).as_secs_f64();
             let copies = bootstrap.split(',').count().min(3);
@@ -95,11 +107,12 @@ fn to_text(event: &Event<'_>) -> String {
             let flag = if first == "127.0.0.1:9092" { String::new() } else { format!(" -b {first}") };
             format!(
                 "ready after {seconds:.2} s; bootstrap servers {bootstrap}\n\
+                 web UI: {ui}\n\
                  try:  kcat -b {first} -L\n      \
                  minikafka topic create orders --partitions 3 --replication-factor {copies}{flag}\n      \
                  echo hello | minikafka produce orders{flag}\n      \
                  minikafka consume orders --from beginning --exit-eof{flag}\n\
-                 Ctrl-C stops the cluster; the data stays"
+                 {stop} stops the cluster; the data stays"
             )
         }
         Event::Ended { role, id, pid, how, log, restart } => {
@@ -153,6 +166,8 @@ mod tests {
             bootstrap: "127.0.0.1:9092",
             data: Path::new("/d"),
             processes: &processes,
+            ui: "http://127.0.0.1:9442/",
+            detached: false,
         };
         let value: serde_json::Value =
             serde_json::from_str(&serde_json::to_string(&event).expect("JSON")).expect("JSON again");
@@ -169,6 +184,8 @@ mod tests {
             bootstrap: "127.0.0.1:19092,127.0.0.1:19094",
             data: Path::new("/d"),
             processes: &[],
+            ui: "http://127.0.0.1:19442/",
+            detached: false,
         };
         let text = to_text(&event);
         assert!(text.starts_with("ready after 0.81 s"), "{text}");

@@ -1,14 +1,18 @@
 //! `minikafka up`: runs a cluster of child processes on this machine.
 
+mod detach;
 mod events;
 mod supervise;
+mod web;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use minikafka_cluster::{Cluster, Environment, Shape, Spec, recorded_shape};
 use minikafka_command::{Failure, Outcome};
 
 use crate::args::Up;
+pub(crate) use detach::{detach, down};
 
 /// The number of brokers and of controllers if neither the flags nor the data directory give one.
 const DEFAULT_COUNT: u16 = 3;
@@ -16,19 +20,20 @@ const DEFAULT_COUNT: u16 = 3;
 /// Runs a cluster until a signal stops it.
 pub(crate) fn run(args: &Up) -> Outcome {
     let started = Instant::now();
+    let faults = args.lab.then(|| ("minikafka.lab.faults.enable".to_owned(), "true".to_owned()));
     let spec = Spec {
         program: std::env::current_exe().map_err(Failure::error)?,
         shape: shape(args, recorded_shape(&args.data_dir)?)?,
         base_port: args.base_port,
         data_dir: args.data_dir.clone(),
         fresh: args.fresh,
-        settings: args.set.clone(),
+        settings: faults.into_iter().chain(args.set.clone()).collect(),
         environment: Environment::ClusterWide,
     };
     let cluster = Cluster::create(spec, |warning| eprintln!("note: {warning}"))?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    runtime.block_on(supervise::run(&cluster, args.json, started))
+    runtime.block_on(supervise::run(&Arc::new(cluster), args, started))
 }
 
 /// Combines the flags with the shape that the data directory has recorded.

@@ -1,6 +1,7 @@
 //! The lifecycle of a cluster under `up`: start, wait until ready, report exits, and stop in order.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
@@ -8,6 +9,8 @@ use minikafka_cluster::{Cluster, Health, Http, Node, Role, Signal, StopSignals};
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
+use super::{detach, web};
+use crate::args::Up;
 
 /// Readiness is polled quickly at first, because a new cluster starts in less than a second.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -19,12 +22,17 @@ const REPORT_REASON_AFTER: Duration = Duration::from_millis(700);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the cluster until a stop signal arrives. If the start fails, the other nodes are stopped again.
-pub(super) async fn run(cluster: &Cluster, json: bool, started: Instant) -> Outcome {
+pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> Outcome {
     let mut signals = StopSignals::install()?;
-    let supervisor = Supervisor { cluster, json };
+    let ui = web::start(cluster, args)?;
+    let supervisor = Supervisor { cluster, json: args.json };
     tokio::select! {
-        () = signals.recv() => supervisor.stop_in_order(&mut signals).await,
-        Err(failure) = supervisor.serve(started) => {
+        () = signals.recv() => {
+            ui.stop().await;
+            supervisor.stop_in_order(&mut signals).await
+        }
+        Err(failure) = supervisor.serve(args, ui.url(), started) => {
+            ui.stop().await;
             // The failed start is the error to report, even if this stop is interrupted.
             let _ = supervisor.stop(&supervisor.running(), &mut signals).await;
             Err(failure)
@@ -38,7 +46,7 @@ struct Supervisor<'a> {
 }
 
 impl Supervisor<'_> {
-    async fn serve(&self, started: Instant) -> Outcome {
+    async fn serve(&self, args: &Up, ui: &str, started: Instant) -> Outcome {
         let Self { cluster, json } = *self;
         let mut processes = Vec::new();
         for node in cluster.nodes() {
@@ -57,8 +65,19 @@ impl Supervisor<'_> {
             }
         }
         let ready_ms = started.elapsed().as_millis() as u64;
-        Event::Ready { ready_ms, bootstrap: &cluster.bootstrap(), data, processes }.print(json);
-        self.report_exits().await
+        Event::Ready {
+            ready_ms,
+            bootstrap: &cluster.bootstrap(),
+            data,
+            processes,
+            ui,
+            detached: args.detach,
+        }
+        .print(json);
+        if args.background {
+            detach::release_parent()?;
+        }
+        self.report_exits(args.lab).await
     }
 
     async fn report_until_ready(&self, node: &Node) {
@@ -83,16 +102,21 @@ impl Supervisor<'_> {
         }
     }
 
-    async fn report_exits(&self) -> Outcome {
+    async fn report_exits(&self, lab: bool) -> Outcome {
         let program = self.cluster.spec().program.display();
-        let mut reported = BTreeSet::new();
+        let mut reported = BTreeMap::new();
         loop {
-            let exit = self.cluster.wait_for_exit(|node| !reported.contains(&node.id)).await?;
+            let is_new = |node: &Node| self.cluster.latest_pid(node) != reported.get(&node.id).copied();
+            let exit = self.cluster.wait_for_exit(is_new).await?;
             let (role, id) = (exit.node.role.name(), exit.node.id);
-            let restart = &format!("{program} {role} --config {}", exit.node.config.display());
+            let restart = &if lab {
+                format!("{program} lab start {id} --data-dir {}", self.cluster.data_dir().display())
+            } else {
+                format!("{program} {role} --config {}", exit.node.config.display())
+            };
             Event::Ended { role, id, pid: exit.pid, how: &exit.how(), log: &exit.last_lines, restart }
                 .print(self.json);
-            reported.insert(id);
+            reported.insert(id, exit.pid);
         }
     }
 

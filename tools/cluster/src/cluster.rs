@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use minikafka_model::ClusterId;
@@ -141,6 +142,16 @@ impl Cluster {
     /// The process id of a node that is running.
     pub fn pid(&self, node: &Node) -> Option<u32> {
         self.processes.lock().get_mut(&node.id)?.running_pid()
+    }
+
+    /// The id of the node's latest process, even if that has exited.
+    pub fn latest_pid(&self, node: &Node) -> Option<u32> {
+        self.processes.lock().get(&node.id).map(Process::pid)
+    }
+
+    /// Like [`Cluster::exit`], without reading the node's log.
+    pub fn exit_status(&self, node: &Node) -> Option<ExitStatus> {
+        self.processes.lock().get_mut(&node.id)?.status()
     }
 
     /// Sends a signal to a node, if it is running.

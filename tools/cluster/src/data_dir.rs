@@ -34,6 +34,25 @@ pub fn recorded_shape(directory: &Path) -> Result<Option<Shape>, Error> {
     Ok(read_manifest(directory)?.map(|manifest| manifest.shape))
 }
 
+/// Returns the id of the process that has locked a data directory, if there is one.
+pub fn supervisor_pid(directory: &Path) -> Result<Option<i32>, Error> {
+    let path = directory.join(LOCK);
+    let lock = match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        lock => lock.map_err(Error::at(&path))?,
+    };
+    // Without a holder, the id in the file is stale and may belong to another process by now.
+    if rustix::fs::flock(&lock, FlockOperation::NonBlockingLockShared) != Err(rustix::io::Errno::WOULDBLOCK) {
+        return Ok(None);
+    }
+    Ok(io::read_to_string(lock).map_err(Error::at(&path))?.trim().parse().ok().filter(|pid| *pid > 0))
+}
+
+/// The file in a data directory that holds the address of the web UI.
+pub fn ui_address_file(directory: &Path) -> PathBuf {
+    directory.join(CONFIG).join("ui-address")
+}
+
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
     #[derive(Deserialize)]
     struct Version {

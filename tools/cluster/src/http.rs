@@ -11,6 +11,9 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
+/// The request header that authorizes changes on the UI server.
+pub const LAB_KEY_HEADER: &str = "x-minikafka-key";
+
 const TIMEOUT: Duration = Duration::from_secs(5);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -60,7 +63,29 @@ impl Http {
 
     /// Fetches and parses a JSON document.
     pub async fn get<T: DeserializeOwned>(self, path: &str) -> Result<T, HttpError> {
-        self.request(Method::GET, path, String::new()).await
+        self.request(Method::GET, path, "", String::new()).await
+    }
+
+    /// Sets the timeout per request.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Posts a JSON document and parses the response.
+    pub async fn post<T: DeserializeOwned>(self, path: &str, body: &impl Serialize) -> Result<T, HttpError> {
+        self.post_with_key(path, "", body).await
+    }
+
+    /// Like [`Http::post`], with the lab key of a UI server.
+    pub async fn post_with_key<T: DeserializeOwned>(
+        self,
+        path: &str,
+        key: &str,
+        body: &impl Serialize,
+    ) -> Result<T, HttpError> {
+        let body =
+            serde_json::to_string(body).map_err(|source| HttpError::Json { url: self.url(path), source })?;
+        self.request(Method::POST, path, key, body).await
     }
 
     /// Checks whether the node is ready.
@@ -69,7 +94,7 @@ impl Http {
         struct Body {
             because: Vec<String>,
         }
-        match (Self { timeout: HEALTH_TIMEOUT, ..self }).get::<IgnoredAny>("/health/ready").await {
+        match self.with_timeout(HEALTH_TIMEOUT).get::<IgnoredAny>("/health/ready").await {
             Ok(_) | Err(HttpError::Json { .. }) => Health::Ready,
             Err(HttpError::Status { status: 503, body, .. }) => {
                 Health::NotReady(serde_json::from_str::<Body>(&body).unwrap_or_default().because)
@@ -84,16 +109,13 @@ impl Http {
         struct Created {
             id: u64,
         }
-        let path = "/v1/faults";
-        let body =
-            serde_json::to_string(fault).map_err(|source| HttpError::Json { url: self.url(path), source })?;
-        Ok(self.request::<Created>(Method::POST, path, body).await?.id)
+        Ok(self.post::<Created>("/v1/faults", fault).await?.id)
     }
 
     /// Removes one fault, or all of them.
     pub async fn clear_faults(self, id: Option<u64>) -> Result<(), HttpError> {
         let path = id.map_or_else(|| "/v1/faults".to_owned(), |id| format!("/v1/faults?id={id}"));
-        self.request::<IgnoredAny>(Method::DELETE, &path, String::new()).await.map(drop)
+        self.request::<IgnoredAny>(Method::DELETE, &path, "", String::new()).await.map(drop)
     }
 
     fn url(self, path: &str) -> String {
@@ -104,10 +126,11 @@ impl Http {
         self,
         method: Method,
         path: &str,
+        key: &str,
         body: String,
     ) -> Result<T, HttpError> {
         let url = self.url(path);
-        let response = tokio::time::timeout(self.timeout, self.exchange(method, path, body)).await;
+        let response = tokio::time::timeout(self.timeout, self.exchange(method, path, key, body)).await;
         match response.unwrap_or_else(|_| Err(format!("timed out after {:?}", self.timeout).into())) {
             Ok((200, body)) => {
                 serde_json::from_slice(&body).map_err(|source| HttpError::Json { url, source })
@@ -119,13 +142,20 @@ impl Http {
         }
     }
 
-    async fn exchange(self, method: Method, path: &str, body: String) -> Result<(u16, Bytes), BoxError> {
+    async fn exchange(
+        self,
+        method: Method,
+        path: &str,
+        key: &str,
+        body: String,
+    ) -> Result<(u16, Bytes), BoxError> {
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(header::HOST, self.address.to_string())
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::CONNECTION, "close")
+            .header(LAB_KEY_HEADER, key)
             .body(body)?;
         let stream = TcpStream::connect(self.address).await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;

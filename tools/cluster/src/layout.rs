@@ -170,6 +170,10 @@ pub(crate) fn properties(
         "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
     ));
     lines.push(("controller.quorum.voters".to_owned(), voters.join(",")));
+    let brokers = nodes.iter().filter(|node| node.kafka.is_some()).count();
+    if brokers < 3 {
+        lines.push(("offsets.topic.replication.factor".to_owned(), brokers.to_string()));
+    }
     for (key, value) in set {
         lines.retain(|(known, _)| known != key);
         lines.push((key.clone(), value.clone()));

@@ -14,10 +14,10 @@ mod process;
 mod signals;
 
 pub use cluster::{Cluster, Spec};
-pub use data_dir::recorded_shape;
+pub use data_dir::{recorded_shape, supervisor_pid, ui_address_file};
 pub use environment::Environment;
 pub use error::Error;
-pub use http::{Health, Http, HttpError};
+pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};
 pub use layout::{HOST, Node, Role, Shape};
 pub use ports::PortRange;
 pub use process::Exit;

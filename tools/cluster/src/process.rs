@@ -41,6 +41,14 @@ impl Process {
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn().map(Self)
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.0.id()
+    }
+
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
+        self.0.try_wait().ok()?
+    }
+
     pub(crate) fn running_pid(&mut self) -> Option<u32> {
         matches!(self.0.try_wait(), Ok(None)).then(|| self.0.id())
     }
@@ -53,7 +61,7 @@ impl Process {
     }
 
     pub(crate) fn exit(&mut self, node: &Node) -> Option<Exit> {
-        let status = self.0.try_wait().ok()??;
+        let status = self.status()?;
         Some(Exit { node: node.clone(), pid: self.0.id(), status, last_lines: last_lines(&node.log()) })
     }
 }

@@ -1,0 +1,73 @@
+//! Builds the broker's part of the `/v1/watch` response.
+
+use std::time::Duration;
+
+use minikafka_explain::{Facts, Question};
+use minikafka_model::{Mono, PartitionIndex, TopicPartition};
+use minikafka_node::net::host_port;
+use minikafka_watch::{BrokerReport, Fetcher, Led, Log, Metadata, WatchRequest, partition_key};
+
+use crate::explain::Explainer;
+use crate::partition::Partition;
+
+const MAX_EPOCHS: usize = 64;
+/// A follower that is behind for less than this is merely fetching.
+const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
+
+pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport {
+    let (image, now, settings) = (broker.metadata.image(), broker.clock.mono(), &broker.settings);
+    let hosted = |question: &Question| {
+        let topic = image.topic_id(&question.topic)?;
+        broker.partitions.get(TopicPartition { topic, partition: PartitionIndex(question.partition) })
+    };
+    let fetchers = broker.fetchers.snapshot().into_iter().map(|it| Fetcher {
+        source: it.source.0,
+        index: it.index,
+        partitions: it.partitions,
+        bytes: it.traffic.bytes.get(),
+        requests: it.traffic.requests.get(),
+        busy_ns: it.traffic.busy_ns.get(),
+    });
+    let listener = image.broker(broker.id).and_then(|own| own.listener(&settings.inter_broker_listener));
+    let trace = request.trace.as_ref().and_then(|id| id.parse().ok());
+    BrokerReport {
+        address: listener.map(|it| host_port(&it.host, it.port)),
+        heartbeat_ms: settings.heartbeat_interval.as_millis() as u64,
+        lag_ms: settings.replica_lag_time_max.as_millis() as u64,
+        metadata: Metadata::newer_than(request.metadata_offset, &image, |key| settings.config.text(key)),
+        led: request.led.then(|| broker.partitions.all().iter().filter_map(|it| led(it, now)).collect()),
+        facts: request.answers(|it| Some(Facts { broker: Some(broker.facts(it)), controller: None })),
+        logs: request.answers(|question| log(&*hosted(question)?, now)),
+        fetchers: fetchers.collect(),
+        steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
+        ..BrokerReport::default()
+    }
+}
+
+fn led(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
+    let status = Some(hosted.lock()).filter(|it| it.replica.leads())?.replica.status();
+    let bounds = status.bounds?;
+    let late = status.followers.iter().filter(|(id, progress)| {
+        status.isr.contains(id)
+            && progress.acknowledged.unwrap_or(bounds.high_watermark) < bounds.log_end
+            && progress.caught_up.is_none_or(|at| now.since(at) > NOTICEABLE_LAG)
+    });
+    let led = Led {
+        log_end: bounds.log_end.0,
+        high_watermark: bounds.high_watermark.0,
+        waiting_for: late.map(|(id, _)| id.0).collect(),
+    };
+    Some((partition_key(&hosted.topic, hosted.at.partition.0), led))
+}
+
+fn log(hosted: &Partition, now: Mono) -> Option<Log> {
+    let replica = &hosted.lock().replica;
+    let log = replica.log()?;
+    let newest = log.epochs().entries().iter().rev().take(MAX_EPOCHS).rev();
+    Some(Log {
+        log_start: log.start_offset().0,
+        epochs: newest.map(|entry| (entry.epoch.0, entry.start.0)).collect(),
+        waiting_writes: replica.status().waiting_writes,
+        isr_check_in_ms: replica.next_isr_check().map(|at| at.since(now).as_millis() as u64),
+    })
+}

@@ -1,0 +1,92 @@
+//! The node's process, as the child of the container's entry point.
+
+use std::io::{self, Write};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus, Stdio};
+
+use minikafka_ui::Supervisor;
+use parking_lot::Mutex;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process};
+
+use super::settings::Settings;
+
+pub(super) struct NodeProcess {
+    settings: Settings,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Set until the process is reaped.
+    pid: Option<Pid>,
+    exit: Option<ExitStatus>,
+    /// The container outlives a node that the lab stopped, so that the lab can start it again.
+    stopped_by_lab: bool,
+}
+
+impl NodeProcess {
+    pub(super) fn new(settings: Settings) -> Self {
+        Self { settings, state: Mutex::default() }
+    }
+
+    /// Passes on a signal that the container received.
+    pub(super) fn forward(&self, signal: Signal) {
+        self.signal(signal);
+        self.state.lock().stopped_by_lab = false;
+    }
+
+    /// Reaps all exited children, including inherited orphans.
+    pub(super) fn reap(&self) -> io::Result<()> {
+        let mut state = self.state.lock();
+        loop {
+            match rustix::process::wait(WaitOptions::NOHANG) {
+                Ok(Some((pid, status))) if Some(pid) == state.pid => {
+                    (state.pid, state.exit) = (None, Some(ExitStatus::from_raw(status.as_raw())));
+                }
+                Ok(Some(_)) | Err(rustix::io::Errno::INTR) => {}
+                Ok(None) | Err(rustix::io::Errno::CHILD) => return Ok(()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// If the container should exit: the node's exit code, or 128 plus the signal number, as in a shell.
+    pub(super) fn exit_code(&self) -> Option<u8> {
+        let state = self.state.lock();
+        let status = state.exit.filter(|_| !state.stopped_by_lab)?;
+        let code = status.code().or(status.signal().map(|signal| 128 + signal));
+        Some(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
+    }
+}
+
+impl Supervisor for NodeProcess {
+    fn status(&self) -> Result<u32, Option<ExitStatus>> {
+        let state = self.state.lock();
+        state.pid.map(|pid| pid.as_raw_pid().unsigned_abs()).ok_or(state.exit)
+    }
+
+    fn signal(&self, signal: Signal) {
+        let mut state = self.state.lock();
+        state.stopped_by_lab |= signal == Signal::KILL || signal == Signal::TERM;
+        if let Some(pid) = state.pid {
+            // This fails only if the node has exited, in which case SIGCHLD follows.
+            let _ = kill_process(pid, signal);
+        }
+    }
+
+    /// Starts the node with its configuration on standard input, which works in a read-only container.
+    ///
+    /// The node gets its own process group. Otherwise it would receive Ctrl-C from both the terminal and this
+    /// process, and a second signal makes it exit immediately.
+    fn start(&self) -> io::Result<()> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args([self.settings.role.name(), "--config", "/dev/stdin"]);
+        command.args(["--supervisor", &std::process::id().to_string()]);
+        for name in &self.settings.consumed_variables {
+            command.env_remove(name);
+        }
+        let mut child = command.stdin(Stdio::piped()).process_group(0).spawn()?;
+        *self.state.lock() = State { pid: Some(Pid::from_child(&child)), ..State::default() };
+        child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(self.settings.properties.as_bytes()))
+    }
+}

@@ -1,0 +1,59 @@
+//! Serves the web UI of `up`, and lets its lab control the child processes.
+
+use std::io;
+use std::process::ExitStatus;
+use std::sync::Arc;
+
+use minikafka_cluster::{Cluster, HOST, Http, Node, Role, Signal, ui_address_file};
+use minikafka_command::Outcome;
+use minikafka_lab::view;
+use minikafka_ui::{Agent, Launcher, Options, Server, Supervisor};
+
+use crate::args::Up;
+use crate::ui::{listen, write_address};
+
+const PORT_OFFSET: u16 = 350;
+
+struct Child {
+    cluster: Arc<Cluster>,
+    node: Node,
+}
+
+impl Supervisor for Child {
+    fn status(&self) -> Result<u32, Option<ExitStatus>> {
+        self.cluster.pid(&self.node).ok_or_else(|| self.cluster.exit_status(&self.node))
+    }
+
+    fn signal(&self, signal: Signal) {
+        self.cluster.signal(&self.node, signal);
+    }
+
+    fn start(&self) -> io::Result<()> {
+        self.cluster.start(&self.node, &[]).map_err(io::Error::other)
+    }
+}
+
+/// Must run in a single-threaded runtime on the main thread, because the lab calls [`Cluster::start`].
+pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
+    // The cluster does not need the UI's usual port, so any free one will do.
+    let port = args.base_port.checked_add(PORT_OFFSET).unwrap_or(0);
+    let listener = listen(&format!("{HOST}:{port}")).or_else(|_| listen(&format!("{HOST}:0")))?;
+    let options = Options {
+        lab: args.lab,
+        launcher: Launcher::Up,
+        allowed_hosts: Vec::new(),
+        assets: args.ui_dir.clone(),
+    };
+    let server = Server::start(listener, options);
+    for node in cluster.nodes() {
+        let role = match node.role {
+            Role::Broker => view::Role::Broker,
+            Role::Controller => view::Role::Controller,
+            Role::Node => view::Role::Combined,
+        };
+        let child = Arc::new(Child { cluster: Arc::clone(cluster), node: node.clone() });
+        server.add_node(node.id, role, Agent::new(Http::new(node.http), Some(child)));
+    }
+    write_address(&ui_address_file(cluster.data_dir()), server.url())?;
+    Ok(server)
+}

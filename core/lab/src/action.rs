@@ -1,0 +1,137 @@
+//! The actions of the lab and their preconditions.
+
+use serde::{Deserialize, Serialize};
+
+use crate::view::{Fault, Role, State, View};
+
+const DEFAULT_DURATION_MS: u64 = 300_000;
+const MAX_DURATION_MS: u64 = 3_600_000;
+const DEFAULT_DELAY_MS: u64 = 1000;
+const MAX_DELAY_MS: u64 = 60_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ActionKind {
+    Kill,
+    Stop,
+    Start,
+    Restart,
+    Pause,
+    Resume,
+    SlowDisk,
+    StopFetching,
+    Cut,
+    /// Resumes or starts a node and clears its faults.
+    Heal,
+}
+
+impl ActionKind {
+    pub fn on(self, node: i32) -> Action {
+        Action { action: self, node: Some(node), ..Action::HEAL_ALL }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Action {
+    pub action: ActionKind,
+    /// Only `heal` may omit the node, and then applies to all.
+    pub node: Option<i32>,
+    /// For `cut`: the broker at the other end of the link. The default is the controllers.
+    pub peer: Option<i32>,
+    /// For `slow_disk`: the added time per append.
+    pub delay_ms: Option<u64>,
+    /// How long a pause or a fault lasts.
+    pub for_ms: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum ActionError {
+    #[error("the cluster has no node {0}; its nodes are {1:?}")]
+    UnknownNode(i32, Vec<i32>),
+    #[error("node {0} {1}")]
+    WrongState(i32, &'static str),
+    #[error("node {0} is a controller, and this action applies to brokers")]
+    NotABroker(i32),
+    #[error("{0} must be between 1 and {1} ms")]
+    OutOfRange(&'static str, u64),
+    #[error("{0}")]
+    Malformed(&'static str),
+}
+
+impl Action {
+    pub const HEAL_ALL: Self =
+        Self { action: ActionKind::Heal, node: None, peer: None, delay_ms: None, for_ms: None };
+
+    pub fn affects(&self, node: i32) -> bool {
+        self.node.is_none_or(|id| id == node)
+    }
+
+    pub fn duration_ms(&self) -> u64 {
+        self.for_ms.unwrap_or(DEFAULT_DURATION_MS)
+    }
+
+    /// The faults that the action injects, with times relative to the action.
+    pub fn faults(&self) -> Vec<Fault> {
+        let (kinds, delay_ms): (&[&str], _) = match self.action {
+            ActionKind::SlowDisk => (&["disk"], self.delay_ms.unwrap_or(DEFAULT_DELAY_MS)),
+            ActionKind::StopFetching => (&["fetching"], 0),
+            ActionKind::Cut if self.peer.is_some() => (&["replication"], 0),
+            ActionKind::Cut => (&["heartbeats", "isr", "metadata"], 0),
+            _ => (&[], 0),
+        };
+        let others = if self.action == ActionKind::Cut { "controllers" } else { "*" };
+        let peer = || self.peer.map_or_else(|| others.to_owned(), |id| id.to_string());
+        let ends_at_ms = self.duration_ms();
+        kinds
+            .iter()
+            .map(|&kind| Fault { kind: kind.to_owned(), peer: peer(), delay_ms, ends_at_ms })
+            .collect()
+    }
+
+    pub fn validate(&self, view: &View) -> Result<(), ActionError> {
+        use ActionKind::{Heal, Kill, Restart, Resume, Start, Stop};
+        self.validate_fields()?;
+        let is_fault = !self.faults().is_empty();
+        for id in self.node.into_iter().chain(self.peer) {
+            let unknown = || ActionError::UnknownNode(id, view.nodes.keys().copied().collect());
+            if view.nodes.get(&id).ok_or_else(unknown)?.role == Role::Controller && is_fault {
+                return Err(ActionError::NotABroker(id));
+            }
+        }
+        let Some(id) = self.node else { return Ok(()) };
+        let problem = match (self.action, view.nodes[&id].state) {
+            (Heal | Restart, _) | (Start, State::Exited | State::Stopping) => return Ok(()),
+            (Start | Resume, State::Silent) | (Resume | Kill | Stop, State::Paused) => return Ok(()),
+            (_, State::Exited) => "is not running; start it first",
+            (_, State::Paused) => "is paused; resume it first",
+            (Start, _) => "is already running",
+            (Resume, _) => "is not paused",
+            (action, State::Stopping) if action != Kill => "is shutting down; wait or kill it",
+            _ => return Ok(()),
+        };
+        Err(ActionError::WrongState(id, problem))
+    }
+
+    fn validate_fields(&self) -> Result<(), ActionError> {
+        let limits =
+            [("the duration", self.for_ms, MAX_DURATION_MS), ("the delay", self.delay_ms, MAX_DELAY_MS)];
+        for (name, value, max) in limits {
+            if value.is_some_and(|value| !(1..=max).contains(&value)) {
+                return Err(ActionError::OutOfRange(name, max));
+            }
+        }
+        let expires = self.action == ActionKind::Pause || !self.faults().is_empty();
+        let problems = [
+            (self.node.is_none() && self.action != ActionKind::Heal, "the action needs a node"),
+            (self.peer.is_some() && self.action != ActionKind::Cut, "only cut takes a peer"),
+            (self.peer.is_some() && self.peer == self.node, "a broker cannot be cut from itself"),
+            (self.delay_ms.is_some() && self.action != ActionKind::SlowDisk, "only slow_disk takes a delay"),
+            (self.for_ms.is_some() && !expires, "only pauses and faults take a duration"),
+        ];
+        problems
+            .iter()
+            .find(|(applies, _)| *applies)
+            .map_or(Ok(()), |(_, it)| Err(ActionError::Malformed(it)))
+    }
+}

@@ -1,0 +1,27 @@
+//! The logic of the web UI and the failure lab, without I/O.
+//!
+//! [`Observed`] keeps the latest report of each node and merges them into a [`View`]. [`predict`] derives
+//! what an [`Action`] will cause, and [`check`] compares that with later views. [`scenarios`] lists the
+//! guided scenarios. All times are milliseconds on the caller's clock.
+
+#![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
+
+mod action;
+mod observed;
+mod predict;
+mod prediction;
+mod scenario;
+#[cfg(test)]
+mod tests;
+mod text;
+pub mod view;
+mod write;
+
+pub use action::{Action, ActionError, ActionKind};
+pub use observed::{Observed, ObservedNode, Process};
+pub use predict::predict;
+pub use prediction::{ActionRecord, Condition, Prediction, Status, check};
+pub use scenario::{Operation, Scenario, Step, scenarios};
+pub use text::Text;
+pub use view::View;
+pub use write::{Acks, ProducerConfig, Write};

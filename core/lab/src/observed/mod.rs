@@ -1,0 +1,148 @@
+//! Merges the reports of all nodes into a [`View`].
+
+mod detail;
+mod node;
+
+use std::collections::BTreeMap;
+
+use minikafka_explain::Question;
+use minikafka_watch::{Metadata, Partition, Report, partition_key};
+
+use crate::view::{
+    Cluster, Fault, Health, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window,
+};
+pub use node::{ObservedNode, Process};
+
+/// The latest report of each node, and the newest metadata among them.
+#[derive(Debug, Default)]
+pub struct Observed {
+    pub nodes: BTreeMap<i32, ObservedNode>,
+    pub metadata: Metadata,
+}
+
+impl Observed {
+    /// Records the result of polling a node. After a failure, its previous report remains visible.
+    pub fn update(&mut self, now: u64, id: i32, process: Option<Process>, result: Result<Report, String>) {
+        let node = self.nodes.entry(id).or_default();
+        node.process = process;
+        let mut report = match result {
+            Ok(report) => report,
+            Err(error) => {
+                node.error = Some(error);
+                return;
+            }
+        };
+        let of_broker = report.roles.broker.as_mut().and_then(|it| it.metadata.take());
+        let of_controller = report.roles.controller.as_mut().and_then(|it| it.metadata.take());
+        for metadata in of_broker.into_iter().chain(of_controller) {
+            if metadata.offset > self.metadata.offset || metadata.cluster_id != self.metadata.cluster_id {
+                self.metadata = metadata;
+            }
+        }
+        node.update(now, report);
+    }
+
+    pub fn view(&self, now: u64, watched: &[Question]) -> View {
+        let mut view = View { cluster: self.cluster(now), ..View::default() };
+        view.nodes = self.nodes.keys().map(|&id| (id, self.node(now, id, &view.cluster))).collect();
+        view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
+        view.details = watched.iter().filter_map(|it| detail::of(&self.nodes, &view, it, now)).collect();
+        view.health = health(&view);
+        view
+    }
+
+    fn cluster(&self, now: u64) -> Cluster {
+        let broker = self.nodes.values().find_map(ObservedNode::broker);
+        let controller = self.nodes.values().find_map(ObservedNode::controller);
+        let (heartbeat_ms, lag_ms) = broker.map_or((0, 0), |it| (it.heartbeat_ms, it.lag_ms));
+        let (session_ms, election_ms) = controller.map_or((0, 0), |it| (it.session_ms, it.election_ms));
+        let known_voters = self.nodes.values().filter(|node| node.role != Role::Broker).count();
+        let voters = controller.map_or(known_voters, |it| it.voters);
+        let responding = self.nodes.iter().filter(|(_, node)| node.responds(now));
+        let rafts: Vec<_> =
+            responding.filter_map(|(id, node)| Some((*id, &node.controller()?.raft))).collect();
+        let (responding, needed) = (rafts.len(), voters / 2 + 1);
+        let term = rafts.iter().map(|(_, raft)| raft.term).max().unwrap_or(0);
+        let active = rafts.iter().find(|(_, raft)| raft.active && raft.term == term && responding >= needed);
+        Cluster {
+            id: self.metadata.cluster_id.clone(),
+            combined: self.nodes.values().any(|node| node.role == Role::Combined),
+            timers: Timers { session_ms, heartbeat_ms, lag_ms, election_ms },
+            quorum: Quorum { voters, responding, needed, active: active.map(|(id, _)| *id), term },
+        }
+    }
+
+    fn node(&self, now: u64, id: i32, cluster: &Cluster) -> Node {
+        let node = &self.nodes[&id];
+        let fenced = node.role != Role::Controller && !self.metadata.unfenced.contains(&id);
+        let state = node.state(now, fenced);
+        let faults = node.report.faults.iter().map(|fault| Fault {
+            kind: fault.kind.clone(),
+            peer: fault.peer.clone(),
+            delay_ms: fault.delay_ms,
+            ends_at_ms: node.seen_at.unwrap_or(now) + fault.expires_in_ms,
+        });
+        Node {
+            id,
+            role: node.role,
+            state,
+            pid: node.process.as_ref().and_then(Process::pid),
+            exit: if let Some(Process::Exited(how)) = &node.process { Some(how.clone()) } else { None },
+            seen_at_ms: node.seen_at,
+            reason: node.error.as_ref().or(node.report.not_ready.first()).cloned(),
+            fenced,
+            fenced_at_ms: self.fencing_time(id, state, cluster).filter(|_| !fenced),
+            leads: self.metadata.partitions.iter().filter(|it| it.leader == Some(id)).count(),
+            raft: node.controller().map(|it| it.raft.clone()),
+            fetchers: if node.responds(now) { node.rates.clone() } else { Vec::new() },
+            faults: faults.filter(|fault| state != State::Exited && fault.ends_at_ms >= now).collect(),
+        }
+    }
+
+    fn fencing_time(&self, id: i32, state: State, cluster: &Cluster) -> Option<Window> {
+        let (active, timers) = (&self.nodes[&cluster.quorum.active?], cluster.timers);
+        let &(_, left) = active.controller()?.sessions_ms.iter().find(|(broker, _)| *broker == id)?;
+        let overdue = !state.responds() || left + timers.heartbeat_ms * 3 / 2 < timers.session_ms;
+        let expiry = active.seen_at? + left;
+        overdue.then_some([expiry, expiry + timers.sweep_ms()])
+    }
+
+    fn partition(&self, state: &Partition, view: &View) -> (String, PartitionRow) {
+        let key = partition_key(&state.topic, state.partition);
+        let leader = state.leader.and_then(|id| self.nodes.get(&id));
+        let led = leader.and_then(|node| node.led.get(&key));
+        let is_late = |id: &i32| !view.responds(*id) || led.is_some_and(|led| led.waiting_for.contains(id));
+        let waiting_for: Vec<i32> = state.isr.iter().copied().filter(is_late).collect();
+        let status = match state.leader {
+            None => Severity::NoLeader,
+            Some(leader) if !view.responds(leader) => Severity::LeaderSilent,
+            _ if state.isr.len() < state.min_isr => Severity::BelowMinIsr,
+            _ if !waiting_for.is_empty() => Severity::Waiting,
+            _ if state.isr.len() < state.replicas.len() => Severity::UnderReplicated,
+            _ => Severity::Healthy,
+        };
+        // Watched partitions are reported more often than the others.
+        let watched = leader.and_then(|node| detail::replica_facts(node, &key));
+        let watched = watched.and_then(|it| Some((it.log_end?.0, it.high_watermark?.0)));
+        let (log_end, high_watermark) = watched.or(led.map(|it| (it.log_end, it.high_watermark))).unzip();
+        let growing = leader.is_some_and(|node| node.growing.contains(&key));
+        (key, PartitionRow { state: state.clone(), log_end, high_watermark, waiting_for, status, growing })
+    }
+}
+
+fn health(view: &View) -> Health {
+    let nodes: Vec<i32> =
+        view.nodes.values().filter(|it| it.state != State::Running).map(|it| it.id).collect();
+    let of_nodes = if !view.nodes.values().any(|node| node.state.responds()) {
+        Severity::Unreachable
+    } else if view.cluster.quorum.active.is_none() {
+        Severity::NoQuorum
+    } else if nodes.is_empty() {
+        Severity::Healthy
+    } else {
+        Severity::NodeDown
+    };
+    let status = view.partitions.values().map(|it| it.status).fold(of_nodes, Severity::min);
+    let count = view.partitions.values().filter(|it| it.status == status).count();
+    Health { status, count, partitions: view.partitions.len(), nodes }
+}

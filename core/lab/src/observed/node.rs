@@ -1,0 +1,115 @@
+//! The latest information about one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_watch::{BrokerReport, ControllerReport, Fetcher, Led, Report};
+use serde::{Deserialize, Serialize};
+
+use crate::view::{FetcherRate, Role, State};
+
+/// A node whose last report is older than this is silent.
+const MAX_AGE_MS: u64 = 2000;
+
+/// The state of a node's process, according to its supervisor.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Process {
+    Running(u32),
+    Paused(u32),
+    Stopping(u32),
+    /// With the signal or the exit code.
+    Exited(String),
+}
+
+impl Process {
+    pub const CLEAN_EXIT: &str = "exit code 0";
+
+    pub fn pid(&self) -> Option<u32> {
+        match *self {
+            Self::Running(pid) | Self::Paused(pid) | Self::Stopping(pid) => Some(pid),
+            Self::Exited(_) => None,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct ObservedNode {
+    pub role: Role,
+    /// `None` if the node has no supervisor, or that is unreachable.
+    pub process: Option<Process>,
+    /// Why the last poll failed.
+    pub error: Option<String>,
+    pub(super) report: Report,
+    pub(super) seen_at: Option<u64>,
+    /// The process that sent `report`.
+    seen_pid: Option<u32>,
+    pub(super) led: BTreeMap<String, Led>,
+    pub(super) growing: BTreeSet<String>,
+    pub(super) rates: Vec<FetcherRate>,
+    counters: Vec<Fetcher>,
+    counted_at: u64,
+}
+
+impl ObservedNode {
+    pub fn broker(&self) -> Option<&BrokerReport> {
+        self.report.roles.broker.as_ref()
+    }
+
+    pub(super) fn controller(&self) -> Option<&ControllerReport> {
+        self.report.roles.controller.as_ref()
+    }
+
+    pub fn responds(&self, now: u64) -> bool {
+        self.error.is_none() && self.seen_at.is_some_and(|at| now < at + MAX_AGE_MS)
+    }
+
+    pub(super) fn state(&self, now: u64, fenced: bool) -> State {
+        match (&self.process, self.broker()) {
+            (Some(Process::Exited(_)), _) => State::Exited,
+            (Some(Process::Paused(_)), _) => State::Paused,
+            (Some(Process::Stopping(_)), _) => State::Stopping,
+            (Some(Process::Running(pid)), _) if self.seen_pid.is_some_and(|seen| seen != *pid) => {
+                State::Starting
+            }
+            _ if !self.responds(now) => State::Silent,
+            (_, Some(broker)) if broker.stopping => State::Stopping,
+            (_, Some(broker)) if !broker.registered => State::Starting,
+            _ if fenced => State::Fenced,
+            _ => State::Running,
+        }
+    }
+
+    pub(super) fn update(&mut self, now: u64, mut report: Report) {
+        if let Some(broker) = &mut report.roles.broker
+            && let Some(led) = broker.led.take()
+        {
+            let grew = |key: &&String| self.led.get(*key).is_some_and(|old| old.log_end < led[*key].log_end);
+            let recent = now < self.counted_at + MAX_AGE_MS;
+            self.growing = led.keys().filter(grew).filter(|_| recent).cloned().collect();
+            self.led = led;
+            self.rates = broker.fetchers.iter().map(|fetcher| self.rate(now, fetcher)).collect();
+            (self.counters, self.counted_at) = (broker.fetchers.clone(), now);
+        }
+        self.role = match (&report.roles.broker, &report.roles.controller) {
+            (Some(_), Some(_)) => Role::Combined,
+            (None, Some(_)) => Role::Controller,
+            (_, None) => Role::Broker,
+        };
+        self.seen_pid = self.process.as_ref().and_then(Process::pid);
+        (self.report, self.seen_at, self.error) = (report, Some(now), None);
+    }
+
+    fn rate(&self, now: u64, new: &Fetcher) -> FetcherRate {
+        let &Fetcher { source, index, partitions, .. } = new;
+        let old = self.counters.iter().find(|it| (it.source, it.index) == (source, index)).unwrap_or(new);
+        let elapsed = now.saturating_sub(self.counted_at).max(1);
+        let per_second = |new: u64, old| new.saturating_sub(old).saturating_mul(1000).div_ceil(elapsed);
+        FetcherRate {
+            source,
+            index,
+            partitions,
+            bytes_per_s: per_second(new.bytes, old.bytes),
+            requests_per_s: per_second(new.requests, old.requests),
+            busy_percent: (per_second(new.busy_ns, old.busy_ns) / 10_000_000).min(100),
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Predicts the effects of an action.
+//!
+//! The action is applied to a copy of the nodes. Its consequences then follow in the order in which the
+//! cluster decides them: the quorum, broker sessions, the leader, the ISR and the outcome of writes. Where
+//! the result depends on a race, nothing is predicted.
+
+use std::collections::BTreeMap;
+
+use minikafka_watch::Partition;
+
+use crate::action::{Action, ActionKind};
+use crate::observed::Process;
+use crate::prediction::{Condition, Prediction, Status};
+use crate::view::{Node, PartitionRow, State, Timers, View, Window};
+use crate::write::{Acks, ProducerConfig, Write};
+
+/// Allows for committing a change and for observing it.
+const OBSERVATION_MS: u64 = 1000;
+/// Allows for a heartbeat or a fetch that was already late at the time of the action.
+const JITTER_MS: u64 = 500;
+/// Allows for starting a process and recovering small logs.
+const STARTUP_MS: u64 = 2000;
+/// Allows for a fetcher's backoff and for copying a small backlog.
+const CATCH_UP_MS: u64 = 3000;
+
+/// Predicts what a valid `action` does to the nodes and to the partition `key`, which `producer` writes to.
+pub fn predict(
+    view: &View,
+    action: &Action,
+    key: &str,
+    producer: Option<&ProducerConfig>,
+) -> Vec<Prediction> {
+    let mut model = Model {
+        view,
+        action,
+        producer,
+        timers: view.cluster.timers,
+        after: view.nodes.iter().map(|(id, node)| (*id, apply(action, node.clone()))).collect(),
+        departures: BTreeMap::new(),
+        arrivals: BTreeMap::new(),
+        lines: Vec::new(),
+    };
+    let quorum_at = model.quorum();
+    view.brokers().for_each(|broker| model.session(broker, quorum_at));
+    if let Some(row) = view.partitions.get(key) {
+        model.partition(row, quorum_at.is_some());
+    }
+    let predictions = model.lines.into_iter().map(|(condition, [earliest, latest])| Prediction {
+        condition,
+        partition: key.to_owned(),
+        text: condition.text(key),
+        window_ms: [earliest, latest + OBSERVATION_MS],
+        status: Status::Pending,
+        after_ms: None,
+    });
+    predictions.filter(|it| it.window_ms[1] <= action.duration_ms()).collect()
+}
+
+/// Returns the node as it is right after the action. `Starting` stands for a new process.
+fn apply(action: &Action, mut node: Node) -> Node {
+    if action.affects(node.id) {
+        node.state = match (action.action, node.state) {
+            (ActionKind::Kill, _) => State::Exited,
+            (ActionKind::Stop, _) => State::Stopping,
+            (ActionKind::Pause, _) => State::Paused,
+            (ActionKind::Start | ActionKind::Restart, _)
+            | (ActionKind::Heal, State::Exited | State::Stopping) => State::Starting,
+            (ActionKind::Resume, _) | (ActionKind::Heal, State::Paused) => State::Running,
+            (_, state) => state,
+        };
+        if matches!(action.action, ActionKind::Heal | ActionKind::Start | ActionKind::Restart) {
+            node.faults.clear();
+        }
+        node.faults.extend(action.faults());
+    }
+    node
+}
+
+fn is_up(node: &Node) -> bool {
+    node.state.responds() && node.state != State::Stopping
+}
+
+fn sends_heartbeats(node: &Node) -> bool {
+    is_up(node) && node.fault("heartbeats").is_none()
+}
+
+fn fetches(node: &Node, leader: &Node) -> bool {
+    is_up(node) && node.fault("fetching").is_none() && !node.is_cut_from(leader)
+}
+
+fn disk_delay(node: &Node) -> u64 {
+    node.fault("disk").map_or(0, |fault| fault.delay_ms)
+}
+
+struct Model<'a> {
+    view: &'a View,
+    action: &'a Action,
+    producer: Option<&'a ProducerConfig>,
+    timers: Timers,
+    after: BTreeMap<i32, Node>,
+    /// When brokers are fenced.
+    departures: BTreeMap<i32, Window>,
+    /// By when brokers are unfenced. A broker that restarts is in both maps.
+    arrivals: BTreeMap<i32, u64>,
+    lines: Vec<(Condition, Window)>,
+}
+
+impl Model<'_> {
+    /// The time by which everything predicted so far has happened.
+    fn settled_at(&self) -> u64 {
+        self.lines.iter().map(|(_, window)| window[1]).max().unwrap_or(0)
+    }
+
+    /// Whether the action sends SIGTERM to this node.
+    fn terminates(&self, id: i32) -> bool {
+        self.action.affects(id) && matches!(self.action.action, ActionKind::Stop | ActionKind::Restart)
+    }
+
+    /// A controlled shutdown waits for heartbeats from all brokers, which confirm the new leaders.
+    fn shutdown_ms(&self) -> u64 {
+        3 * self.timers.heartbeat_ms
+    }
+
+    /// Returns the time by which a controller is active, if one will be.
+    fn quorum(&mut self) -> Option<u64> {
+        let quorum = self.view.cluster.quorum;
+        let responding = self.view.voters().filter(|id| is_up(&self.after[id])).count();
+        let restarts = self.view.voters().any(|id| self.after[&id].state == State::Starting);
+        let stops = self.view.voters().any(|id| self.terminates(id));
+        let delay = u64::from(restarts) * STARTUP_MS + u64::from(stops) * self.shutdown_ms();
+        let latest = delay + self.timers.election_ms;
+        if responding < quorum.needed {
+            self.lines.extend(quorum.active.map(|_| (Condition::NoQuorum, [0, latest])));
+            return None;
+        }
+        if quorum.active.is_some_and(|id| is_up(&self.after[&id]) && !self.terminates(id)) {
+            if responding != quorum.responding {
+                self.lines.push((Condition::Quorum { responding }, [0, delay]));
+            }
+            return Some(0);
+        }
+        let term = quorum.term + i32::from(quorum.active.is_some());
+        self.lines.push((Condition::Controller { term }, [0, latest]));
+        Some(latest)
+    }
+
+    fn session(&mut self, before: &Node, quorum_at: Option<u64>) {
+        let (broker, after) = (before.id, &self.after[&before.id]);
+        let Timers { session_ms, heartbeat_ms, .. } = self.timers;
+        let connected = sends_heartbeats(before) && self.view.cluster.quorum.active.is_some();
+        let departure = if before.fenced || (sends_heartbeats(after) && after.state != State::Starting) {
+            None
+        } else if connected && self.terminates(broker) {
+            Some([0, self.shutdown_ms()])
+        } else {
+            // A newly elected controller starts every session again.
+            let earliest = if connected { session_ms.saturating_sub(heartbeat_ms + JITTER_MS) } else { 0 };
+            quorum_at.map(|at| [earliest, at + session_ms + self.timers.sweep_ms()])
+        };
+        self.departures.extend(departure.map(|window| (broker, window)));
+        if !sends_heartbeats(after) {
+            self.lines.extend(departure.map(|window| (Condition::Fenced { broker }, window)));
+        } else if let Some(at) = quorum_at.filter(|_| before.fenced || departure.is_some()) {
+            let latest = departure.map_or(at, |window| window[1].max(at)) + STARTUP_MS + 2 * heartbeat_ms;
+            let old_pid = before.pid.filter(|_| self.terminates(broker));
+            self.arrivals.insert(broker, latest);
+            self.lines.push((Condition::Unfenced { broker, old_pid }, [0, latest]));
+        }
+    }
+
+    fn partition(&mut self, row: &PartitionRow, has_quorum: bool) -> Option<()> {
+        let before = &row.state;
+        if !before.replicas.iter().all(|id| self.after.contains_key(id)) {
+            return None;
+        }
+        let mut next = before.clone();
+        next.isr.retain(|id| !self.departures.contains_key(id));
+        for &broker in before.isr.iter().filter(|id| !self.arrivals.contains_key(id)) {
+            if let Some(&[earliest, latest]) = self.departures.get(&broker) {
+                let window = [earliest.min(self.earliest_lag_expiry()), latest];
+                self.lines.push((Condition::LeavesIsr { broker }, window));
+            }
+        }
+        self.elect(&mut next)?;
+        let certain = !has_quorum || self.replicate(row, &mut next);
+        self.first_writes(before);
+        if certain {
+            self.final_writes(&next);
+        }
+        if certain && next == *before && !before.replicas.iter().any(|id| self.arrivals.contains_key(id)) {
+            let window = [0, self.timers.session_ms + self.timers.sweep_ms()];
+            self.lines.push((Condition::Unchanged { partition_epoch: before.partition_epoch }, window));
+        }
+        Some(())
+    }
+
+    fn earliest_lag_expiry(&self) -> u64 {
+        self.timers.lag_ms.saturating_sub(2 * JITTER_MS)
+    }
+
+    /// Chooses the leader as the controller will. Returns `None` if it depends on who returns first.
+    fn elect(&mut self, next: &mut Partition) -> Option<()> {
+        if next.leader.is_some_and(|id| next.isr.contains(&id)) {
+            return Some(());
+        }
+        let stays = |id: &i32| !self.view.nodes[id].fenced && !self.departures.contains_key(id);
+        let first_of = |set: &[i32]| next.replicas.iter().copied().filter(stays).find(|id| set.contains(id));
+        let leader =
+            first_of(&next.isr).or(first_of(&next.elr)).or(first_of(&next.replicas).filter(|_| next.unclean));
+        if leader.is_none() && next.replicas.iter().any(|id| self.arrivals.contains_key(id)) {
+            // A crash removes a broker from the ELR, because it may have lost records.
+            let is_clean =
+                |id| self.view.nodes[id].exit.as_ref().is_none_or(|how| how == Process::CLEAN_EXIT);
+            if next.unclean
+                || next.elr.iter().any(|id| self.arrivals.contains_key(id) && is_clean(id))
+                || next.replicas.iter().all(|id| sends_heartbeats(&self.after[id]))
+            {
+                self.lines.push((Condition::AnyLeader, [0, self.settled_at()]));
+            }
+            return None;
+        }
+        if let Some(window) = next.leader.and_then(|old| self.departures.get(&old)) {
+            let latest = self.departures.values().map(|window| window[1]).max()?;
+            self.lines.push((Condition::Leader { leader }, [window[0], latest]));
+        }
+        next.leader = leader;
+        if next.isr.is_empty() {
+            next.isr.extend(leader);
+        }
+        Some(())
+    }
+
+    /// Adds the followers that catch up and removes those that lag. Returns whether the ISR is certain.
+    fn replicate(&mut self, row: &PartitionRow, next: &mut Partition) -> bool {
+        let Some(leader) = next.leader else { return true };
+        let (start, lag_ms) = (self.settled_at(), self.timers.lag_ms);
+        let interval = self.producer.map_or(1000, ProducerConfig::interval_ms);
+        // A leader that cannot append as fast as writes arrive stops serving its followers.
+        if 2 * disk_delay(&self.after[&leader]) > interval {
+            return false;
+        }
+        let accepts = |it: &ProducerConfig| it.acks == Acks::Leader || row.state.isr.len() >= next.min_isr;
+        let same_leader = next.leader == row.state.leader;
+        let falls_behind = !same_leader || self.producer.map_or(row.growing, accepts);
+        let mut certain = true;
+        for &broker in row.state.replicas.iter().filter(|id| **id != leader) {
+            let (node, in_isr) = (&self.after[&broker], next.isr.contains(&broker));
+            let delay = disk_delay(node);
+            if !fetches(node, &self.after[&leader]) || delay > 2 * lag_ms {
+                if in_isr && (falls_behind || row.waiting_for.contains(&broker)) {
+                    let kept_up =
+                        same_leader && fetches(&self.view.nodes[&broker], &self.view.nodes[&leader]);
+                    let earliest = if kept_up { self.earliest_lag_expiry() } else { 0 };
+                    let latest = start + lag_ms + lag_ms / 2 + interval;
+                    self.lines.push((Condition::LeavesIsr { broker }, [earliest, latest]));
+                    next.isr.retain(|id| *id != broker);
+                }
+            } else if 3 * delay > lag_ms || (!in_isr && delay > interval / 2) {
+                certain = false;
+            } else if !in_isr && sends_heartbeats(node) {
+                let joins = Condition::JoinsIsr { broker, since: next.partition_epoch };
+                self.lines.push((joins, [0, start + CATCH_UP_MS]));
+                next.isr.push(broker);
+            }
+        }
+        certain
+    }
+
+    /// Predicts what happens to writes before the cluster reacts.
+    fn first_writes(&mut self, before: &Partition) -> Option<()> {
+        let (producer, leader, id) = (self.producer?, before.leader?, self.action.node?);
+        let id = self.action.peer.filter(|_| id == leader).unwrap_or(id);
+        let awaited = match producer.acks {
+            Acks::All => before.isr.contains(&id) && before.isr.len() >= before.min_isr,
+            Acks::Leader => id == leader,
+        };
+        if !awaited || !is_up(&self.after[&leader]) {
+            return None;
+        }
+        let latest = producer.timeout_ms + 2 * producer.interval_ms();
+        let leaves = self.lines.iter().find(|(it, _)| *it == Condition::LeavesIsr { broker: id });
+        let condition = if self.action.action == ActionKind::SlowDisk {
+            Condition::SlowWrite { at_least_ms: disk_delay(&self.after[&id]).min(producer.timeout_ms / 2) }
+        } else if id != leader && !fetches(&self.after[&id], &self.after[&leader]) && leaves?.1[0] > latest {
+            Condition::Write { outcome: Write::TIMED_OUT }
+        } else {
+            return None;
+        };
+        self.lines.insert(0, (condition, [0, latest]));
+        Some(())
+    }
+
+    /// Predicts the outcome of writes once the partition has reached the state `next`.
+    fn final_writes(&mut self, next: &Partition) {
+        let Some(producer) = self.producer else { return };
+        let members = || next.isr.iter().map(|id| &self.after[id]);
+        // Without a quorum, a new process cannot register and serves nothing.
+        let serves =
+            |it: &Node| is_up(it) && (it.state != State::Starting || self.arrivals.contains_key(&it.id));
+        let outcome = match next.leader.filter(|id| serves(&self.after[id])) {
+            // Without a quorum, a controlled shutdown keeps serving until it gives up.
+            _ if members().any(|it| it.state == State::Stopping) => return,
+            None => Write::NO_RESPONSE,
+            _ if producer.acks == Acks::Leader => Write::OK,
+            _ if next.isr.len() < next.min_isr => Write::NOT_ENOUGH_REPLICAS,
+            Some(leader)
+                if members()
+                    .any(|it| it.id != leader && !(serves(it) && fetches(it, &self.after[&leader]))) =>
+            {
+                Write::TIMED_OUT
+            }
+            _ if members().any(|it| 3 * disk_delay(it) > producer.timeout_ms) => return,
+            _ => Write::OK,
+        };
+        // The write may queue behind one that times out.
+        let latest = self.settled_at() + producer.timeout_ms + 2 * producer.interval_ms();
+        self.lines.push((Condition::Write { outcome }, [0, latest]));
+    }
+}

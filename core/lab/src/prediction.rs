@@ -1,0 +1,201 @@
+//! Predictions, and how they are checked against what the cluster does.
+
+use serde::Serialize;
+
+use crate::action::Action;
+use crate::text;
+use crate::text::Text;
+use crate::view::{State, View, Window};
+use crate::write::Write;
+
+/// An observable state of the cluster or of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Condition {
+    Fenced {
+        broker: i32,
+    },
+    /// The broker is running and unfenced, in a process other than `old_pid`.
+    Unfenced {
+        broker: i32,
+        old_pid: Option<u32>,
+    },
+    Leader {
+        leader: Option<i32>,
+    },
+    AnyLeader,
+    LeavesIsr {
+        broker: i32,
+    },
+    /// The broker is in the ISR of a partition epoch after `since`.
+    JoinsIsr {
+        broker: i32,
+        since: i32,
+    },
+    /// Unlike the other conditions, this one must hold for its entire window.
+    Unchanged {
+        partition_epoch: i32,
+    },
+    /// A controller is active in `term` or later.
+    Controller {
+        term: i32,
+    },
+    /// This many controllers respond, and one of them is active.
+    Quorum {
+        responding: usize,
+    },
+    /// No responding controller considers itself active.
+    NoQuorum,
+    /// A write ends with this outcome. `no_response` includes writes that could not be sent.
+    Write {
+        outcome: &'static str,
+    },
+    SlowWrite {
+        at_least_ms: u64,
+    },
+}
+
+impl Condition {
+    /// Evaluates the condition for the partition `key`, counting the writes sent after `since_ms`.
+    pub fn holds(self, view: &View, key: &str, writes: &[Write], since_ms: u64) -> bool {
+        let (partition, quorum) = (view.partitions.get(key).map(|row| &row.state), view.cluster.quorum);
+        let mut writes = writes.iter().filter(|write| write.sent_at_ms > since_ms);
+        match self {
+            Self::Fenced { broker } => view.nodes.get(&broker).is_some_and(|it| it.fenced),
+            Self::Unfenced { broker, old_pid } => view
+                .nodes
+                .get(&broker)
+                .is_some_and(|it| it.state == State::Running && (old_pid.is_none() || it.pid != old_pid)),
+            Self::Leader { leader } => partition.is_some_and(|it| it.leader == leader),
+            Self::AnyLeader => partition
+                .and_then(|it| view.nodes.get(&it.leader?))
+                .is_some_and(|it| it.state == State::Running),
+            Self::LeavesIsr { broker } => partition.is_some_and(|it| !it.isr.contains(&broker)),
+            Self::JoinsIsr { broker, since } => {
+                partition.is_some_and(|it| it.isr.contains(&broker) && it.partition_epoch > since)
+            }
+            Self::Unchanged { partition_epoch } => {
+                partition.is_some_and(|it| it.partition_epoch == partition_epoch)
+            }
+            Self::Controller { term } => quorum.active.is_some() && quorum.term >= term,
+            Self::Quorum { responding } => quorum.active.is_some() && quorum.responding == responding,
+            Self::NoQuorum => !view
+                .nodes
+                .values()
+                .any(|it| it.state.responds() && it.raft.as_ref().is_some_and(|raft| raft.active)),
+            Self::Write { outcome } => writes.any(|it| {
+                it.outcome == outcome || (outcome, it.outcome) == (Write::NO_RESPONSE, Write::NOT_SENT)
+            }),
+            Self::SlowWrite { at_least_ms } => writes.any(|it| it.took_ms >= Some(at_least_ms)),
+        }
+    }
+
+    pub fn text(self, key: &str) -> Text {
+        let name = key.replace(':', "-");
+        match self {
+            Self::Fenced { broker } => text!("Broker {broker} is fenced", "broker {broker} 被隔离（fenced）"),
+            Self::Unfenced { broker, .. } => text!("Broker {broker} is unfenced", "broker {broker} 解除隔离"),
+            Self::Leader { leader: Some(id) } => {
+                text!("Broker {id} becomes the leader of {name}", "broker {id} 成为 {name} 的 leader")
+            }
+            Self::Leader { leader: None } => text!("{name} has no leader", "{name} 没有 leader"),
+            Self::AnyLeader => text!("{name} has a leader again", "{name} 重新选出 leader"),
+            Self::LeavesIsr { broker } => {
+                text!("Broker {broker} leaves the ISR of {name}", "broker {broker} 离开 {name} 的 ISR")
+            }
+            Self::JoinsIsr { broker, .. } => {
+                text!("Broker {broker} rejoins the ISR of {name}", "broker {broker} 重新加入 {name} 的 ISR")
+            }
+            Self::Unchanged { .. } => {
+                text!("The leader and the ISR of {name} stay the same", "{name} 的 leader 和 ISR 保持不变")
+            }
+            Self::Controller { .. } => text!("A controller is elected", "选出活跃控制器"),
+            Self::Quorum { responding } => text!(
+                "The quorum continues with {responding} controllers",
+                "仲裁由 {responding} 个控制器继续维持"
+            ),
+            Self::NoQuorum => text!(
+                "The controllers lose their majority, so no ISR or leader can change",
+                "控制器失去多数派，ISR 和 leader 都无法再变更"
+            ),
+            Self::Write { outcome: Write::OK } => text!("Writes succeed", "写入成功"),
+            Self::Write { outcome: Write::NO_RESPONSE } => {
+                text!("Writes get no response from a leader", "写入得不到 leader 的响应")
+            }
+            Self::Write { outcome } => text!("Writes fail with {outcome}", "写入失败，错误为 {outcome}"),
+            Self::SlowWrite { at_least_ms } => {
+                text!("Writes take at least {at_least_ms} ms", "写入至少耗时 {at_least_ms} 毫秒")
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    Pending,
+    Met,
+    /// The condition came true too early, or not in time.
+    Missed,
+    /// Another action changed the premises.
+    Superseded,
+}
+
+/// An expected effect of an action. Its times count from the action.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Prediction {
+    #[serde(flatten)]
+    pub condition: Condition,
+    pub partition: String,
+    pub text: Text,
+    pub window_ms: Window,
+    pub status: Status,
+    pub after_ms: Option<u64>,
+}
+
+/// An action that was performed.
+#[derive(Debug, Clone, Serialize)]
+pub struct ActionRecord {
+    pub id: u64,
+    pub time_ms: u64,
+    #[serde(flatten)]
+    pub action: Action,
+    pub predictions: Vec<Prediction>,
+}
+
+impl ActionRecord {
+    pub fn is_pending(&self) -> bool {
+        self.predictions.iter().any(|it| it.status == Status::Pending)
+    }
+
+    pub fn supersede(&mut self) {
+        for prediction in self.predictions.iter_mut().filter(|it| it.status == Status::Pending) {
+            prediction.status = Status::Superseded;
+        }
+    }
+}
+
+/// Marks the pending predictions that are decided at `now`.
+///
+/// A write counts only if it was sent after the changes that are listed before it.
+pub fn check(record: &mut ActionRecord, view: &View, writes: &[Write], now: u64) {
+    let elapsed = now.saturating_sub(record.time_ms);
+    let mut changed_at = 0;
+    for it in &mut record.predictions {
+        let is_invariant = matches!(it.condition, Condition::Unchanged { .. });
+        if it.status == Status::Pending {
+            let [earliest, latest] = it.window_ms;
+            let holds = it.condition.holds(view, &it.partition, writes, record.time_ms + changed_at);
+            (it.status, it.after_ms) = match (is_invariant, holds) {
+                (true, true) if elapsed >= latest => (Status::Met, Some(latest)),
+                (false, true) if (earliest..=latest).contains(&elapsed) => (Status::Met, Some(elapsed)),
+                (true, false) | (false, true) => (Status::Missed, Some(elapsed)),
+                (false, false) if elapsed > latest => (Status::Missed, None),
+                _ => (Status::Pending, None),
+            };
+        }
+        if !is_invariant {
+            changed_at = changed_at.max(it.after_ms.unwrap_or(it.window_ms[1]));
+        }
+    }
+}

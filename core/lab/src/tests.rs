@@ -1,0 +1,173 @@
+use minikafka_watch::{BrokerReport, ControllerReport, Metadata, Partition, Raft, Report, Roles};
+
+use crate::ActionKind::{Cut, Kill, Pause, Resume, SlowDisk, Start, Stop, StopFetching};
+use crate::Condition::{Fenced, Leader, LeavesIsr, NoQuorum, Unchanged};
+use crate::view::{Severity, State};
+use crate::{
+    Action, ActionRecord, Condition, Observed, Process, ProducerConfig, Status, Write, check, predict,
+};
+
+const SEPARATE: [i32; 3] = [101, 102, 103];
+const COMBINED: [i32; 3] = [1, 2, 3];
+
+/// A healthy cluster with Kafka's default timers, and the partition `lab:0` on brokers 1, 3 and 2.
+fn cluster(voters: [i32; 3]) -> Observed {
+    let partition = Partition {
+        topic: "lab".into(),
+        replicas: vec![1, 3, 2],
+        isr: vec![1, 2, 3],
+        leader: Some(1),
+        min_isr: 2,
+        ..Partition::default()
+    };
+    let metadata = Metadata {
+        offset: Some(9),
+        unfenced: vec![1, 2, 3],
+        partitions: vec![partition],
+        ..Metadata::default()
+    };
+    let mut observed = Observed { metadata, ..Observed::default() };
+    for id in (1..=3).chain(voters) {
+        let broker = BrokerReport {
+            registered: true,
+            heartbeat_ms: 2000,
+            lag_ms: 30_000,
+            metadata: Some(Metadata { offset: Some(8), ..Metadata::default() }),
+            ..BrokerReport::default()
+        };
+        let controller = ControllerReport {
+            raft: Raft { active: id == voters[0], ..Raft::default() },
+            voters: 3,
+            session_ms: 9000,
+            sessions_ms: vec![(2, 8000), (3, 8000)],
+            ..ControllerReport::default()
+        };
+        let roles = Roles {
+            broker: (id <= 3).then_some(broker),
+            controller: voters.contains(&id).then_some(controller),
+        };
+        observed.update(0, id, Some(Process::Running(7)), Ok(Report { roles, ..Report::default() }));
+    }
+    observed
+}
+
+fn without(mut observed: Observed, id: i32) -> Observed {
+    observed.update(0, id, Some(Process::Exited("SIGKILL".into())), Err("exited".into()));
+    observed
+}
+
+fn record(observed: &Observed, action: Action) -> ActionRecord {
+    let predictions = predict(&observed.view(0, &[]), &action, "lab:0", Some(&ProducerConfig::default()));
+    ActionRecord { id: 1, time_ms: 0, action, predictions }
+}
+
+fn conditions(observed: &Observed, action: Action) -> Vec<Condition> {
+    record(observed, action).predictions.iter().map(|it| it.condition).collect()
+}
+
+fn write(outcome: &'static str) -> Condition {
+    Condition::Write { outcome }
+}
+
+#[test]
+fn health_names_the_worst_problem() {
+    let status = |observed: Observed| observed.view(0, &[]).health.status;
+    assert_eq!(status(cluster(SEPARATE)), Severity::Healthy);
+    assert_eq!(status(without(cluster(SEPARATE), 103)), Severity::NodeDown);
+    assert_eq!(status(without(cluster(SEPARATE), 3)), Severity::Waiting);
+    assert_eq!(status(without(cluster(SEPARATE), 1)), Severity::LeaderSilent);
+    assert_eq!(status(without(without(cluster(COMBINED), 2), 3)), Severity::NoQuorum);
+}
+
+#[test]
+fn old_reports_are_not_shown_as_current() {
+    let view = cluster(SEPARATE).view(60_000, &[]);
+    assert_eq!((view.health.status, view.nodes[&1].state), (Severity::Unreachable, State::Silent));
+}
+
+#[test]
+fn only_a_failed_broker_has_a_fencing_countdown() {
+    let view = without(cluster(SEPARATE), 3).view(0, &[]);
+    assert_eq!((view.nodes[&2].fenced_at_ms, view.nodes[&3].fenced_at_ms), (None, Some([8000, 9125])));
+}
+
+#[test]
+fn the_next_leader_follows_the_assignment_order() {
+    let expected = [Fenced { broker: 1 }, LeavesIsr { broker: 1 }, Leader { leader: Some(3) }, write("ok")];
+    assert_eq!(conditions(&cluster(SEPARATE), Kill.on(1)), expected);
+}
+
+#[test]
+fn the_error_after_two_crashes_depends_on_the_layout() {
+    let separate = conditions(&without(cluster(SEPARATE), 3), Kill.on(2));
+    assert_eq!(separate.last(), Some(&write("NOT_ENOUGH_REPLICAS")));
+    let combined = conditions(&without(cluster(COMBINED), 3), Kill.on(2));
+    assert_eq!(combined, [NoQuorum, write("REQUEST_TIMED_OUT"), Unchanged { partition_epoch: 0 }]);
+}
+
+#[test]
+fn a_stalled_follower_leaves_only_if_records_arrive() {
+    let (observed, action) = (cluster(SEPARATE), StopFetching.on(3));
+    assert_eq!(
+        conditions(&observed, action),
+        [write("REQUEST_TIMED_OUT"), LeavesIsr { broker: 3 }, write("ok")]
+    );
+    let idle = predict(&observed.view(0, &[]), &action, "lab:0", None);
+    assert_eq!(idle[0].condition, Unchanged { partition_epoch: 0 });
+}
+
+#[test]
+fn a_cut_has_the_same_effect_from_either_end() {
+    let cut = |node, peer| conditions(&cluster(SEPARATE), Action { peer: Some(peer), ..Cut.on(node) });
+    assert!(cut(3, 1).contains(&LeavesIsr { broker: 3 }));
+    assert_eq!(cut(1, 3), cut(3, 1));
+}
+
+#[test]
+fn a_short_pause_predicts_no_fencing() {
+    assert_eq!(conditions(&cluster(SEPARATE), Action { for_ms: Some(1000), ..Pause.on(3) }), []);
+}
+
+#[test]
+fn a_change_outside_its_window_is_a_miss() {
+    for (fenced, now, expected) in [
+        (false, 8000, Status::Pending),
+        (true, 8000, Status::Met),
+        (true, 3000, Status::Missed),
+        (true, 12_000, Status::Missed),
+        (false, 12_000, Status::Missed),
+    ] {
+        let mut observed = cluster(SEPARATE);
+        let mut record = record(&observed, Kill.on(1));
+        observed.metadata.unfenced.retain(|_| !fenced);
+        check(&mut record, &observed.view(0, &[]), &[], now);
+        assert_eq!(record.predictions[0].status, expected, "{fenced} at {now}");
+    }
+}
+
+#[test]
+fn a_write_from_before_the_predicted_change_does_not_count() {
+    let observed = cluster(SEPARATE);
+    let mut record = record(&observed, Stop.on(3));
+    let early = Write { sent_at_ms: 1, outcome: Write::OK, ..Write::default() };
+    check(&mut record, &observed.view(0, &[]), &[early], 100);
+    assert!(record.predictions.iter().all(|it| it.status == Status::Pending), "{record:?}");
+}
+
+#[test]
+fn invalid_actions_say_what_is_wrong() {
+    let view = without(cluster(SEPARATE), 3).view(0, &[]);
+    for (action, expected) in [
+        (Kill.on(9), "no node 9"),
+        (Kill.on(3), "not running"),
+        (Start.on(1), "already running"),
+        (Resume.on(1), "not paused"),
+        (SlowDisk.on(101), "is a controller"),
+        (Action { node: None, ..Kill.on(1) }, "needs a node"),
+        (Action { peer: Some(1), ..Cut.on(1) }, "itself"),
+        (Action { for_ms: Some(u64::MAX), ..Pause.on(1) }, "between 1 and"),
+    ] {
+        let error = action.validate(&view).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,231 @@
+//! The state of the cluster as the UI shows it. These types are the rows of the event stream.
+
+use std::collections::BTreeMap;
+
+use minikafka_explain::Explanation;
+use minikafka_watch::{Partition, Raft};
+use serde::{Deserialize, Serialize};
+
+/// The earliest and the latest time of an expected change.
+pub type Window = [u64; 2];
+
+#[derive(Debug, Clone, Default)]
+pub struct View {
+    pub cluster: Cluster,
+    pub health: Health,
+    pub nodes: BTreeMap<i32, Node>,
+    /// All partitions, by `topic:index`.
+    pub partitions: BTreeMap<String, PartitionRow>,
+    /// The watched partitions.
+    pub details: BTreeMap<String, Detail>,
+}
+
+impl View {
+    pub fn responds(&self, node: i32) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.state.responds())
+    }
+
+    pub fn voters(&self) -> impl Iterator<Item = i32> {
+        self.nodes.values().filter(|node| node.role != Role::Broker).map(|node| node.id)
+    }
+
+    pub fn brokers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| node.role != Role::Controller)
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Cluster {
+    pub id: String,
+    pub combined: bool,
+    pub timers: Timers,
+    pub quorum: Quorum,
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+pub struct Timers {
+    pub session_ms: u64,
+    pub heartbeat_ms: u64,
+    pub lag_ms: u64,
+    pub election_ms: u64,
+}
+
+impl Timers {
+    /// The interval at which the controller looks for expired sessions.
+    pub fn sweep_ms(self) -> u64 {
+        self.session_ms / 8
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+pub struct Quorum {
+    pub voters: usize,
+    pub responding: usize,
+    pub needed: usize,
+    /// The active controller, provided that a majority responds.
+    pub active: Option<i32>,
+    pub term: i32,
+}
+
+/// The worst problem of the cluster.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Health {
+    pub status: Severity,
+    /// The number of partitions with this status.
+    pub count: usize,
+    pub partitions: usize,
+    /// The nodes that are not running normally.
+    pub nodes: Vec<i32>,
+}
+
+/// The status of the cluster or a partition, worst first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    #[default]
+    Unreachable,
+    NoLeader,
+    NoQuorum,
+    LeaderSilent,
+    BelowMinIsr,
+    Waiting,
+    UnderReplicated,
+    NodeDown,
+    Healthy,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    #[default]
+    Broker,
+    Controller,
+    Combined,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    Running,
+    Starting,
+    Fenced,
+    Stopping,
+    Paused,
+    Silent,
+    Exited,
+}
+
+impl State {
+    pub fn responds(self) -> bool {
+        !matches!(self, Self::Paused | Self::Silent | Self::Exited)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Node {
+    pub id: i32,
+    pub role: Role,
+    pub state: State,
+    pub pid: Option<u32>,
+    pub exit: Option<String>,
+    pub seen_at_ms: Option<u64>,
+    /// Why the node is silent or not ready.
+    pub reason: Option<String>,
+    pub fenced: bool,
+    /// Set while the broker's heartbeats are overdue.
+    pub fenced_at_ms: Option<Window>,
+    pub leads: usize,
+    pub raft: Option<Raft>,
+    pub fetchers: Vec<FetcherRate>,
+    pub faults: Vec<Fault>,
+}
+
+impl Node {
+    pub fn fault(&self, kind: &str) -> Option<&Fault> {
+        self.faults.iter().filter(|fault| fault.kind == kind).max_by_key(|fault| fault.delay_ms)
+    }
+
+    /// Whether a fault blocks replication between the two nodes, in both directions.
+    pub fn is_cut_from(&self, other: &Node) -> bool {
+        self.blocks(other.id) || other.blocks(self.id)
+    }
+
+    fn blocks(&self, peer: i32) -> bool {
+        let mut cuts = self.faults.iter().filter(|fault| fault.kind == "replication" && fault.delay_ms == 0);
+        cuts.any(|fault| fault.peer == "*" || fault.peer.parse() == Ok(peer))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct FetcherRate {
+    pub source: i32,
+    pub index: usize,
+    pub partitions: usize,
+    pub bytes_per_s: u64,
+    pub requests_per_s: u64,
+    pub busy_percent: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Fault {
+    pub kind: String,
+    pub peer: String,
+    pub delay_ms: u64,
+    pub ends_at_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct PartitionRow {
+    #[serde(flatten)]
+    pub state: Partition,
+    pub log_end: Option<i64>,
+    pub high_watermark: Option<i64>,
+    pub waiting_for: Vec<i32>,
+    pub status: Severity,
+    /// Whether the log grew between the leader's last two reports.
+    #[serde(skip)]
+    pub growing: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Detail {
+    pub waiting_writes: usize,
+    pub proposed_isr: Option<Vec<i32>>,
+    pub replicas: Vec<Replica>,
+    pub verdict: Option<Explanation>,
+}
+
+/// A replica as its own broker last reported it.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Replica {
+    pub broker: i32,
+    pub role: Option<minikafka_explain::Role>,
+    pub log_start: Option<i64>,
+    pub log_end: Option<i64>,
+    pub high_watermark: Option<i64>,
+    pub epochs: Vec<(i32, i64)>,
+    /// The log end offset that the leader knows, which trails by one fetch.
+    pub leader_sees: Option<i64>,
+    pub leaves_isr: Option<Countdown>,
+    pub cause: Option<LagCause>,
+}
+
+/// When and how a replica will leave the ISR unless it recovers.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(tag = "by", content = "at_ms", rename_all = "snake_case")]
+pub enum Countdown {
+    Fencing(Window),
+    Lag(Window),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LagCause {
+    Silent,
+    Fenced,
+    Offline,
+    FetchingStopped,
+    LinkCut,
+    DiskSlow,
+    CatchingUp,
+}

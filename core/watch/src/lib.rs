@@ -1,0 +1,207 @@
+//! The request and response of `POST /v1/watch`, with which the UI server polls a node.
+//!
+//! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
+//! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
+
+#![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
+
+use std::collections::BTreeMap;
+
+use minikafka_explain::{Facts, Question, Step};
+use minikafka_metadata::{ConfigResource, Image};
+use minikafka_model::BrokerId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The maximum number of partitions that are watched in detail.
+pub const MAX_WATCHED: usize = 16;
+
+/// Formats a partition as `topic:index`.
+pub fn partition_key(topic: &str, partition: i32) -> String {
+    format!("{topic}:{partition}")
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WatchRequest {
+    /// The process that `after` refers to. Any other process returns its events from the oldest.
+    pub incarnation: u64,
+    /// The sequence number of the last event received.
+    pub after: u64,
+    /// The node returns its metadata only if that is newer than this offset.
+    pub metadata_offset: Option<i64>,
+    /// Whether to return the offsets of all partitions that the node leads.
+    pub led: bool,
+    /// The partitions to report in detail.
+    pub questions: Vec<Question>,
+    /// The id of a trace whose steps to return.
+    pub trace: Option<String>,
+}
+
+impl WatchRequest {
+    /// Evaluates `answer` for the first [`MAX_WATCHED`] questions.
+    pub fn answers<T>(&self, answer: impl Fn(&Question) -> Option<T>) -> BTreeMap<String, T> {
+        let entry = |it: &Question| Some((partition_key(&it.topic, it.partition), answer(it)?));
+        self.questions.iter().take(MAX_WATCHED).filter_map(entry).collect()
+    }
+}
+
+/// A node's response. Its HTTP server supplies all fields but `roles`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// Differs for each start of the node.
+    pub incarnation: u64,
+    pub not_ready: Vec<String>,
+    pub events: Vec<Map<String, Value>>,
+    pub faults: Vec<Fault>,
+    #[serde(flatten)]
+    pub roles: Roles,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Roles {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker: Option<BrokerReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub controller: Option<ControllerReport>,
+}
+
+/// An injected fault, as `/v1/faults` lists it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Fault {
+    pub kind: String,
+    pub peer: String,
+    pub delay_ms: u64,
+    pub expires_in_ms: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct BrokerReport {
+    /// The advertised address of the inter-broker listener.
+    pub address: Option<String>,
+    pub registered: bool,
+    pub stopping: bool,
+    pub heartbeat_ms: u64,
+    pub lag_ms: u64,
+    pub metadata: Option<Metadata>,
+    pub led: Option<BTreeMap<String, Led>>,
+    pub facts: BTreeMap<String, Facts>,
+    pub logs: BTreeMap<String, Log>,
+    pub fetchers: Vec<Fetcher>,
+    pub steps: Vec<Step>,
+}
+
+/// A partition as its leader sees it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Led {
+    pub log_end: i64,
+    pub high_watermark: i64,
+    /// The ISR members that have held back the high watermark for a noticeable time.
+    pub waiting_for: Vec<i32>,
+}
+
+/// What [`Facts`] omits about a watched replica.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Log {
+    pub log_start: i64,
+    /// The newest leader epochs, each with its first offset.
+    pub epochs: Vec<(i32, i64)>,
+    pub waiting_writes: usize,
+    /// On a leader: the time until it next looks for lagging followers.
+    pub isr_check_in_ms: Option<u64>,
+}
+
+/// The cumulative counters of a fetcher thread.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Fetcher {
+    pub source: i32,
+    pub index: usize,
+    pub partitions: usize,
+    pub bytes: u64,
+    pub requests: u64,
+    pub busy_ns: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct ControllerReport {
+    pub raft: Raft,
+    pub voters: usize,
+    pub session_ms: u64,
+    /// The time that voters may take to replace a failed leader, including one split vote.
+    pub election_ms: u64,
+    /// On the active controller: each broker's id and the rest of its session.
+    pub sessions_ms: Vec<(i32, u64)>,
+    pub metadata: Option<Metadata>,
+    pub facts: BTreeMap<String, Facts>,
+}
+
+/// A controller's own view of its place in the quorum.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Raft {
+    pub role: String,
+    pub term: i32,
+    pub active: bool,
+}
+
+/// The committed state of all brokers and partitions.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Metadata {
+    pub cluster_id: String,
+    pub offset: Option<i64>,
+    pub unfenced: Vec<i32>,
+    pub partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Partition {
+    pub topic: String,
+    pub partition: i32,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    pub elr: Vec<i32>,
+    pub leader: Option<i32>,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+    /// `min.insync.replicas`, limited to the number of replicas.
+    pub min_isr: usize,
+    /// `unclean.leader.election.enable`.
+    pub unclean: bool,
+}
+
+impl Metadata {
+    /// Summarizes `image` if it is newer than `known`. `configured` looks up the node's static configuration.
+    pub fn newer_than<'a>(
+        known: Option<i64>,
+        image: &'a Image,
+        configured: impl Fn(&str) -> Option<&'a str>,
+    ) -> Option<Self> {
+        let offset = image.offset().map(|offset| offset.0);
+        if offset <= known {
+            return None;
+        }
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let mut partitions = Vec::new();
+        for topic in image.topics_by_name() {
+            let config = |key| {
+                let levels = [ConfigResource::Topic(topic.id), ConfigResource::ClusterDefault];
+                levels.into_iter().find_map(|level| image.config(level, key)).or_else(|| configured(key))
+            };
+            let min_isr = config("min.insync.replicas").and_then(|value| value.parse().ok()).unwrap_or(1);
+            let unclean = config("unclean.leader.election.enable") == Some("true");
+            partitions.extend(topic.partitions.iter().map(|(index, state)| Partition {
+                topic: topic.name.to_string(),
+                partition: index.0,
+                replicas: ids(&state.replicas),
+                isr: ids(&state.isr),
+                elr: ids(&state.elr),
+                leader: state.leader.map(|id| id.0),
+                leader_epoch: state.leader_epoch.0,
+                partition_epoch: state.partition_epoch.0,
+                min_isr: state.replicas.len().min(min_isr),
+                unclean,
+            }));
+        }
+        let unfenced = image.brokers().values().filter(|it| !it.fenced).map(|it| it.id.0).collect();
+        Some(Self { cluster_id: image.cluster().0.clone(), offset, unfenced, partitions })
+    }
+}

@@ -1,0 +1,40 @@
+//! Keeps web pages away from the routes that inject faults.
+//!
+//! Any page can make a browser send a POST request to a loopback port. Browsers add `Origin` to such
+//! requests, and command-line clients do not. After DNS rebinding, a page's requests also carry its domain in
+//! `Host`.
+
+use std::net::{IpAddr, SocketAddr};
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+
+/// The name or address in the `Host` header, in lower case and without port or brackets.
+pub fn request_host(headers: &HeaderMap) -> Option<String> {
+    let authority = Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok()?;
+    Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
+}
+
+/// Middleware for a server that listens on `bound`. Beyond loopback, clients may use any name for it.
+pub(crate) async fn reject_browsers(
+    State(bound): State<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_domain = |host: String| host.contains('.') && host.parse::<IpAddr>().is_err();
+    let error = if request.method().is_safe() {
+        return next.run(request).await;
+    } else if request.headers().contains_key(header::ORIGIN) {
+        "requests from web pages (with an Origin header) are not allowed; use curl or `minikafka up --lab`"
+    } else if bound.ip().is_loopback() && request_host(request.headers()).is_some_and(is_domain) {
+        "the Host header names a domain, but this node listens on loopback; use localhost or an IP address"
+    } else {
+        return next.run(request).await;
+    };
+    (StatusCode::FORBIDDEN, Json(json!({"error": error}))).into_response()
+}

@@ -1,0 +1,221 @@
+"""The UI server, its guards, and the commands `lab`, `ui`, `up --detach` and `down`."""
+
+import contextlib
+import json
+import os
+import socket
+import subprocess
+
+import clients
+import pytest
+from cluster import BINARY, Cluster, eventually, free_base
+from confluent_kafka import Consumer, TopicPartition
+from lab_client import TIMERS, Lab, polls, request
+
+FAULT = {"kind": "fetching", "action": "stop", "for_ms": 60000}
+
+
+@pytest.fixture(scope="module")
+def c():
+    with Cluster("--lab", "--controllers", "1", timers=TIMERS) as cluster:
+        cluster.create("orders", [[1, 2, 3]], min_insync_replicas=2)
+        yield cluster
+
+
+@pytest.fixture
+def lab(c):
+    lab = Lab.of(c)
+    lab.call("DELETE", "/v1/lab/producer")
+    lab.heal()
+    return lab
+
+
+def run(*words, code=0):
+    result = subprocess.run(
+        [BINARY, *map(str, words)], capture_output=True, text=True, timeout=120, check=False
+    )
+    assert result.returncode == code, result
+    return result.stderr if code else result.stdout
+
+
+@contextlib.contextmanager
+def process(*words, **options):
+    with subprocess.Popen([BINARY, *words], text=True, **options) as child:
+        try:
+            yield child
+        finally:
+            child.terminate()
+
+
+@pytest.mark.parametrize(
+    "headers", [{"Origin": "http://site.example"}, {"Origin": "null"}, {"Host": "site.example"}]
+)
+def test_web_pages_cannot_inject_faults(c, headers):
+    node = c.brokers[1]
+    for method, path in [("POST", "/v1/faults"), ("DELETE", "/v1/faults"), ("POST", "/v1/faults/panic")]:
+        assert request(node.http, method, path, FAULT, headers).status == 403
+    assert node.get("/v1/faults") == {"faults": []}
+    for path in ("/v1/state", "/v1/faults", "/metrics"):
+        assert request(node.http, "GET", path, headers=headers).status == 200
+
+
+def test_curl_can_inject_faults(c):
+    for host in ("localhost:1", "kafka1:9644", "[::1]:1"):
+        headers = {"Host": host, "Content-Type": "application/x-www-form-urlencoded"}
+        assert request(c.brokers[1].http, "POST", "/v1/faults", {**FAULT, "for_ms": 1}, headers).status == 200
+
+
+def test_changes_need_the_key_and_the_same_origin(c, lab):
+    kill = {"action": "kill", "node": 1}
+    for headers in [
+        {"X-Minikafka-Key": None},
+        {"X-Minikafka-Key": "0" * 32},
+        {"Origin": "http://127.0.0.1:1"},
+        {"Host": "site.example", "Origin": "http://site.example"},
+        {"Content-Type": "text/plain"},
+    ]:
+        assert lab.open("POST", "/v1/lab/actions", kill, headers).status == 403, headers
+    assert lab.open("GET", "/v1/snapshot", headers={"Host": "site.example"}).status == 403
+    assert lab.open("POST", "/v1/lab/predictions", kill, {"Origin": f"http://{lab.address}"}).status == 200
+    assert c.brokers[1].alive()
+    assert lab.key.encode() not in lab.open("GET", "/v1/recording").read()
+    assert (c.data / "config" / "ui-address").stat().st_mode & 0o077 == 0
+
+
+def test_bad_requests_say_what_is_wrong(c, lab):
+    for method, path, body, status, text in [
+        ("POST", "/v1/lab/actions", {"action": "melt"}, 400, "melt"),
+        ("POST", "/v1/lab/actions", {"action": "start", "node": 1}, 409, "already running"),
+        ("PUT", "/v1/lab/producer", {"per_second": 0}, 400, "per_second"),
+        ("PUT", "/v1/lab/producer", {"topic": "a b"}, 400, "INVALID_TOPIC"),
+        ("PUT", "/v1/lab/producer", {"topic": "orders", "partition": 7}, 404, "orders:7"),
+        ("POST", "/v1/lab/scenarios/nothing", {}, 404, "nothing"),
+        ("GET", "/v1/live?partitions=orders", None, 400, "TOPIC:PARTITION"),
+    ]:
+        response = lab.open(method, path, body)
+        assert text in json.load(response)["error"] and response.status == status
+    assert "no node 9" in run("lab", "kill", 9, "--data-dir", c.data, code=3)
+    assert "--leader-of" in run("lab", "kill", "--data-dir", c.data, code=2)
+    assert "does not exist" in run("lab", "kill", "--leader-of", "x:0", "--data-dir", c.data, code=3)
+
+
+def test_the_stream_follows_the_logs_and_polling_ends_with_it(c, lab):
+    with lab.open("GET", "/v1/live?partitions=orders:0") as stream:
+        records = (json.loads(line[5:]) for line in stream if line.startswith(b"data:"))
+        assert next(records)["type"] == "snapshot"
+        clients.produce_all(c.bootstrap, "orders", [b"a", b"b", b"c"])
+
+        def replicated():
+            replicas = next(records)["tables"]["details"]["orders:0"]["replicas"]
+            return [(it["log_end"], it["high_watermark"]) for it in replicas] == [(3, 3)] * 3
+
+        eventually("an update shows the records on all replicas", replicated, 30)
+    counts = []
+
+    def idle():
+        counts.append(polls(c.brokers[1]))
+        return len(counts) > 4 and counts[-1] - counts[-5] == 4
+
+    eventually("only this test polls", idle, 30, every=0.25)
+
+
+def test_a_stalled_follower_leaves_when_its_countdown_ends(lab):
+    lab.call("PUT", "/v1/lab/producer", {"topic": "stalled", "per_second": 10})
+    lab.until("a write is traced", lambda t: t["meta"]["trace"]["complete"])
+    lab.act("stop_fetching", 3)
+    tables = lab.until("a countdown", lambda t: t["details"]["stalled:0"]["replicas"][2]["leaves_isr"])
+    replica = tables["details"]["stalled:0"]["replicas"][2]
+    assert replica["cause"] == "fetching_stopped"
+
+    def shrinks(tables):
+        return [
+            e for e in tables["events"].values() if e.get("topic") == "stalled" and e["kind"] == "isr_shrink"
+        ]
+
+    removed_at = min(event["time_ms"] for event in shrinks(lab.until("the ISR shrinks", shrinks)))
+    assert abs(removed_at - replica["leaves_isr"]["at_ms"][0]) < 2000
+
+
+def test_killing_the_leader_by_name(c, lab):
+    leader = c.partition("orders")["leader"]
+    pid = lab.tables()["nodes"][str(leader)]["pid"]
+    record = json.loads(
+        run("lab", "kill", "--leader-of", "orders:0", "--wait", "-o", "json", "--ui", lab.url)
+    )
+    assert not os.path.exists(f"/proc/{pid}")
+    predictions = {prediction["kind"]: prediction for prediction in record["predictions"]}
+    assert set(predictions) == {"fenced", "leaves_isr", "leader"}
+    assert "pending" not in {prediction["status"] for prediction in predictions.values()}
+    eventually(
+        "the predicted leader", lambda: c.partition("orders")["leader"] == predictions["leader"]["leader"], 30
+    )
+    assert "exited" in run("lab", "status", "--data-dir", c.data)
+    assert f"Broker {leader} is unfenced" in run("lab", "start", leader, "--data-dir", c.data)
+
+
+def test_group_lag(c, lab):
+    c.create("billed", [[1, 2, 3]])
+    clients.produce_all(c.bootstrap, "billed", [b"x"] * 10)
+    with contextlib.closing(Consumer({"bootstrap.servers": c.bootstrap, "group.id": "billing"})) as consumer:
+        consumer.commit(offsets=[TopicPartition("billed", 0, 3)], asynchronous=False)
+    group = lab.until("the lag shows", lambda t: t["groups"]["billing"]["lag"] == 7)["groups"]["billing"]
+    assert group["partitions"] == [{"topic": "billed", "partition": 0, "committed": 3, "lag": 7}]
+
+
+def test_a_pause_ends_by_itself(c, lab):
+    run("lab", "pause", 2, "--for", "1s", "--data-dir", c.data)
+    lab.until("it runs again", lambda t: t["nodes"]["2"]["state"] == "running")
+    assert b'"state":"paused"' in lab.open("GET", "/v1/recording").read()
+
+
+def test_a_separate_server_watches_nodes_and_changes_nothing(c, lab):
+    nodes = [f"--node={node.id}@{node.http}" for node in c.nodes]
+    with process("ui", "--listen", "127.0.0.1:0", *nodes, stdout=subprocess.PIPE) as server:
+        url = server.stdout.readline().split()[-1]
+        Lab(url).until("healthy", lambda t: t["meta"]["health"]["status"] == "healthy")
+        assert "up --lab" in run("lab", "kill", 1, "--ui", url, code=1)
+
+
+def test_detach_and_down_with_a_paused_node_and_the_ui_port_taken(tmp_path):
+    base, data = free_base(), ["--data-dir", tmp_path]
+    up = ["up", "--detach", "--lab", "--json", "--combined", "--brokers", 1, "--base-port", base, *data]
+    assert "no cluster" in run("down", *data, code=3)
+    with socket.create_server(("127.0.0.1", base + 350)):
+        ready = json.loads(run(*up).splitlines()[-1])
+    try:
+        run("health", "--at", ready["processes"][0]["http"])
+        assert "in use" in run(*up, code=1)
+        run("lab", "pause", 1, *data)
+    finally:
+        run("down", *data)
+    assert not os.path.exists(f"/proc/{ready['processes'][0]['pid']}")
+    assert (tmp_path / "node-1" / ".kafka_cleanshutdown").exists()
+    assert "not running" in run("down", *data)
+    assert "no cluster is running" in run("lab", "status", *data, code=4)
+
+
+def test_a_container_outlives_only_the_exits_that_the_lab_causes(tmp_path):
+    base = free_base()
+    agents = f"127.0.0.1:{base + 300}"
+    environment = {
+        "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{base},CONTROLLER://127.0.0.1:{base + 100}",
+        "KAFKA_LOG_DIRS": str(tmp_path),
+        "KAFKA_MINIKAFKA_HTTP_LISTEN": f"127.0.0.1:{base + 200}",
+        "MINIKAFKA_LAB": agents,
+    }
+    with (
+        process(
+            "ui", "--lab", "--listen", "127.0.0.1:0", "--agents", agents, stdout=subprocess.PIPE
+        ) as server,
+        process("container", env=environment) as container,
+    ):
+        lab = Lab(server.stdout.readline().split()[-1])
+        lab.until("the node runs", lambda t: t["nodes"]["1"]["state"] == "running")
+        assert "faults.enable" in run("lab", "cut", 1, "--ui", lab.url, code=1)
+        for action, state in [("restart", "running"), ("pause", "paused"), ("kill", "exited")]:
+            lab.act(action, 1)
+            lab.until(state, lambda t, state=state: t["nodes"]["1"]["state"] == state)
+        lab.act("start", 1)
+        os.kill(lab.until("a new process", lambda t: t["nodes"]["1"]["pid"])["nodes"]["1"]["pid"], 9)
+        assert container.wait(30) == 137
+        lab.until("the node is silent", lambda t: t["nodes"]["1"]["state"] == "silent")

@@ -1,0 +1,223 @@
+//! Polls one node and performs actions on it, through its HTTP server and its supervisor.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_cluster::{Http, HttpError, Signal};
+use minikafka_lab::{Action, ActionKind, Process};
+use minikafka_watch::{Report, WatchRequest};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(1500);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The parent of a node's process.
+pub trait Supervisor: Send + Sync {
+    /// The process id, or how the latest process exited.
+    fn status(&self) -> Result<u32, Option<ExitStatus>>;
+    /// Signals the process if it is running.
+    fn signal(&self, signal: Signal);
+    /// Starts a new process after the previous one has exited.
+    fn start(&self) -> io::Result<()>;
+}
+
+/// The result of a request, and the state of the process afterwards.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Reply<T> {
+    pub(crate) process: Option<Process>,
+    pub(crate) result: Result<T, String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum AgentError {
+    #[error("its process is not supervised by the lab")]
+    Unsupervised,
+    #[error("it is shutting down")]
+    Closed,
+    #[error("fault injection is off; set minikafka.lab.faults.enable=true")]
+    FaultsDisabled,
+    #[error("cannot start it: {0}")]
+    Start(#[from] io::Error),
+    #[error(transparent)]
+    Http(#[from] HttpError),
+}
+
+#[derive(Serialize)]
+struct FaultRequest {
+    kind: String,
+    peer: String,
+    action: &'static str,
+    delay_ms: u64,
+    for_ms: u64,
+}
+
+/// The UI server's access to one node.
+pub struct Agent {
+    http: Http,
+    supervisor: Option<Arc<dyn Supervisor>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// What the last signal did to the process.
+    signalled: Option<Process>,
+    /// Ends a pause, or completes a restart.
+    follow_up: Option<AbortOnDropHandle<()>>,
+    has_faults: bool,
+    closed: bool,
+}
+
+impl Agent {
+    /// Without a supervisor the node can only be watched.
+    pub fn new(http: Http, supervisor: Option<Arc<dyn Supervisor>>) -> Arc<Self> {
+        Arc::new(Self { http, supervisor, state: Mutex::default() })
+    }
+
+    /// Prepares for shutdown: rejects further actions, resumes the process and clears the lab's faults.
+    pub async fn close(&self) {
+        let State { has_faults, .. } =
+            std::mem::replace(&mut *self.state.lock(), State { closed: true, ..State::default() });
+        self.signal(Signal::CONT, Process::Running);
+        if has_faults {
+            // A node that does not respond is stopped all the same.
+            let _ = self.http.with_timeout(POLL_TIMEOUT).clear_faults(None).await;
+        }
+    }
+
+    fn process(&self) -> Option<Process> {
+        Some(match self.supervisor.as_ref()?.status() {
+            Ok(pid) => {
+                let signalled = self.state.lock().signalled.clone();
+                signalled.filter(|it| it.pid() == Some(pid)).unwrap_or(Process::Running(pid))
+            }
+            Err(status) => Process::Exited(match status.map(|it| (it.code(), it.signal())) {
+                Some((Some(code), _)) => format!("exit code {code}"),
+                Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => "SIGKILL".to_owned(),
+                Some((_, Some(signal))) => format!("signal {signal}"),
+                _ => "not started".to_owned(),
+            }),
+        })
+    }
+
+    pub(crate) async fn watch(&self, request: &WatchRequest) -> Reply<Report> {
+        let before = self.process();
+        if let Some(Process::Paused(_)) = before {
+            return Reply { process: before, result: Err("the process is paused".to_owned()) };
+        }
+        let result = self.http.with_timeout(POLL_TIMEOUT).post("/v1/watch", request).await;
+        // A node that responds after its supervised process exited was started by hand.
+        let replaced = result.is_ok() && matches!(before, Some(Process::Exited(_)));
+        Reply { process: self.process().filter(|_| !replaced), result: result.map_err(|it| it.to_string()) }
+    }
+
+    pub(crate) async fn act(self: &Arc<Self>, action: &Action) -> Reply<()> {
+        let result = self.perform(action).await.map_err(|error| error.to_string());
+        Reply { process: self.process(), result }
+    }
+
+    async fn perform(self: &Arc<Self>, action: &Action) -> Result<(), AgentError> {
+        use ActionKind::{Cut, Heal, Kill, Pause, Restart, Resume, SlowDisk, Start, Stop, StopFetching};
+        let is_running = self.process().is_some_and(|it| it.pid().is_some());
+        let supervised = is_running || self.watch(&WatchRequest::default()).await.process.is_some();
+        if self.state.lock().closed {
+            return Err(AgentError::Closed);
+        }
+        match (action.action, self.process().filter(|_| supervised)) {
+            (SlowDisk | StopFetching | Cut, _) => self.inject(action).await?,
+            (Start | Restart | Heal, Some(Process::Exited(_))) => self.start()?,
+            (Start | Restart | Heal, Some(Process::Stopping(_))) => self.start_after_exit(),
+            (Heal, _) => {
+                self.signal(Signal::CONT, Process::Running);
+                match self.http.clear_faults(None).await {
+                    Err(error) if self.state.lock().has_faults => return Err(error.into()),
+                    _ => self.state.lock().has_faults = false,
+                }
+            }
+            (_, None) => return Err(AgentError::Unsupervised),
+            (Kill, _) => {
+                self.signal(Signal::KILL, Process::Stopping);
+                // If the exit takes longer, polling reports it.
+                let _ = timeout(POLL_TIMEOUT, self.exited()).await;
+            }
+            (Stop | Restart, _) => {
+                // A paused process would not handle SIGTERM.
+                self.signal(Signal::CONT, Process::Running);
+                self.signal(Signal::TERM, Process::Stopping);
+                if action.action == Restart {
+                    self.start_after_exit();
+                }
+            }
+            (Pause, _) => {
+                self.signal(Signal::STOP, Process::Paused);
+                let (agent, duration) = (Arc::clone(self), Duration::from_millis(action.duration_ms()));
+                self.follow_up(async move {
+                    sleep(duration).await;
+                    agent.signal(Signal::CONT, Process::Running);
+                });
+            }
+            (Resume | Start, _) => self.signal(Signal::CONT, Process::Running),
+        }
+        Ok(())
+    }
+
+    fn signal(&self, signal: Signal, effect: fn(u32) -> Process) {
+        let Some(supervisor) = &self.supervisor else { return };
+        supervisor.signal(signal);
+        let mut state = self.state.lock();
+        (state.signalled, state.follow_up) = (supervisor.status().ok().map(effect), None);
+    }
+
+    fn start(&self) -> io::Result<()> {
+        *self.state.lock() = State::default();
+        self.supervisor.as_ref().map_or(Ok(()), |supervisor| supervisor.start())
+    }
+
+    fn start_after_exit(self: &Arc<Self>) {
+        let agent = Arc::clone(self);
+        self.follow_up(async move {
+            agent.exited().await;
+            // After a failure the node shows as exited, and starting it again returns the error.
+            let _ = agent.start();
+        });
+    }
+
+    fn follow_up(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.state.lock().follow_up = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+    }
+
+    async fn exited(&self) {
+        while self.process().is_some_and(|process| process.pid().is_some()) {
+            sleep(EXIT_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn inject(&self, action: &Action) -> Result<(), AgentError> {
+        let effect = match action.action {
+            ActionKind::SlowDisk => "slow",
+            ActionKind::StopFetching => "stop",
+            _ => "drop",
+        };
+        for fault in action.faults() {
+            let request = FaultRequest {
+                kind: fault.kind,
+                peer: fault.peer,
+                action: effect,
+                delay_ms: fault.delay_ms,
+                for_ms: action.duration_ms(),
+            };
+            match self.http.set_fault(&request).await {
+                Ok(_) => self.state.lock().has_faults = true,
+                Err(HttpError::Status { status: 404, .. }) => return Err(AgentError::FaultsDisabled),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! Why a request to the UI server failed.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use minikafka_client::{BrokerError, ConfigError};
+use minikafka_lab::ActionError;
+use serde::Serialize;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("{0}")]
+    Forbidden(&'static str),
+    #[error("the lab key is missing or wrong; use the complete address that was printed at start-up")]
+    BadKey,
+    #[error("the lab is off; start the cluster with `minikafka up --lab`")]
+    NoLab,
+    #[error("invalid request: {0}")]
+    Invalid(String),
+    #[error("{0} does not exist")]
+    NotFound(String),
+    #[error("{0} viewers are connected already; close another tab")]
+    TooManyViewers(usize),
+    #[error("scenarios need the brokers 1, 2 and 3")]
+    TooFewBrokers,
+    #[error("no broker is running")]
+    NoBroker,
+    #[error("node {0}: {1}")]
+    Node(i32, String),
+    #[error("this did not happen: {0}")]
+    Unmet(String),
+    #[error("the cluster rejected the request: {0}")]
+    Rejected(BrokerError),
+    #[error(transparent)]
+    Action(#[from] ActionError),
+    #[error(transparent)]
+    Client(#[from] minikafka_client::Error),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+}
+
+#[derive(Serialize)]
+struct Body {
+    error: String,
+    code: &'static str,
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        let (status, code) = match self {
+            Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden"),
+            Self::BadKey => (StatusCode::FORBIDDEN, "bad_key"),
+            Self::NoLab => (StatusCode::FORBIDDEN, "no_lab"),
+            Self::NotFound(_) | Self::Action(ActionError::UnknownNode(..)) => {
+                (StatusCode::NOT_FOUND, "not_found")
+            }
+            Self::TooFewBrokers | Self::Action(ActionError::WrongState(..)) => {
+                (StatusCode::CONFLICT, "conflict")
+            }
+            Self::Invalid(_) | Self::Action(_) | Self::Rejected(_) | Self::Config(_) => {
+                (StatusCode::BAD_REQUEST, "invalid")
+            }
+            Self::TooManyViewers(_) => (StatusCode::TOO_MANY_REQUESTS, "too_many"),
+            Self::NoBroker | Self::Node(..) | Self::Unmet(_) | Self::Client(_) => {
+                (StatusCode::BAD_GATEWAY, "unavailable")
+            }
+        };
+        (status, Json(Body { error: self.to_string(), code })).into_response()
+    }
+}

@@ -1,0 +1,28 @@
+//! Serves the files of `web/`, from the binary or from disk.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+
+const EMBEDDED: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
+
+pub(super) fn find(directory: Option<&Path>, route: &str) -> Option<Response> {
+    let route = if route == "/" { "/index.html" } else { route };
+    let content_type = match route.rsplit_once('.')?.1 {
+        "html" => "text/html; charset=utf-8",
+        "css" => "text/css; charset=utf-8",
+        "js" => "text/javascript; charset=utf-8",
+        "svg" => "image/svg+xml",
+        _ => return None,
+    };
+    let body = match directory {
+        None => Cow::Borrowed(EMBEDDED.iter().find(|(name, _)| *name == route)?.1),
+        Some(_) if route.contains("/.") => return None,
+        Some(directory) => {
+            std::fs::read_to_string(directory.join(route.trim_start_matches('/'))).ok()?.into()
+        }
+    };
+    Some(([(header::CONTENT_TYPE, content_type)], body).into_response())
+}

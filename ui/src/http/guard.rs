@@ -1,0 +1,74 @@
+//! Rejects requests from other web sites, and changes without the lab key.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, header};
+use axum::middleware::Next;
+use axum::response::IntoResponse;
+use minikafka_cluster::LAB_KEY_HEADER;
+use minikafka_node::request_host;
+
+use crate::error::Error;
+
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+    img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'";
+
+pub(crate) struct Guard {
+    /// `None` if the lab is off.
+    pub(crate) key: Option<String>,
+    pub(crate) allowed_hosts: Vec<String>,
+}
+
+impl Guard {
+    fn allows(&self, host: &str) -> bool {
+        host == "localhost"
+            || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+            || self.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))
+    }
+
+    fn check(&self, headers: &HeaderMap, is_read: bool) -> Result<(), Error> {
+        let get = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+        // After DNS rebinding, another site's requests are same-origin, but they still name its domain.
+        if !request_host(headers).is_some_and(|host| self.allows(&host)) {
+            return Err(Error::Forbidden("unknown Host; use 127.0.0.1 or `minikafka ui --allow-host`"));
+        }
+        if get("origin").is_some_and(|origin| origin.split_once("://").map(|it| it.1) != get("host")) {
+            return Err(Error::Forbidden("requests from other web sites are not allowed"));
+        }
+        if is_read {
+            return Ok(());
+        }
+        let key = self.key.as_ref().ok_or(Error::NoLab)?;
+        if !equal_in_constant_time(key, get(LAB_KEY_HEADER).unwrap_or_default()) {
+            return Err(Error::BadKey);
+        }
+        if get("content-type").and_then(|it| it.split(';').next()) != Some("application/json") {
+            return Err(Error::Forbidden("Content-Type must be application/json"));
+        }
+        Ok(())
+    }
+}
+
+fn equal_in_constant_time(a: &str, b: &str) -> bool {
+    a.len() == b.len() && a.bytes().zip(b.bytes()).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
+}
+
+pub(super) async fn apply(
+    State(guard): State<Arc<Guard>>,
+    request: Request,
+    next: Next,
+) -> impl IntoResponse {
+    let response = match guard.check(request.headers(), request.method().is_safe()) {
+        Ok(()) => next.run(request).await,
+        Err(error) => error.into_response(),
+    };
+    let headers = [
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-cache"),
+    ];
+    (headers, response)
+}

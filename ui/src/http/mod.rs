@@ -1,0 +1,95 @@
+//! The HTTP routes. `docs/lab.md` describes them.
+
+mod assets;
+mod guard;
+mod stream;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::http::Uri;
+use axum::routing::{get, post, put};
+use axum::{Json, Router, middleware};
+use minikafka_lab::{ActionRecord, Prediction, Scenario};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::Error;
+use crate::lab::Lab;
+pub(crate) use guard::Guard;
+
+const MAX_BODY_BYTES: usize = 4096;
+
+type Response<T = Done> = Result<Json<T>, Error>;
+
+#[derive(Serialize)]
+struct Done {}
+
+#[derive(Serialize)]
+struct Predictions {
+    predictions: Vec<Prediction>,
+}
+
+#[derive(Serialize)]
+struct Scenarios {
+    scenarios: Vec<Scenario>,
+}
+
+pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) -> Router {
+    let asset = |uri: Uri| async move {
+        assets::find(directory.as_deref(), uri.path()).ok_or_else(|| Error::NotFound(uri.path().to_owned()))
+    };
+    Router::new()
+        .route("/v1/live", get(stream::live))
+        .route("/v1/snapshot", get(stream::snapshot))
+        .route("/v1/recording", get(stream::recording))
+        .with_state(Arc::clone(&lab.hub))
+        .route("/v1/lab/predictions", post(predict))
+        .route("/v1/lab/actions", post(act))
+        .route("/v1/lab/producer", put(start_producer).delete(stop_producer))
+        .route("/v1/lab/scenarios", get(list_scenarios).delete(cancel_scenario))
+        .route("/v1/lab/scenarios/{name}", post(start_scenario))
+        .with_state(lab)
+        .fallback(asset)
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .layer(middleware::from_fn_with_state(Arc::new(guard), guard::apply))
+        .route("/health/ready", get(async || Json(Done {})))
+}
+
+fn parse<T: DeserializeOwned>(body: &str) -> Result<T, Error> {
+    serde_json::from_str(body).map_err(|error| Error::Invalid(error.to_string()))
+}
+
+async fn predict(lab: State<Arc<Lab>>, body: String) -> Response<Predictions> {
+    Ok(Json(Predictions { predictions: lab.actions.predict(&parse(&body)?).await? }))
+}
+
+async fn act(lab: State<Arc<Lab>>, body: String) -> Response<ActionRecord> {
+    lab.act(parse(&body)?).await.map(Json)
+}
+
+async fn start_producer(lab: State<Arc<Lab>>, body: String) -> Response {
+    lab.producer.start(parse(&body)?).await?;
+    Ok(Json(Done {}))
+}
+
+async fn stop_producer(lab: State<Arc<Lab>>) -> Json<Done> {
+    lab.scenarios.cancel();
+    lab.producer.stop();
+    Json(Done {})
+}
+
+async fn list_scenarios(lab: State<Arc<Lab>>) -> Json<Scenarios> {
+    Json(Scenarios { scenarios: lab.scenarios.list() })
+}
+
+async fn start_scenario(lab: State<Arc<Lab>>, Path(name): Path<String>) -> Response {
+    lab.scenarios.start(&name)?;
+    Ok(Json(Done {}))
+}
+
+async fn cancel_scenario(lab: State<Arc<Lab>>) -> Json<Done> {
+    lab.scenarios.cancel();
+    Json(Done {})
+}

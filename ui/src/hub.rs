@@ -1,0 +1,221 @@
+//! The state that the collector, the lab and the HTTP handlers share.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use minikafka_client::{Admin, Client, ClientBuilder};
+use minikafka_explain::Question;
+use minikafka_lab::view::{Cluster, State as NodeState};
+use minikafka_lab::{ActionRecord, Observed, ProducerConfig, View, Write, check};
+use minikafka_model::TraceId;
+use minikafka_node::Clock;
+use minikafka_watch::{MAX_WATCHED, partition_key};
+use parking_lot::{Mutex, MutexGuard};
+use serde::Serialize;
+use tokio::sync::{Notify, broadcast, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::error::Error;
+use crate::link::Link;
+use crate::recording::Recording;
+
+/// The interval between polls of a node, and between updates to viewers.
+pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
+/// How long polling continues after it was last needed, so that a reload leaves no gap.
+const LINGER_MS: u64 = 3000;
+/// The number of partitions that are watched even if no viewer names any.
+const MIN_WATCHED: usize = 4;
+/// A viewer that is more updates behind receives a new snapshot.
+const BACKLOG: usize = 16;
+
+/// What started the nodes.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Launcher {
+    /// `minikafka up`.
+    Up,
+    /// Container entry points, which connect as agents.
+    Compose,
+    /// Something else.
+    External,
+}
+
+#[derive(Serialize)]
+struct ClusterRow<'a> {
+    #[serde(flatten)]
+    cluster: &'a Cluster,
+    lab: bool,
+    launcher: Launcher,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) links: BTreeMap<i32, Link>,
+    pub(crate) observed: Observed,
+    pub(crate) view: View,
+    pub(crate) recording: Recording,
+    /// The partitions that each viewer watches. An entry expires when its stream is dropped.
+    pub(crate) viewers: Vec<Weak<Vec<Question>>>,
+    pub(crate) last_event: u64,
+    pub(crate) last_action: Option<ActionRecord>,
+    /// The settings of the producer while it runs.
+    pub(crate) producer: Option<ProducerConfig>,
+    /// The producer's most recently completed writes.
+    pub(crate) writes: VecDeque<Write>,
+    /// The trace whose steps the brokers are asked for.
+    pub(crate) trace: Option<TraceId>,
+    needed_at: u64,
+}
+
+impl State {
+    /// The partitions to report in detail, most important first.
+    pub(crate) fn watched(&self) -> Vec<Question> {
+        let viewed = self.viewers.iter().rev().filter_map(Weak::upgrade).flat_map(|it| Vec::clone(&it));
+        let chosen = self.producer.iter().map(ProducerConfig::question).chain(viewed);
+        let mut seen = BTreeSet::new();
+        let mut is_new = |it: &Question| seen.insert(partition_key(&it.topic, it.partition));
+        let mut watched: Vec<_> = chosen.filter(&mut is_new).take(MAX_WATCHED).collect();
+        let others = self.observed.metadata.partitions.iter().filter(|it| !it.topic.starts_with("__"));
+        let others = others.map(|it| Question::new(&it.topic, it.partition)).filter(is_new);
+        watched.extend(others.take(MIN_WATCHED.saturating_sub(watched.len())));
+        watched
+    }
+}
+
+pub(crate) struct Hub {
+    state: Mutex<State>,
+    pub(crate) updates: broadcast::Sender<Arc<str>>,
+    /// Makes all pollers poll at once.
+    pub(crate) poll_now: Notify,
+    /// For each node, the time up to which another poll would tell nothing new.
+    pub(crate) polled: watch::Sender<BTreeMap<i32, u64>>,
+    pub(crate) shutdown: CancellationToken,
+    polling: watch::Sender<bool>,
+    lab: bool,
+    launcher: Launcher,
+    started: (Instant, u64),
+}
+
+impl Hub {
+    pub(crate) fn new(lab: bool, launcher: Launcher) -> Arc<Self> {
+        let hub = Arc::new(Self {
+            state: Mutex::default(),
+            updates: broadcast::Sender::new(BACKLOG),
+            poll_now: Notify::new(),
+            polled: watch::Sender::default(),
+            shutdown: CancellationToken::new(),
+            polling: watch::Sender::new(false),
+            lab,
+            launcher,
+            started: (Instant::now(), Clock::new().wall().0.unsigned_abs()),
+        });
+        hub.spawn(Arc::clone(&hub).publish_periodically());
+        hub
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Unix time in milliseconds, which never goes back.
+    pub(crate) fn now(&self) -> u64 {
+        self.started.1 + self.started.0.elapsed().as_millis() as u64
+    }
+
+    /// Runs a task until it completes or the server shuts down.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<Option<T>> {
+        tokio::spawn(self.shutdown.clone().run_until_cancelled_owned(task))
+    }
+
+    /// Starts polling, or keeps it going for a few more seconds.
+    pub(crate) fn demand(&self) {
+        self.lock().needed_at = self.now();
+        self.polling.send_replace(true);
+    }
+
+    pub(crate) fn is_polling(&self) -> bool {
+        *self.polling.borrow()
+    }
+
+    pub(crate) async fn until_polling(&self) {
+        let _ = self.polling.subscribe().wait_for(|polling| *polling).await;
+    }
+
+    /// Polls all nodes, waits at most `limit` for their responses, and publishes the result.
+    pub(crate) async fn refresh(&self, limit: Duration) {
+        self.demand();
+        self.synchronize(limit).await;
+    }
+
+    /// Like [`Hub::refresh`], for background work that must not keep the polling going.
+    pub(crate) async fn synchronize(&self, limit: Duration) {
+        let poll_all = async {
+            loop {
+                let (now, watched) = (self.now(), self.lock().watched());
+                self.poll_now.notify_waiters();
+                let _ = self.polled.subscribe().wait_for(|all| all.values().all(|at| *at >= now)).await;
+                // New metadata can change which partitions are watched.
+                if self.lock().watched() == watched {
+                    break;
+                }
+            }
+        };
+        let _ = timeout(limit, poll_all).await;
+        self.publish();
+    }
+
+    async fn publish_periodically(self: Arc<Self>) {
+        loop {
+            self.until_polling().await;
+            sleep(INTERVAL).await;
+            self.publish();
+        }
+    }
+
+    /// Rebuilds the view, checks the predictions against it, and sends the changes to the viewers.
+    pub(crate) fn publish(&self) {
+        let (state, now) = (&mut *self.lock(), self.now());
+        let view = state.observed.view(now, &state.watched());
+        let recording = &mut state.recording;
+        let cluster = ClusterRow { cluster: &view.cluster, lab: self.lab, launcher: self.launcher };
+        recording.set("meta", &"cluster", &cluster);
+        recording.set("meta", &"health", &view.health);
+        recording.diff("nodes", &state.view.nodes, &view.nodes);
+        recording.diff("partitions", &state.view.partitions, &view.partitions);
+        recording.diff("details", &state.view.details, &view.details);
+        if let Some(action) = &mut state.last_action {
+            check(action, &view, state.writes.make_contiguous(), now);
+            recording.set("actions", &action.id, action);
+        }
+        state.view = view;
+        // Sending fails only if there is no viewer.
+        let _ = self.updates.send(recording.commit(now));
+        state.viewers.retain(|viewer| viewer.strong_count() > 0);
+        if !state.viewers.is_empty() || state.last_action.as_ref().is_some_and(ActionRecord::is_pending) {
+            state.needed_at = now;
+        }
+        self.polling.send_replace(now < state.needed_at + LINGER_MS);
+    }
+
+    /// Configures a Kafka client for the brokers that are running now.
+    pub(crate) fn client(&self) -> Result<ClientBuilder, Error> {
+        let state = self.lock();
+        let running = state.view.brokers().filter(|node| node.state == NodeState::Running);
+        let addresses: Vec<_> =
+            running.filter_map(|node| state.observed.nodes[&node.id].broker()?.address.as_deref()).collect();
+        if addresses.is_empty() {
+            return Err(Error::NoBroker);
+        }
+        let builder = Client::builder().bootstrap(addresses.join(",")).client_id("minikafka-ui");
+        Ok(builder.set("allow.auto.create.topics", "false")?.set("default.api.timeout.ms", "10000")?)
+    }
+
+    pub(crate) fn admin(&self) -> Result<Admin, Error> {
+        Ok(self.client()?.set("request.timeout.ms", "5000")?.build()?.admin())
+    }
+}

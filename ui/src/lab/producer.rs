@@ -1,0 +1,272 @@
+//! The built-in producer. It never retries, so each outcome is the broker's own.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use minikafka_client::{Client, Persisted, Producer, Record};
+use minikafka_explain::{Cause, Role, Trace, merge_trace};
+use minikafka_lab::{Acks, ProducerConfig, Write};
+use minikafka_model::TraceId;
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::read_back::{Acknowledged, read_back};
+use super::topics;
+use crate::error::Error;
+use crate::hub::Hub;
+
+const MAX_WRITES: usize = 100;
+const MAX_IN_FLIGHT: usize = 64;
+const MAX_ACKNOWLEDGED: usize = 20_000;
+const MAX_LOST_OFFSETS: usize = 200;
+/// The interval between traces, and between checks for a new leader.
+const INSPECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The totals for the current partition.
+#[derive(Default, Serialize)]
+struct Totals {
+    running: bool,
+    #[serde(flatten)]
+    config: ProducerConfig,
+    counts: BTreeMap<&'static str, u64>,
+    lost: usize,
+    lost_offsets: Vec<i64>,
+    #[serde(skip)]
+    acknowledged: Acknowledged,
+}
+
+#[derive(Serialize)]
+struct TraceRow {
+    write: u64,
+    #[serde(flatten)]
+    trace: Trace,
+}
+
+#[derive(Default)]
+struct State {
+    totals: Totals,
+    last_id: u64,
+    running: Option<DropGuard>,
+}
+
+pub(crate) struct LabProducer {
+    hub: Arc<Hub>,
+    /// Locked before the hub.
+    state: Mutex<State>,
+    /// The upper half of all trace ids. The lower half is the id of the write.
+    trace_prefix: u64,
+}
+
+impl LabProducer {
+    pub(super) fn new(hub: Arc<Hub>) -> Arc<Self> {
+        Arc::new(Self { hub, state: Mutex::default(), trace_prefix: rand::random() })
+    }
+
+    /// Starts writing, or changes the settings.
+    pub(crate) async fn start(self: &Arc<Self>, config: ProducerConfig) -> Result<(), Error> {
+        if !(1..=50).contains(&config.per_second) || !(100..=60_000).contains(&config.timeout_ms) {
+            return Err(Error::Invalid("per_second must be 1 to 50, and timeout_ms 100 to 60000".to_owned()));
+        }
+        topics::prepare(&self.hub, &config).await?;
+        let timeout = &*config.timeout_ms.to_string();
+        let settings = [
+            ("acks", if config.acks == Acks::All { "all" } else { "1" }),
+            ("enable.idempotence", "false"),
+            ("retries", "0"),
+            ("linger.ms", "0"),
+            ("metadata.max.age.ms", "1000"),
+            ("request.timeout.ms", timeout),
+            ("delivery.timeout.ms", timeout),
+            ("max.block.ms", timeout),
+        ];
+        let client =
+            settings.into_iter().try_fold(self.hub.client()?, |it, (key, value)| it.set(key, value))?;
+        let (client, stop) = (client.build()?, CancellationToken::new());
+        let mut state = self.state.lock();
+        if state.totals.config.key() != config.key() {
+            state.totals = Totals::default();
+            let hub = &mut *self.hub.lock();
+            hub.writes.drain(..).for_each(|write| hub.recording.set("writes", &write.id, &()));
+            hub.recording.set("meta", &"trace", &());
+        }
+        state.totals.config = config.clone();
+        self.set_running(&mut state, Some(stop.clone().drop_guard()));
+        let this = Arc::clone(self);
+        self.hub.spawn(async move {
+            let inspect = futures::future::join(this.publish_traces(), this.check_after_elections(&config));
+            tokio::join!(this.produce(&client, &config, &stop), stop.run_until_cancelled(inspect));
+        });
+        Ok(())
+    }
+
+    pub(crate) fn stop(&self) {
+        self.set_running(&mut self.state.lock(), None);
+    }
+
+    fn set_running(&self, state: &mut State, running: Option<DropGuard>) {
+        (state.totals.running, state.running) = (running.is_some(), running);
+        let mut hub = self.hub.lock();
+        (hub.producer, hub.trace) = (state.totals.running.then(|| state.totals.config.clone()), None);
+        hub.recording.set("meta", &"producer", &state.totals);
+        // The predictions assumed the previous settings.
+        hub.last_action.iter_mut().for_each(|action| action.supersede());
+    }
+
+    /// Concurrent writes use separate producers, so that none shares a batch or queues behind another.
+    async fn produce(&self, client: &Client, config: &ProducerConfig, stop: &CancellationToken) {
+        let mut ticks = interval(Duration::from_millis(config.interval_ms()));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut in_flight, mut idle) = (FuturesUnordered::new(), Vec::new());
+        loop {
+            tokio::select! {
+                _ = ticks.tick(), if in_flight.len() < MAX_IN_FLIGHT => {
+                    let producer = idle.pop().unwrap_or_else(|| client.producer());
+                    in_flight.push(async move {
+                        self.write(&producer, config).await;
+                        producer
+                    });
+                }
+                Some(producer) = in_flight.next() => idle.push(producer),
+                () = stop.cancelled() => return in_flight.map(drop).collect().await,
+            }
+        }
+    }
+
+    fn trace_id(&self, write: u64) -> TraceId {
+        TraceId(u128::from(self.trace_prefix) << 64 | u128::from(write))
+    }
+
+    async fn write(&self, producer: &Producer, config: &ProducerConfig) {
+        let mut write = self.begin();
+        let record = Record::to(&*config.topic).partition(config.partition).value(value(write.id));
+        match producer.send(record.header(TraceId::HEADER, self.trace_id(write.id).parent(write.id))).await {
+            Err(error) => (write.outcome, write.reason) = (Write::NOT_SENT, Some(error.to_string())),
+            Ok(delivery) => match delivery.await {
+                Ok(stored) => (write.outcome, write.offset) = (Write::OK, stored.offset.map(|it| it.0)),
+                Err(error) => {
+                    let response = error.last_answer();
+                    write.outcome = match (response, error.persisted()) {
+                        (Some(response), _) => response.code.name(),
+                        (None, Persisted::No) => Write::NOT_SENT,
+                        (None, Persisted::Maybe) => Write::NO_RESPONSE,
+                    };
+                    let (cause, verdict) = self.verdict(config).unzip();
+                    (write.code, write.cause) = (response.map(|it| it.number), cause);
+                    let reason = response.and_then(|it| it.message.clone()).or(verdict);
+                    write.reason = Some(reason.unwrap_or_else(|| error.to_string()));
+                }
+            },
+        }
+        write.took_ms = Some(self.hub.now() - write.sent_at_ms);
+        self.finish(config, write);
+    }
+
+    /// The problem that the nodes report for the partition at this moment, if any.
+    fn verdict(&self, config: &ProducerConfig) -> Option<(Cause, String)> {
+        let hub = self.hub.lock();
+        let verdict = hub.view.details.get(&config.key())?.verdict.as_ref()?;
+        (self.hub.is_polling() && verdict.cause != Cause::Nothing)
+            .then(|| (verdict.cause, verdict.text.clone()))
+    }
+
+    fn begin(&self) -> Write {
+        let mut state = self.state.lock();
+        state.last_id += 1;
+        let write = Write {
+            id: state.last_id,
+            sent_at_ms: self.hub.now(),
+            outcome: Write::PENDING,
+            ..Write::default()
+        };
+        self.hub.lock().recording.set("writes", &write.id, &write);
+        write
+    }
+
+    fn finish(&self, config: &ProducerConfig, write: Write) {
+        let totals = &mut self.state.lock().totals;
+        let mut hub = self.hub.lock();
+        if totals.config.key() != config.key() {
+            return hub.recording.set("writes", &write.id, &());
+        }
+        *totals.counts.entry(write.outcome).or_default() += 1;
+        totals.acknowledged.extend(write.offset.map(|offset| (offset, value(write.id))));
+        if totals.acknowledged.len() > MAX_ACKNOWLEDGED {
+            totals.acknowledged.pop_first();
+        }
+        hub.recording.set("meta", &"producer", totals);
+        hub.recording.set("writes", &write.id, &write);
+        hub.writes.push_back(write);
+        if hub.writes.len() > MAX_WRITES
+            && let Some(oldest) = hub.writes.pop_front()
+        {
+            hub.recording.set("writes", &oldest.id, &());
+        }
+        if !self.hub.is_polling() {
+            hub.recording.skip();
+        }
+    }
+
+    async fn publish_traces(&self) {
+        loop {
+            self.hub.until_polling().await;
+            let (write, since) = (self.state.lock().last_id, self.hub.now());
+            self.hub.lock().trace = Some(self.trace_id(write));
+            sleep(INSPECT_INTERVAL).await;
+            let mut hub = self.hub.lock();
+            // An older report has the steps of an earlier write.
+            let recent = Some(since.midpoint(self.hub.now()));
+            let brokers = hub.view.brokers().filter(|node| node.seen_at_ms > recent);
+            let reports = brokers.filter_map(|node| hub.observed.nodes[&node.id].broker());
+            let steps: Vec<_> = reports.flat_map(|report| report.steps.clone()).collect();
+            if !steps.is_empty() {
+                hub.recording.set("meta", &"trace", &TraceRow { write, trace: merge_trace(steps) });
+            }
+        }
+    }
+
+    async fn check_after_elections(&self, config: &ProducerConfig) {
+        let mut checked = None;
+        loop {
+            sleep(INSPECT_INTERVAL).await;
+            self.hub.until_polling().await;
+            // A deposed leader acknowledges acks=1 writes until it steps down, so that needs a check too.
+            let leadership = {
+                let view = &self.hub.lock().view;
+                let replicas = view.details.get(&config.key()).into_iter().flat_map(|it| &it.replicas);
+                let leaders = replicas.filter(|it| it.role == Some(Role::Leader)).count();
+                view.partitions.get(&config.key()).map(|row| (row.state.leader_epoch, leaders))
+            };
+            if leadership != checked && self.count_lost().await.is_some() {
+                checked = leadership;
+            }
+        }
+    }
+
+    /// Reads the log back and returns the total of lost records, or `None` if that is not known yet.
+    pub(super) async fn count_lost(&self) -> Option<usize> {
+        let (config, acknowledged) = {
+            let totals = &self.state.lock().totals;
+            (totals.config.clone(), totals.acknowledged.clone())
+        };
+        let result = read_back(&self.hub, &config, acknowledged).await?;
+        let totals = &mut self.state.lock().totals;
+        for record in result.lost {
+            if totals.acknowledged.remove(&record) {
+                totals.lost += 1;
+                totals.lost_offsets.push(record.0);
+            }
+        }
+        totals.lost_offsets.truncate(MAX_LOST_OFFSETS);
+        self.hub.lock().recording.set("meta", &"producer", totals);
+        result.complete.then_some(totals.lost)
+    }
+}
+
+fn value(id: u64) -> String {
+    format!("write {id}")
+}

@@ -1,0 +1,59 @@
+//! Finds acknowledged records that are no longer in the leader's log.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt;
+use minikafka_client::{Offset, Start};
+use minikafka_explain::Role;
+use minikafka_lab::ProducerConfig;
+use tokio::time::timeout;
+
+use crate::agent::POLL_TIMEOUT;
+use crate::hub::Hub;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The offset and the value of an acknowledged record.
+pub(super) type Acknowledged = BTreeSet<(i64, String)>;
+
+pub(super) struct ReadBack {
+    pub(super) lost: Acknowledged,
+    /// False if some records could not be compared, because they are not committed yet.
+    pub(super) complete: bool,
+}
+
+/// Returns `None` if the log cannot be read now.
+pub(super) async fn read_back(
+    hub: &Hub,
+    config: &ProducerConfig,
+    mut records: Acknowledged,
+) -> Option<ReadBack> {
+    // The bounds must be newer than the acknowledgements.
+    let started = hub.now();
+    hub.synchronize(POLL_TIMEOUT).await;
+    let (start, committed, end) = {
+        let view = &hub.lock().view;
+        let leader = view.partitions.get(&config.key())?.state.leader?;
+        let log = view.details.get(&config.key())?.replicas.iter().find(|it| it.broker == leader)?;
+        if log.role != Some(Role::Leader) || !view.responds(leader) || hub.polled.borrow()[&leader] < started
+        {
+            return None;
+        }
+        (log.log_start?, log.high_watermark?, log.log_end?)
+    };
+    let complete = !records.iter().any(|(offset, _)| (committed..end).contains(offset));
+    records.retain(|(offset, _)| (start..committed).contains(offset) || *offset >= end);
+    if let Some(&(mut next, _)) = records.first() {
+        let client = hub.client().ok()?.build().ok()?;
+        let mut consumer =
+            client.consumer().assign(&config.topic, config.partition, Start::At(Offset(next))).start();
+        while next < committed {
+            let record = timeout(READ_TIMEOUT, consumer.next()).await.ok()??.ok()?;
+            let value = String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned();
+            records.remove(&(record.offset.0, value));
+            next = record.offset.0 + 1;
+        }
+    }
+    Some(ReadBack { lost: records, complete })
+}

@@ -1,0 +1,201 @@
+//! Runs a guided scenario and publishes its progress.
+
+use std::sync::Arc;
+
+use minikafka_client::{ElectionType, PartitionIndex};
+use minikafka_lab::view::Role;
+use minikafka_lab::{Acks, Action, Operation, ProducerConfig, Scenario, Text, View, scenarios, text};
+use minikafka_watch::partition_key;
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::actions::Actions;
+use super::producer::LabProducer;
+use super::{fetchers, topics};
+use crate::error::Error;
+use crate::hub::{self, Hub, INTERVAL};
+
+/// How much longer than the cluster's timers a step may take.
+const GRACE_MS: u64 = 30_000;
+/// Written quickly at the start, so that the logs have something to show.
+const INITIAL_RECORDS: i64 = 8;
+const READ_BACK_ATTEMPTS: usize = 40;
+
+#[derive(Default, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Status {
+    Running,
+    Passed,
+    Failed,
+    #[default]
+    Cancelled,
+}
+
+#[derive(Default, Serialize)]
+struct Progress {
+    name: &'static str,
+    status: Status,
+    step: usize,
+    topic: Option<String>,
+    error: Option<String>,
+    notes: Vec<Text>,
+    #[serde(skip)]
+    task: Option<AbortOnDropHandle<Option<()>>>,
+}
+
+pub(crate) struct Runner {
+    hub: Arc<Hub>,
+    actions: Arc<Actions>,
+    producer: Arc<LabProducer>,
+    /// Locked before the hub.
+    progress: Mutex<Progress>,
+    /// The topic that the latest scenario created. The next one deletes it.
+    created: Mutex<Option<String>>,
+}
+
+impl Runner {
+    pub(super) fn new(hub: Arc<Hub>, actions: Arc<Actions>, producer: Arc<LabProducer>) -> Arc<Self> {
+        Arc::new(Self { hub, actions, producer, progress: Mutex::default(), created: Mutex::default() })
+    }
+
+    fn nodes_other_than(&self, role: Role) -> Vec<i32> {
+        self.hub.lock().observed.nodes.iter().filter(|(_, it)| it.role != role).map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn list(&self) -> Vec<Scenario> {
+        scenarios(&self.nodes_other_than(Role::Broker))
+    }
+
+    pub(crate) fn start(self: &Arc<Self>, name: &str) -> Result<(), Error> {
+        let scenario = self.list().into_iter().find(|it| it.name == name);
+        let scenario = scenario.ok_or_else(|| Error::NotFound(format!("scenario {name:?}")))?;
+        if !self.nodes_other_than(Role::Controller).starts_with(&[1, 2, 3]) {
+            return Err(Error::TooFewBrokers);
+        }
+        self.update(|it| {
+            *it = Progress { name: scenario.name, status: Status::Running, ..Progress::default() }
+        });
+        let this = Arc::clone(self);
+        let task = self.hub.spawn(async move {
+            let error = this.run(&scenario).await.err().map(|error| error.to_string());
+            let status = if error.is_none() { Status::Passed } else { Status::Failed };
+            this.update(|it| (it.status, it.error) = (status, error));
+        });
+        self.progress.lock().task = Some(AbortOnDropHandle::new(task));
+        Ok(())
+    }
+
+    pub(crate) fn cancel(&self) {
+        if self.progress.lock().status == Status::Running {
+            self.update(|it| (it.status, it.task) = (Status::Cancelled, None));
+        }
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Progress)) {
+        let progress = &mut *self.progress.lock();
+        change(progress);
+        self.hub.lock().recording.set("meta", &"scenario", progress);
+    }
+
+    async fn run(&self, scenario: &Scenario) -> Result<(), Error> {
+        for (index, step) in scenario.steps.iter().enumerate() {
+            self.update(|it| it.step = index);
+            for operation in &step.operations {
+                self.perform(*operation).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn perform(&self, operation: Operation) -> Result<(), Error> {
+        let topic = self.progress.lock().topic.clone().unwrap_or_default();
+        match operation {
+            Operation::Prepare { replicas, min_isr, acks } => self.prepare(replicas, min_isr, acks).await,
+            Operation::Act(action) => self.actions.perform(action).await.map(drop),
+            Operation::Await(condition) => {
+                let (key, since) = (partition_key(&topic, 0), self.hub.now());
+                let holds =
+                    |it: &mut hub::State| condition.holds(&it.view, &key, it.writes.make_contiguous(), since);
+                self.wait_until(&condition.text(&key).en, holds).await
+            }
+            Operation::AwaitPredictions => {
+                let decided = |it: &mut hub::State| it.last_action.as_ref().is_none_or(|it| !it.is_pending());
+                self.wait_until("all predictions are decided", decided).await
+            }
+            Operation::ElectUnclean => {
+                self.hub.lock().last_action.iter_mut().for_each(|action| action.supersede());
+                let (admin, partitions) = (self.hub.admin()?, [(topic, PartitionIndex(0))]);
+                topics::all_accepted(admin.elect_leaders(ElectionType::Unclean, Some(&partitions)).await?)
+            }
+            Operation::ExpectLoss(expected) => self.expect_loss(expected).await,
+            Operation::CompareFetchers(broker) => {
+                // In its own task, the measurement restores the setting even if the scenario is cancelled.
+                let task = tokio::spawn(fetchers::compare(Arc::clone(&self.hub), topic, broker));
+                let results = task.await.expect("the task is never aborted")?;
+                let note = |(n, ms)| {
+                    text!("num.replica.fetchers={n}: {ms} ms", "num.replica.fetchers={n}：{ms} 毫秒")
+                };
+                self.update(|it| it.notes.extend(results.map(note)));
+                ensure(results[1].1 < results[0].1, "more threads are faster")
+            }
+        }
+    }
+
+    async fn prepare(&self, replicas: i32, min_isr: u16, acks: Acks) -> Result<(), Error> {
+        self.producer.stop();
+        self.actions.perform(Action::HEAL_ALL).await?;
+        let healed =
+            |it: &mut hub::State| it.view.health.nodes.is_empty() && it.view.cluster.quorum.active.is_some();
+        self.wait_until("all nodes are running", healed).await?;
+        let base = format!("lab-{}", self.progress.lock().name);
+        let mut names = std::iter::once(base.clone()).chain((2..).map(|n| format!("{base}-{n}")));
+        let topic = names.find(|name| !topics::exists(&self.hub, name, 0)).expect("the names are endless");
+        topics::create(&self.hub, &topic, (1..=replicas).collect(), min_isr).await?;
+        let previous = self.created.lock().replace(topic.clone()).filter(|previous| *previous != topic);
+        self.update(|it| it.topic = Some(topic.clone()));
+        // A write must time out well before a stalled follower leaves the ISR.
+        let timeout_ms = (self.hub.lock().view.cluster.timers.lag_ms / 3).clamp(100, 2000);
+        let config = ProducerConfig { topic, acks, timeout_ms, ..ProducerConfig::default() };
+        self.producer.start(ProducerConfig { per_second: 25, ..config.clone() }).await?;
+        let committed = |view: &View| view.partitions.get(&config.key())?.high_watermark;
+        self.wait_until("writes succeed", |it| committed(&it.view) >= Some(INITIAL_RECORDS)).await?;
+        self.producer.start(config).await?;
+        if let Some(previous) = previous {
+            self.hub.admin()?.delete_topics(&[previous]).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_until(&self, what: &str, holds: impl Fn(&mut hub::State) -> bool) -> Result<(), Error> {
+        let timers = self.hub.lock().view.cluster.timers;
+        let deadline = self.hub.now() + 2 * (timers.session_ms + timers.lag_ms) + GRACE_MS;
+        while !holds(&mut self.hub.lock()) {
+            ensure(self.hub.now() < deadline, what)?;
+            self.hub.demand();
+            sleep(INTERVAL / 5).await;
+        }
+        Ok(())
+    }
+
+    async fn expect_loss(&self, expected: bool) -> Result<(), Error> {
+        for _ in 0..READ_BACK_ATTEMPTS {
+            self.hub.demand();
+            if let Some(lost) = self.producer.count_lost().await {
+                let note = text!("Acknowledged records lost: {lost}", "丢失的已确认记录：{lost} 条");
+                self.update(|it| it.notes.push(note));
+                return ensure(
+                    (lost > 0) == expected,
+                    if expected { "records are lost" } else { "nothing is lost" },
+                );
+            }
+            sleep(INTERVAL).await;
+        }
+        ensure(false, "the log is read back")
+    }
+}
+
+fn ensure(holds: bool, what: &str) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(Error::Unmet(what.to_owned())) }
+}

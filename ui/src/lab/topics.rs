@@ -1,0 +1,49 @@
+//! Creates and configures the topics that the lab writes to.
+
+use minikafka_client::{BrokerError, ConfigChange, ConfigResource, NewTopic};
+use minikafka_lab::ProducerConfig;
+use minikafka_watch::partition_key;
+
+use crate::agent::POLL_TIMEOUT;
+use crate::error::Error;
+use crate::hub::Hub;
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// Returns the first error among the results of an admin request.
+pub(super) fn all_accepted<K, T>(results: Vec<(K, Result<T, BrokerError>)>) -> Result<(), Error> {
+    results.into_iter().try_for_each(|(_, result)| result.map(drop).map_err(Error::Rejected))
+}
+
+pub(super) fn exists(hub: &Hub, topic: &str, partition: i32) -> bool {
+    hub.lock().view.partitions.contains_key(&partition_key(topic, partition))
+}
+
+pub(super) async fn create(hub: &Hub, name: &str, replicas: Vec<i32>, min_isr: u16) -> Result<(), Error> {
+    let topic = NewTopic::new(name).assign(0, replicas).config(MIN_ISR, min_isr.to_string());
+    all_accepted(hub.admin()?.create_topics(&[topic], false).await?)?;
+    hub.refresh(POLL_TIMEOUT).await;
+    Ok(())
+}
+
+/// Creates the producer's topic if it is missing, and applies the requested minimum ISR.
+pub(super) async fn prepare(hub: &Hub, config: &ProducerConfig) -> Result<(), Error> {
+    hub.refresh(POLL_TIMEOUT).await;
+    let current = hub.lock().view.partitions.get(&config.key()).map(|row| row.state.min_isr);
+    match (current, config.min_isr) {
+        (None, _) if config.partition != 0 => Err(Error::NotFound(format!("partition {}", config.key()))),
+        (None, min_isr) => {
+            let replicas: Vec<_> = hub.lock().view.brokers().map(|node| node.id).take(3).collect();
+            let default = replicas.len().min(2) as u16;
+            create(hub, &config.topic, replicas, min_isr.unwrap_or(default)).await
+        }
+        (Some(current), Some(wanted)) if current != usize::from(wanted) => {
+            let change = [(MIN_ISR.to_owned(), ConfigChange::Set(wanted.to_string()))];
+            Ok(hub
+                .admin()?
+                .alter_configs(&ConfigResource::Topic(config.topic.clone()), &change, false)
+                .await?)
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,27 @@
+//! The server of the web UI and the failure lab.
+//!
+//! ```text
+//! node ◄── agent ◄── link ◄── collector ──► hub ──► recording ──► http ──► browser
+//!                     ▲                      ▲                     │
+//!                     └────── lab: actions, producer, scenarios ◄──┘
+//! ```
+//!
+//! An [`Agent`] runs next to each node's supervisor: in this process under `minikafka up`, and in the entry
+//! point of a container under Compose. Nodes are polled only while a viewer, a prediction or a scenario needs
+//! their state.
+
+mod agent;
+mod collector;
+mod error;
+mod groups;
+mod http;
+mod hub;
+mod lab;
+mod link;
+mod recording;
+mod server;
+
+pub use agent::{Agent, Supervisor};
+pub use hub::Launcher;
+pub use link::serve_agent;
+pub use server::{Options, Server};

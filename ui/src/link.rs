@@ -1,0 +1,136 @@
+//! Connects the server to an [`Agent`] in this process or in another container.
+//!
+//! A remote agent dials the server, so that its container opens no port for the lab. After a [`Hello`], the
+//! server sends requests and the agent replies, one line of JSON each. Polls and actions use separate
+//! connections, so a node that hangs does not delay the action that frees it.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{SinkExt, StreamExt};
+use minikafka_lab::Action;
+use minikafka_lab::view::Role;
+use minikafka_watch::{Report, WatchRequest};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use tokio_util::codec::{Framed, LinesCodec};
+
+use crate::agent::{Agent, POLL_TIMEOUT, Reply};
+
+const MAX_HELLO_BYTES: usize = 256;
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
+const ACTION_TIMEOUT: Duration = Duration::from_secs(8);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(500);
+
+type Connection = Framed<TcpStream, LinesCodec>;
+type Slot = Arc<Mutex<Option<Connection>>>;
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Hello {
+    pub(crate) id: i32,
+    pub(crate) role: Role,
+    for_actions: bool,
+}
+
+#[derive(Clone)]
+pub(crate) enum Link {
+    Local(Arc<Agent>),
+    Remote { polls: Slot, actions: Slot },
+}
+
+impl Link {
+    pub(crate) fn remote() -> Self {
+        Self::Remote { polls: Slot::default(), actions: Slot::default() }
+    }
+
+    /// Reads the greeting of a remote agent, and attaches its connection to the link that `find` returns.
+    pub(crate) async fn accept(
+        stream: TcpStream,
+        find: impl FnOnce(Hello) -> Option<Self>,
+    ) -> io::Result<()> {
+        let mut connection = Framed::new(stream, LinesCodec::new_with_max_length(MAX_HELLO_BYTES));
+        let hello: Hello = timeout(ACTION_TIMEOUT, receive(&mut connection)).await??;
+        *connection.codec_mut() = LinesCodec::new_with_max_length(MAX_MESSAGE_BYTES);
+        if let Some(Self::Remote { polls, actions }) = find(hello) {
+            let slot = if hello.for_actions { actions } else { polls };
+            *slot.lock().await = Some(connection);
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn watch(&self, request: &WatchRequest) -> Reply<Report> {
+        match self {
+            Self::Local(agent) => agent.watch(request).await,
+            Self::Remote { polls, .. } => call(polls, request, 2 * POLL_TIMEOUT).await,
+        }
+    }
+
+    pub(crate) async fn act(&self, action: &Action) -> Reply<()> {
+        match self {
+            Self::Local(agent) => agent.act(action).await,
+            Self::Remote { actions, .. } => call(actions, action, ACTION_TIMEOUT).await,
+        }
+    }
+}
+
+/// A call that fails or is cancelled closes the connection, and the agent opens a new one.
+async fn call<T: DeserializeOwned>(slot: &Slot, request: &impl Serialize, limit: Duration) -> Reply<T> {
+    let exchange = async {
+        let mut slot = slot.lock().await;
+        let mut connection = slot.take().ok_or(io::ErrorKind::NotConnected)?;
+        send(&mut connection, request).await?;
+        let reply = receive(&mut connection).await?;
+        *slot = Some(connection);
+        io::Result::Ok(reply)
+    };
+    timeout(limit, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {
+        let reason = format!("its container does not respond ({error}); start or unpause it with Docker");
+        Reply { process: None, result: Err(reason) }
+    })
+}
+
+async fn send(connection: &mut Connection, message: &impl Serialize) -> io::Result<()> {
+    connection.send(serde_json::to_string(message)?).await.map_err(io::Error::other)
+}
+
+async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<T> {
+    let line = connection.next().await.ok_or(io::ErrorKind::UnexpectedEof)?.map_err(io::Error::other)?;
+    Ok(serde_json::from_str(&line)?)
+}
+
+/// Serves the requests of the UI server at `address`, and reconnects forever.
+pub async fn serve_agent(agent: Arc<Agent>, id: i32, role: Role, address: String) {
+    let (agent, address) = (&agent, &address);
+    let reconnect = |for_actions| async move {
+        loop {
+            // The server is optional, and it shows a missing agent as a silent node.
+            let _ = serve_connection(agent, Hello { id, role, for_actions }, address).await;
+            sleep(RECONNECT_BACKOFF).await;
+        }
+    };
+    tokio::join!(reconnect(false), reconnect(true));
+}
+
+async fn serve_connection(agent: &Arc<Agent>, hello: Hello, address: &str) -> io::Result<()> {
+    let stream = timeout(ACTION_TIMEOUT, TcpStream::connect(address)).await??;
+    stream.set_nodelay(true)?;
+    let connection = &mut Framed::new(stream, LinesCodec::new_with_max_length(MAX_MESSAGE_BYTES));
+    send(connection, &hello).await?;
+    loop {
+        if hello.for_actions {
+            let action = receive(connection).await?;
+            // The server closes the connection when it gives up, for example on a paused container.
+            if timeout(Duration::from_millis(1), connection.next()).await.is_ok() {
+                return Ok(());
+            }
+            send(connection, &agent.act(&action).await).await?;
+        } else {
+            let request = receive(connection).await?;
+            send(connection, &agent.watch(&request).await).await?;
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Starts and stops the server's tasks.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use minikafka_lab::view::Role;
+use minikafka_node::net::Listener;
+
+use crate::agent::Agent;
+use crate::collector::add_node;
+use crate::groups;
+use crate::http::{self, Guard};
+use crate::hub::{Hub, Launcher};
+use crate::lab::Lab;
+use crate::link::Link;
+
+/// The settings of a [`Server`].
+#[derive(Debug)]
+pub struct Options {
+    /// Whether to accept actions.
+    pub lab: bool,
+    /// What started the nodes.
+    pub launcher: Launcher,
+    /// The names that browsers may use for the server, besides loopback.
+    pub allowed_hosts: Vec<String>,
+    /// A directory to serve in place of the embedded files.
+    pub assets: Option<PathBuf>,
+}
+
+/// A running UI server.
+pub struct Server {
+    hub: Arc<Hub>,
+    url: String,
+}
+
+impl Server {
+    /// Serves browsers on `listener`, in tasks of the current runtime.
+    pub fn start(listener: Listener, options: Options) -> Self {
+        let Options { lab, launcher, allowed_hosts, assets } = options;
+        let key = lab.then(|| format!("{:032x}", rand::random::<u128>()));
+        let mut address = listener.address();
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        // Browsers do not send the fragment, so the key reaches no log and no Referer header.
+        let fragment = key.as_ref().map(|key| format!("#key={key}")).unwrap_or_default();
+        let hub = Hub::new(lab, launcher);
+        let routes = http::routes(Lab::new(Arc::clone(&hub)), Guard { key, allowed_hosts }, assets);
+        hub.spawn(axum::serve(listener, routes).into_future());
+        hub.spawn(groups::poll(Arc::clone(&hub)));
+        Self { hub, url: format!("http://{address}/{fragment}") }
+    }
+
+    /// The address to open in a browser, including the lab key.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Adds a node whose agent runs in this process.
+    pub fn add_node(&self, id: i32, role: Role, agent: Arc<Agent>) {
+        add_node(&self.hub, id, role, Link::Local(agent));
+    }
+
+    /// Adds the nodes whose agents connect to `listener`.
+    pub fn accept_agents(&self, listener: Listener) {
+        let hub = Arc::clone(&self.hub);
+        self.hub.spawn(async move {
+            loop {
+                let ((stream, _), shared) = (listener.accept().await, Arc::clone(&hub));
+                hub.spawn(Link::accept(stream, move |it| add_node(&shared, it.id, it.role, Link::remote())));
+            }
+        });
+    }
+
+    /// Stops all tasks, and ends the pauses and faults of local nodes so that they can shut down.
+    pub async fn stop(&self) {
+        self.hub.shutdown.cancel();
+        let links = self.hub.lock().links.clone();
+        let closing = links.values().filter_map(|link| match link {
+            Link::Local(agent) => Some(agent.close()),
+            Link::Remote { .. } => None,
+        });
+        join_all(closing).await;
+    }
+}
