@@ -1,29 +1,31 @@
 //! Explains and traces writes: collects the state of all nodes, and serves this broker's state to the others.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    BrokerFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node, Question, Recent, ReplicaFacts,
-    Role,
+    BrokerFacts, CoordinatorFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node, PartitionFacts,
+    Query, Question, Recent, ReplicaFacts, Role,
 };
 use minikafka_metadata::Image;
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{
     BrokerId, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, TraceId,
 };
-use minikafka_node::Clock;
+use minikafka_node::{Clock, DiagnosticQuery};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_reports, collect_trace, facts_answer, partition_facts, read_question,
-    read_trace, steps_answer,
+    Peer, check_caller, collect_trace, facts_answer, partition_facts, read_group, read_question, read_trace,
+    steps_answer,
 };
 use minikafka_replication::{ReplicaStatus, RoleName};
 use minikafka_storage::ProducerVerdict;
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
+use crate::coordinator::GroupCoordinator;
 use crate::diagnostics::Diagnostics;
 use crate::event::Event;
 use crate::fetcher::ReplicaFetcherManager;
@@ -35,8 +37,10 @@ use crate::settings::BrokerSettings;
 const RECENT: usize = 3;
 /// Maximum age of those events.
 const RECENT_MS: i64 = 60_000;
+/// How long a query waits for a replica's lock, which an append to a slow disk holds.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// Serves explain and trace queries over HTTP and gRPC.
+/// Serves explain and trace queries over HTTP, gRPC and the Kafka protocol.
 #[derive(Debug, Clone)]
 pub(crate) struct Explainer {
     pub(crate) id: BrokerId,
@@ -47,6 +51,7 @@ pub(crate) struct Explainer {
     pub(crate) logs: Arc<Logs>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+    pub(crate) groups: Arc<GroupCoordinator>,
 }
 
 fn ms(span: Duration) -> u64 {
@@ -54,19 +59,26 @@ fn ms(span: Duration) -> u64 {
 }
 
 impl Explainer {
-    /// Queries every node, including this one, and predicts the result of the write.
-    pub(crate) async fn explain(self, question: Question) -> Value {
+    /// Queries every node, including this one. An error describes an invalid parameter.
+    pub(crate) async fn query(
+        self,
+        route: DiagnosticQuery,
+        params: BTreeMap<String, String>,
+    ) -> Result<Value, String> {
+        let _permit = self.diagnostics.queries.acquire().await;
         let image = self.metadata.image();
-        let reports = collect_reports(self.peers(&image), image.cluster(), &question).await;
-        let explanation = minikafka_explain::diagnose(&question, &reports);
-        serde_json::to_value(explanation).unwrap_or_default()
-    }
-
-    /// Collects the steps of a traced write from all nodes.
-    pub(crate) async fn trace(self, trace: TraceId) -> Value {
-        let image = self.metadata.image();
-        let steps = collect_trace(self.peers(&image), image.cluster(), trace).await;
-        serde_json::to_value(steps).unwrap_or_default()
+        let peers = self.peers(&image);
+        match route {
+            DiagnosticQuery::Explain => {
+                Ok(minikafka_proto::explain(peers, &image, &Query::parse(&params)?).await)
+            }
+            DiagnosticQuery::Trace => {
+                let id = params.get("id").map_or("", String::as_str).parse::<TraceId>();
+                let trace =
+                    collect_trace(peers, image.cluster(), id.map_err(|error| error.to_string())?).await;
+                Ok(serde_json::to_value(trace).unwrap_or_default())
+            }
+        }
     }
 
     fn peers(&self, image: &Image) -> Vec<Peer> {
@@ -91,13 +103,18 @@ impl Explainer {
         let hosted = find(&image, question).and_then(|at| self.partitions.get(at));
         let settings = hosted.as_ref().map(|hosted| hosted.settings());
         let bytes = |bytes: Option<usize>| bytes.map_or(u64::MAX, |bytes| bytes as u64);
+        let partition = partition_facts(&image, question);
+        let replica = hosted.as_ref().and_then(|hosted| {
+            self.replica(hosted, question, now)
+                .or_else(|| Some(self.locked_replica(hosted, partition.as_ref()?)))
+        });
         BrokerFacts {
             id: self.id,
             fenced: image.broker(self.id).is_none_or(|own| own.fenced),
             controller_silence_ms: self.diagnostics.metrics.controller_silence(now).map(ms),
             metadata_offset: image.offset(),
-            partition: partition_facts(&image, question),
-            replica: hosted.as_ref().map(|hosted| self.replica(hosted, question, now)),
+            partition,
+            replica,
             limits: Limits {
                 request: self.settings.request_max_bytes as u64,
                 batch: bytes(settings.as_ref().map(|it| it.rules.max_message_bytes)),
@@ -107,21 +124,32 @@ impl Explainer {
                 .iter()
                 .filter_map(|it| self.repair(it, now))
                 .chain(self.recent(question))
+                .chain(self.injected_faults())
                 .collect(),
         }
     }
 
-    fn replica(&self, hosted: &Partition, question: &Question, now: Mono) -> ReplicaFacts {
+    fn coordinator(&self, group: &str) -> CoordinatorFacts {
+        CoordinatorFacts {
+            broker: self.id,
+            status: self.groups.status(group),
+            now: self.clock.wall(),
+            write_timeout_ms: ms(self.settings.config.millis("offsets.commit.timeout.ms")),
+        }
+    }
+
+    /// Returns `None` if the replica stays locked.
+    fn replica(&self, hosted: &Partition, question: &Question, now: Mono) -> Option<ReplicaFacts> {
         let config = hosted.settings().replica.clone();
         let (status, producer_refused) = {
-            let core = hosted.lock();
+            let core = hosted.try_lock_for(LOCK_TIMEOUT)?;
             (core.replica.status(), core.replica.log().and_then(|log| refusal(log.producers(), question)))
         };
         let isr_change = status
             .isr_change
             .as_ref()
             .map(|(wanted, since)| IsrChange { wanted: wanted.clone(), waits_ms: ms(now.since(*since)) });
-        ReplicaFacts {
+        Some(ReplicaFacts {
             role: match status.role {
                 _ if status.offline_reason.is_some() => Role::Offline,
                 RoleName::Leader => Role::Leader,
@@ -138,9 +166,50 @@ impl Explainer {
             followers: self.followers(&status, now),
             lag_limit_ms: ms(config.lag_time_max),
             producer_refused,
-            fetching: (status.role == RoleName::Follower).then(|| self.fetching(hosted.at, now)).flatten(),
+            fetching: match status.role {
+                RoleName::Leader => self.slow_disk(),
+                RoleName::Follower => self.fetching(hosted.at, now),
+                RoleName::Offline => None,
+            },
             isr: status.isr,
+        })
+    }
+
+    /// Describes a replica without its lock, from the metadata and the append timings.
+    fn locked_replica(&self, hosted: &Partition, partition: &PartitionFacts) -> ReplicaFacts {
+        let (config, leads) = (&hosted.settings().replica, partition.leader == Some(self.id));
+        ReplicaFacts {
+            role: if leads { Role::Leader } else { Role::Follower },
+            leader_epoch: Some(partition.leader_epoch),
+            log_end: None,
+            high_watermark: None,
+            offline_because: None,
+            isr: partition.isr.clone(),
+            needed: config.min_insync_replicas.min(partition.replicas.len()),
+            configured: config.min_insync_replicas,
+            isr_change: None,
+            followers: Vec::new(),
+            lag_limit_ms: ms(config.lag_time_max),
+            producer_refused: None,
+            fetching: if leads { self.slow_disk() } else { self.fetching(hosted.at, self.clock.mono()) },
         }
+    }
+
+    fn slow_disk(&self) -> Option<Fetching> {
+        self.diagnostics.disk.slow_append_ms().map(|append_ms| Fetching { append_ms, ..Fetching::default() })
+    }
+
+    /// Lists the injected faults as details. The diagnosis itself uses only their measured effects.
+    fn injected_faults(&self) -> impl Iterator<Item = Recent> {
+        self.settings.fault_table.list().into_iter().map(|fault| Recent {
+            ms_ago: 0,
+            text: format!(
+                "Broker {} has an injected {} fault for another {} ms.",
+                self.id,
+                fault.spec.kind.word(),
+                fault.expires_in_ms
+            ),
+        })
     }
 
     fn followers(&self, status: &ReplicaStatus, now: Mono) -> Vec<FollowerFacts> {
@@ -214,8 +283,17 @@ impl Witness for Explainer {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
+        let explainer = self.clone();
+        if let Some(group) = read_group(it) {
+            let facts = self.diagnostics.disk.isolate(async move { explainer.coordinator(&group) }).await;
+            return Ok(Response::new(FactsResponse {
+                facts: serde_json::to_string(&facts).unwrap_or_default(),
+            }));
+        }
         let question = read_question(it)?;
-        let facts = Facts { broker: Some(Explainer::facts(self, &question)), controller: None };
+        let broker =
+            self.diagnostics.disk.isolate(async move { Explainer::facts(&explainer, &question) }).await;
+        let facts = Facts { broker: Some(broker), controller: None };
         Ok(Response::new(facts_answer(&facts)))
     }
 

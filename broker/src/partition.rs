@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use minikafka_log_manager::{LogManager, TopicSettings};
@@ -49,6 +50,11 @@ impl Partition {
     /// Locks the replica. Never hold the lock across an await or an fsync, and never hold two at once.
     pub(crate) fn lock(&self) -> MutexGuard<'_, LockedReplica> {
         self.core.lock()
+    }
+
+    /// Like [`Partition::lock`], but gives up after `timeout`.
+    pub(crate) fn try_lock_for(&self, timeout: Duration) -> Option<MutexGuard<'_, LockedReplica>> {
+        self.core.try_lock_for(timeout)
     }
 
     /// Returns the topic's current settings.

@@ -40,14 +40,19 @@ fn main() -> ExitCode {
         return container::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
     if let Command::Up(args) = &arguments.command
-        && args.detach
         && !args.background
     {
-        return up::detach().map_or_else(|failure| failure.report(output), ExitCode::from);
+        commands::warn_for_cluster(args);
+        if args.detach {
+            return up::detach().map_or_else(|failure| failure.report(output), ExitCode::from);
+        }
     }
     match run(&arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(output),
+        Err(failure) => match arguments.command.connection() {
+            Some(connection) => failure.explained_by(&connection.servers()).report(output),
+            None => failure.report(output),
+        },
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use minikafka_command::{Failure, Outcome};
+use minikafka_explain::{quorum_risk, setting_risk};
 use minikafka_model::config::{Resolved, Roles};
 use minikafka_node::{LogFormat, load_config};
 
@@ -53,7 +54,16 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
     tracing::info!("minikafka {} starting, pid {}", env!("CARGO_PKG_VERSION"), std::process::id());
     config.lines().iter().for_each(|line| tracing::info!("{line}"));
     loaded.notes.iter().for_each(|note| tracing::warn!("{note}"));
+    risks(&config).iter().for_each(|risk| tracing::warn!("{risk}"));
     Ok(config)
+}
+
+/// Lists the risks of a node's static configuration.
+fn risks(config: &Resolved) -> Vec<String> {
+    const REPLICAS: &str = "default.replication.factor";
+    let replicas = config.is_given(REPLICAS).then(|| usize::try_from(config.int(REPLICAS)).ok()).flatten();
+    let settings = config.given().into_iter().filter_map(|(key, value)| setting_risk(&key, &value, replicas));
+    settings.chain(quorum_risk(config.list("controller.quorum.voters").len())).collect()
 }
 
 const fn command_for(roles: Roles) -> &'static str {

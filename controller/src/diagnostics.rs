@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use minikafka_explain::{BrokerLiveness, ControllerFacts, Facts, Node, Question, Step, StepKind};
+use minikafka_explain::{BrokerLiveness, ControllerFacts, Facts, Node, Query, Question, Step, StepKind};
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::TraceId;
 use minikafka_node::RecordedEvent;
@@ -10,8 +10,7 @@ use minikafka_node::net::host_port;
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_caller, collect_reports, collect_trace, facts_answer, partition_facts, read_question,
-    steps_answer,
+    Peer, check_caller, collect_trace, facts_answer, partition_facts, read_question, steps_answer,
 };
 use minikafka_quorum::ControllerEvent;
 use serde_json::Value;
@@ -31,11 +30,10 @@ pub(crate) struct ControllerDiagnostics {
 }
 
 impl ControllerDiagnostics {
-    /// Queries every node, including this one, and explains the write.
-    pub(crate) async fn explain(self, question: Question) -> Value {
-        let reports = collect_reports(self.peers(), &self.shared.cluster, &question).await;
-        let explanation = minikafka_explain::diagnose(&question, &reports);
-        serde_json::to_value(explanation).unwrap_or_default()
+    /// Queries every node, including this one, and returns the explanation.
+    pub(crate) async fn explain(self, query: Query) -> Value {
+        let picture = self.shared.picture.load_full();
+        minikafka_proto::explain(self.peers(), &picture.image, &query).await
     }
 
     /// Collects the trace of a write from all nodes.

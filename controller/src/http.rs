@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{Facts, Question};
+use minikafka_explain::{Facts, Query};
 use minikafka_model::TraceId;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use minikafka_raft::VoterStatus;
@@ -74,7 +74,7 @@ impl HttpHandler for ControllerHttpHandler {
         match inquiry {
             DiagnosticQuery::Explain => {
                 let diagnostics = self.diagnostics.clone();
-                Box::pin(async move { Ok(diagnostics.explain(Question::from_words(&words)?).await) })
+                Box::pin(async move { Ok(diagnostics.explain(Query::parse(&words)?).await) })
             }
             DiagnosticQuery::Trace => {
                 let diagnostics = self.diagnostics.clone();

@@ -4,9 +4,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, select_ok};
-use minikafka_explain::{Facts, Node, NodeReport, PartitionFacts, Question, Step, Trace};
+use minikafka_explain::{
+    CoordinatorFacts, Facts, Node, NodeReport, PartitionFacts, Problem, Query, Question, Step, Trace,
+    diagnose, diagnose_cluster, diagnose_group, offsets_question, problems,
+};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
@@ -26,29 +32,91 @@ pub struct Peer {
     pub addresses: Vec<String>,
 }
 
+/// The body of `/v1/explain`.
+#[derive(Serialize)]
+struct ExplainResponse<T> {
+    #[serde(flatten)]
+    diagnosis: T,
+    problems: Vec<Problem>,
+}
+
+/// Asks a broker for its [`CoordinatorFacts`], in place of a [`Question`].
+#[derive(Serialize, Deserialize)]
+struct GroupQuestion {
+    group: String,
+}
+
+/// Queries all nodes and returns the body of `/v1/explain`.
+pub async fn explain(peers: Vec<Peer>, image: &Image, query: &Query) -> Value {
+    let mut coordinators = Vec::new();
+    let question = match query {
+        Query::Write(question) => question.clone(),
+        Query::Cluster => Question::without_partition(),
+        Query::Group(group) => {
+            coordinators = collect_coordinators(&peers, image.cluster(), group).await;
+            offsets_question(&coordinators)
+        }
+    };
+    let reports = collect_reports(peers, image.cluster(), &question).await;
+    let problems = problems(&question, &reports);
+    let diagnosis = match query {
+        Query::Write(_) => {
+            let diagnosis = diagnose(&question, &reports);
+            return serde_json::to_value(ExplainResponse { diagnosis, problems }).unwrap_or_default();
+        }
+        Query::Cluster => diagnose_cluster(&reports, &leaderless(image)),
+        Query::Group(group) => diagnose_group(group, &coordinators, &reports),
+    };
+    serde_json::to_value(ExplainResponse { diagnosis, problems }).unwrap_or_default()
+}
+
+fn leaderless(image: &Image) -> Vec<String> {
+    let partitions = image.partitions().filter(|(_, state)| state.leader.is_none());
+    partitions
+        .filter_map(|(at, _)| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
+        .collect()
+}
+
+async fn collect_coordinators(peers: &[Peer], cluster: &ClusterId, group: &str) -> Vec<CoordinatorFacts> {
+    let request = facts_request(cluster, &GroupQuestion { group: group.to_owned() });
+    let brokers = peers.iter().filter(|peer| matches!(peer.node, Node::Broker(_)));
+    let responses =
+        join_all(brokers.map(|peer| request_facts(peer.addresses.clone(), request.clone()))).await;
+    responses.into_iter().filter_map(Result::ok).collect()
+}
+
 /// Queries all nodes concurrently. A node that does not respond within [`FACTS_WITHIN`] is reported as
 /// failed.
 pub async fn collect_reports(peers: Vec<Peer>, cluster: &ClusterId, question: &Question) -> Vec<NodeReport> {
-    let request = FactsRequest {
-        cluster_id: cluster.0.clone(),
-        protocol_level: PROTOCOL_LEVEL,
-        question: serde_json::to_string(question).unwrap_or_default(),
-    };
+    let request = facts_request(cluster, question);
     join_all(peers.into_iter().map(|peer| collect_report(peer, request.clone()))).await
 }
 
 async fn collect_report(peer: Peer, request: FactsRequest) -> NodeReport {
-    let begun = Instant::now();
-    let Peer { node, addresses } = peer;
+    let started = Instant::now();
+    let said = request_facts(peer.addresses, request).await;
+    let age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    NodeReport { node: peer.node, age_ms, said }
+}
+
+fn facts_request(cluster: &ClusterId, question: &impl Serialize) -> FactsRequest {
+    FactsRequest {
+        cluster_id: cluster.0.clone(),
+        protocol_level: PROTOCOL_LEVEL,
+        question: serde_json::to_string(question).unwrap_or_default(),
+    }
+}
+
+async fn request_facts<T: DeserializeOwned>(
+    addresses: Vec<String>,
+    request: FactsRequest,
+) -> Result<T, String> {
     let call = |mut client: WitnessClient<Channel>| {
         let request = with_deadline(request.clone());
         async move { client.facts(request).await }
     };
-    let said = ask(addresses, &call).await.and_then(|answer| {
-        serde_json::from_str::<Facts>(&answer.facts).map_err(|error| format!("malformed response: {error}"))
-    });
-    let age_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-    NodeReport { node, age_ms, said }
+    let response = ask(addresses, &call).await?;
+    serde_json::from_str(&response.facts).map_err(|error| format!("malformed response: {error}"))
 }
 
 /// Collects a trace: first the brokers' steps, then the controllers' changes to the partitions involved.
@@ -153,6 +221,11 @@ pub fn check_caller(cluster_id: &str, protocol_level: u32, cluster: &ClusterId) 
 pub fn read_question(request: &FactsRequest) -> Result<Question, Status> {
     serde_json::from_str(&request.question)
         .map_err(|error| Status::invalid_argument(format!("malformed explain request: {error}")))
+}
+
+/// The group id, if the request asks for a broker's [`CoordinatorFacts`].
+pub fn read_group(request: &FactsRequest) -> Option<String> {
+    serde_json::from_str::<GroupQuestion>(&request.question).ok().map(|question| question.group)
 }
 
 /// The trace in a request.

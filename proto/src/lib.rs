@@ -10,8 +10,8 @@ mod diagnostics;
 pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionAsk, PeerBroker};
 pub use diagnostics::{
-    FACTS_WITHIN, Peer, check_caller, collect_reports, collect_trace, facts_answer, partition_facts,
-    read_question, read_trace, steps_answer,
+    FACTS_WITHIN, Peer, check_caller, collect_reports, collect_trace, explain, facts_answer, partition_facts,
+    read_group, read_question, read_trace, steps_answer,
 };
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.

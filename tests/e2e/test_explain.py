@@ -199,7 +199,7 @@ def test_internal_topic(whole):
 def test_the_command(whole, topic):
     c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=3)
-    command = [BINARY, "explain", "--bootstrap-server", c.brokers[1].kafka, "--topic", topic, "--partition", "0", "--acks", "all"]
+    command = [BINARY, "explain", "--bootstrap-server", c.bootstrap, "--topic", topic, "--partition", "0", "--acks", "all"]
 
     def succeeds():
         done = subprocess.run(command, capture_output=True, text=True, timeout=10)

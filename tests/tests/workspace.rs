@@ -54,6 +54,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "cli",
         &[
             "model",
+            "explain",
             "client",
             "broker",
             "controller",

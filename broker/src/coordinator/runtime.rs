@@ -111,7 +111,9 @@ where
             slots.entry(at).or_insert_with(|| {
                 let shard = Shard::new(ShardConfig { seed: rand::random(), ..self.config.clone() });
                 let slot = Arc::new(Slot { shard: Mutex::new(shard), wake: Notify::new() });
-                tokio::spawn(Arc::clone(self).drive(at, Arc::clone(&slot)));
+                tokio::spawn(
+                    self.replicas.diagnostics.disk.isolate(Arc::clone(self).drive(at, Arc::clone(&slot))),
+                );
                 slot
             });
         }
@@ -119,7 +121,7 @@ where
 
     /// Polls a shard until its slot is removed.
     async fn drive(self: Arc<Self>, at: TopicPartition, slot: Arc<Slot<S>>) {
-        let mut log = CoordinatorLog { replicas: &self.replicas, at };
+        let mut log = CoordinatorLog { replicas: &self.replicas, at, append_started: None };
         let mut watcher = None;
         let mut timer = std::pin::pin!(tokio::time::sleep(LEADER_CHECK));
         while self.slot(at).is_ok_and(|current| Arc::ptr_eq(&current, &slot)) {
@@ -130,6 +132,7 @@ where
                 self.deliver(at, &mut shard);
                 (shard.next_wake().unwrap_or(now.mono.after(LEADER_CHECK)), shard.lagging_high_watermark())
             };
+            log.finish_appends();
             if let Some(high_watermark) = awaited.filter(|_| watcher.is_none()) {
                 let mut new = self.replicas.watch_partitions();
                 watcher = new.park(at, high_watermark).then_some(new);

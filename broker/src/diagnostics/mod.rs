@@ -1,24 +1,30 @@
-//! Records what the broker does: events, metrics, write traces and follower timings.
+//! Records what the broker does: events, metrics, write traces and disk and follower timings.
 //!
 //! The `explain` and `http` modules read these records. No replication decision uses them.
 
+mod disk_monitor;
 mod followers;
 mod tracer;
 mod write_failures;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::{Clock, EventOrder, EventRing};
+use tokio::sync::Semaphore;
 
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 
+pub(crate) use disk_monitor::SLOW_APPEND;
 pub(crate) use followers::StreamTimes;
 pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so this much silence means that they are unreachable.
 const CONTROLLER_SILENCE_LIMIT: Duration = Duration::from_secs(2);
+/// The maximum number of concurrent explain and trace queries. Each connects to every node.
+const MAX_QUERIES: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Diagnostics {
@@ -26,6 +32,8 @@ pub(crate) struct Diagnostics {
     pub(crate) metrics: BrokerMetrics,
     pub(crate) tracer: tracer::Tracer,
     pub(crate) followers: followers::Followers,
+    pub(crate) disk: Arc<disk_monitor::DiskMonitor>,
+    pub(crate) queries: Semaphore,
     limiter: write_failures::FailureLimiter,
     clock: Clock,
 }
@@ -37,6 +45,8 @@ impl Diagnostics {
             metrics: BrokerMetrics::default(),
             tracer: tracer::Tracer::new(id, clock),
             followers: followers::Followers::default(),
+            disk: Arc::new(disk_monitor::DiskMonitor::new(clock)),
+            queries: Semaphore::new(MAX_QUERIES),
             limiter: write_failures::FailureLimiter::default(),
             clock,
         }

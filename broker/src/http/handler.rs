@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use minikafka_explain::Question;
-use minikafka_model::TraceId;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use minikafka_watch::{BrokerReport, Roles};
 use serde::Serialize;
@@ -77,17 +75,7 @@ impl HttpHandler for BrokerHttp {
     }
 
     fn ask(&self, inquiry: DiagnosticQuery, query: BTreeMap<String, String>) -> DiagnosticFuture {
-        match inquiry {
-            DiagnosticQuery::Explain => {
-                let explainer = self.explainer.clone();
-                Box::pin(async move { Ok(explainer.explain(Question::from_words(&query)?).await) })
-            }
-            DiagnosticQuery::Trace => {
-                let explainer = self.explainer.clone();
-                let id = query.get("id").map_or("", String::as_str).parse::<TraceId>();
-                Box::pin(async move { Ok(explainer.trace(id.map_err(|error| error.to_string())?).await) })
-            }
-        }
+        Box::pin(self.explainer.clone().query(inquiry, query))
     }
 
     fn watch(&self, request: &str) -> serde_json::Result<Value> {

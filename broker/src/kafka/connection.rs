@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use super::frame_reader::{FrameEnd, FrameReader};
 use super::reply::{CloseReason, Reply};
+use crate::diagnostics::SLOW_APPEND;
 use crate::metrics::Stopwatch;
 
 /// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
@@ -157,6 +158,10 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
                 slot.send(Next::Close(reason));
                 return None;
             }
+        }
+        if frames.arrived().elapsed() >= SLOW_APPEND {
+            // Send the responses that are ready before the next request blocks on the disk too.
+            tokio::task::yield_now().await;
         }
     }
 }

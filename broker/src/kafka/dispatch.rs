@@ -14,15 +14,16 @@ use super::connection::{Client, RequestHandler};
 use super::handlers::{
     alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
     describe_cluster, describe_configs, describe_log_dirs, describe_quorum, describe_topic_partitions,
-    elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets, init_producer_id,
-    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments,
-    unregister_broker, update_features,
+    diagnostics, elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets,
+    init_producer_id, list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce,
+    reassignments, unregister_broker, update_features,
 };
 use super::reply::{CloseReason, Reply, Responder};
 use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::GroupCoordinator;
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
+use crate::explain::Explainer;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::Stopwatch;
 use crate::partition::Logs;
@@ -37,6 +38,7 @@ pub(crate) struct KafkaApis {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) logs: Arc<Logs>,
     pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) explainer: Explainer,
     pub(crate) produce: Arc<produce::ProduceHandler>,
     pub(crate) fetch: Arc<fetch::FetchHandler>,
     pub(crate) groups: Arc<GroupCoordinator>,
@@ -93,6 +95,9 @@ impl KafkaApis {
         responder: Responder,
         client: &mut Client,
     ) -> Result<Reply, CloseReason> {
+        if let Some(query) = diagnostics::query(&frame) {
+            return Ok(responder.later(diagnostics::handle(query, self.explainer.clone())));
+        }
         let image = self.metadata.image();
         let listener = Arc::clone(&client.listener);
         let view = ClusterView { image: &image, listener: &listener };

@@ -76,6 +76,7 @@ pub(crate) struct Acceptor {
 pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, stop: Shutdown) {
     let OpenListener { name, socket } = listener;
     let name: Arc<str> = name.into();
+    let disk = &acceptor.dispatch.diagnostics.disk;
     loop {
         let (stream, address) = tokio::select! {
             accepted = socket.accept() => accepted,
@@ -84,12 +85,12 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
         let permit = acceptor.quota.try_acquire();
         let (acceptor, stop) = (Arc::clone(&acceptor), stop.clone());
         let client = Client { address, listener: Arc::clone(&name), software: None };
-        tokio::spawn(async move {
+        tokio::spawn(disk.isolate(async move {
             tokio::select! {
                 () = acceptor.handle(stream, client, permit) => {}
                 () = stop.wait() => {}
             }
-        });
+        }));
     }
 }
 

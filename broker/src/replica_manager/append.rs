@@ -60,6 +60,7 @@ impl ReplicaManager {
         let now = self.clock.now();
         let settings = hosted.settings();
         let batch = check(&settings.rules, records, now.wall);
+        let started = self.diagnostics.disk.start_append();
         if let Some(delay) = self.faults.disk_delay() {
             // An injected disk delay blocks the thread, as a slow disk would.
             std::thread::sleep(delay);
@@ -77,6 +78,7 @@ impl ReplicaManager {
         }
         let produce = Produce { batch, acks, ticket, deadline: now.mono.after(timeout) };
         let (produced, effects) = self.input(&hosted, |replica, out| replica.produce(now, produce, out));
+        self.diagnostics.disk.end_append(started);
         if let Some(trace) = trace {
             self.diagnostics.tracer.record_produce(&hosted, trace, &produced, ticket);
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use minikafka_coordinator::{Append, LeaderLog, PartitionLog, ShardError, read_step};
-use minikafka_model::{Offset, TopicPartition};
+use minikafka_model::{Mono, Offset, TopicPartition};
 use minikafka_storage::Log;
 
 use super::replicas::ReplicaManager;
@@ -10,6 +10,19 @@ use super::replicas::ReplicaManager;
 pub(crate) struct CoordinatorLog<'a> {
     pub(crate) replicas: &'a ReplicaManager,
     pub(crate) at: TopicPartition,
+    /// When the first append since [`CoordinatorLog::finish_appends`] started.
+    pub(crate) append_started: Option<Mono>,
+}
+
+impl CoordinatorLog<'_> {
+    /// Applies an injected disk delay and records how long the appends took. Call it without the shard's lock.
+    pub(crate) fn finish_appends(&mut self) {
+        let Some(started) = self.append_started.take() else { return };
+        if let Some(delay) = self.replicas.faults.disk_delay() {
+            std::thread::sleep(delay);
+        }
+        self.replicas.diagnostics.disk.end_append(started);
+    }
 }
 
 impl PartitionLog for CoordinatorLog<'_> {
@@ -27,6 +40,7 @@ impl PartitionLog for CoordinatorLog<'_> {
     fn append(&mut self, append: Append) -> Result<(), ShardError> {
         let hosted = self.replicas.get(self.at).ok_or(ShardError::NotLeader)?;
         let now = self.replicas.clock.now();
+        self.append_started.get_or_insert_with(|| self.replicas.diagnostics.disk.start_append());
         self.replicas.with_replica(&hosted, |replica, out| append.to(replica, now, out))
     }
 }

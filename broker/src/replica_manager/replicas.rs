@@ -27,7 +27,7 @@ pub(crate) struct ReplicaManager {
     pub(super) clock: Clock,
     pub(super) logs: Arc<Logs>,
     pub(super) metadata: Arc<MetadataCache>,
-    pub(super) diagnostics: Arc<Diagnostics>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
     pub(super) faults: Arc<Faults>,
     pub(super) maintenance_due: Notify,
     pub(super) directory_failed: Notify,

@@ -84,7 +84,7 @@ impl Replica for ReplicaService {
         let peer = self.check_peer(hello).map_err(|reason| self.refuse(hello.broker_id, reason))?;
         let (responses, receiver) = mpsc::channel(RESPONSE_QUEUE);
         let stream = stream::FollowerStream::open(Arc::clone(&self.leader), &peer, responses);
-        tokio::spawn(stream.serve(first, requests));
+        tokio::spawn(self.leader.diagnostics.disk.isolate(stream.serve(first, requests)));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 

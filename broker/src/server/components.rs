@@ -106,6 +106,7 @@ impl Components {
             replicas: Arc::clone(&self.replicas),
             logs: Arc::clone(&self.logs),
             diagnostics: Arc::clone(&self.diagnostics),
+            explainer: self.explainer(),
             produce,
             fetch,
             groups: Arc::clone(&self.groups),
@@ -159,6 +160,7 @@ impl Components {
 
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
+            groups: Arc::clone(&self.groups),
             id: self.id,
             settings: Arc::clone(&self.settings),
             clock: self.clock,

@@ -39,13 +39,16 @@ pub(super) fn start_network(
     let (service, explainer) = (components.replica_service(), components.explainer());
     let open = open_listeners(bound, dispatch, service, explainer, metadata_ready, sender, stop.clone());
     let (replicas, fetchers) = (Arc::clone(&components.replicas), Arc::clone(&components.fetchers));
+    let (disk, faults) = (Arc::clone(&components.diagnostics.disk), Arc::clone(&components.faults));
     let stop = stop.clone();
     let groups = Arc::clone(&components.groups);
     let thread = block_on_threads("network", settings.front_threads, move || async move {
         tokio::spawn(groups.run());
         tokio::spawn(fetchers.retry_unassigned());
         tokio::spawn(open);
-        replicas.run_timers(&stop).await;
+        tokio::spawn(Arc::clone(&disk).follow_faults(faults));
+        disk.isolate(async move { replicas.run_timers(&stop).await }).await;
+        disk.drain().await;
     })?;
     Ok(NetworkThread { thread, listeners, listener_state })
 }

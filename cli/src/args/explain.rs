@@ -1,30 +1,58 @@
-//! Arguments of the commands that query a local node over HTTP.
+//! Arguments of `minikafka explain`.
 
 use std::time::Duration;
 
 use clap::Args;
 use minikafka_command::{BOOTSTRAP, Output, duration};
 
-use super::values::TopicName;
-
-/// Predict the result of a write and explain it
+/// Explain why a write fails or waits, or why a consumer group is rebalancing
 ///
-/// A node on this machine collects the state of the other nodes. It reports whether the write would be
+/// Any live broker collects the state of all nodes. For a topic, it reports whether a write would be
 /// accepted, rejected or delayed, and for a delay, by which replicas and for how long.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka explain orders --partition 0
   minikafka explain orders --timeout 5s --size 2000000
-  minikafka explain orders --at 127.0.0.1:9392 -o json")]
+  minikafka explain --group billing -b kafka2:9092
+  minikafka explain --cluster -o json")]
 pub(crate) struct Explain {
     #[command(flatten)]
-    pub(crate) topic: TopicName,
-    /// Partition number
-    #[arg(short, long, value_name = "P", default_value_t = 0)]
-    pub(crate) partition: i32,
-    /// Required acknowledgements: all, 1 or 0
-    #[arg(long, value_name = "ACKS", default_value = "all", allow_negative_numbers = true)]
-    pub(crate) acks: String,
+    pub(crate) subject: Subject,
+    #[command(flatten)]
+    pub(crate) write: WriteParams,
+    #[command(flatten)]
+    pub(crate) target: QueryTarget,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Subject {
+    /// Explain a write to this topic
+    #[arg(value_name = "TOPIC")]
+    pub(crate) positional: Option<String>,
+    /// Topic name, instead of the positional argument
+    #[arg(long, value_name = "TOPIC")]
+    pub(crate) topic: Option<String>,
+    /// Explain the state of this consumer group
+    #[arg(short, long, value_name = "GROUP", conflicts_with = "write")]
+    pub(crate) group: Option<String>,
+    /// Explain the state of the nodes and the controller quorum
+    #[arg(long, conflicts_with = "write")]
+    pub(crate) cluster: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(id = "write", multiple = true)]
+pub(crate) struct WriteParams {
+    /// Partition number [default: 0]
+    #[arg(short, long, value_name = "P")]
+    pub(crate) partition: Option<i32>,
+    /// Required acknowledgements: all, 1 or 0 [default: all]
+    #[arg(long, value_name = "ACKS", allow_negative_numbers = true)]
+    pub(crate) acks: Option<String>,
     /// The producer's request.timeout.ms [default: 30s]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
@@ -40,20 +68,15 @@ pub(crate) struct Explain {
     /// Sequence number of the producer's next record
     #[arg(long, value_name = "N", requires = "producer_id")]
     pub(crate) sequence: Option<i32>,
-    #[command(flatten)]
-    pub(crate) node: LocalNode,
-    /// Output format
-    #[arg(short, long, value_enum, default_value_t = Output::Table)]
-    pub(crate) output: Output,
 }
 
-/// Flags that locate the HTTP server of a node on this machine.
+/// Flags that select the node to query.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct LocalNode {
-    /// HTTP address of a running local node; only the port is used
-    #[arg(long, value_name = "HOST:PORT", env = "KAFKA_MINIKAFKA_HTTP_LISTEN")]
+pub(crate) struct QueryTarget {
+    /// Query the HTTP address of a local node instead of a broker's Kafka address
+    #[arg(long, value_name = "HOST:PORT")]
     pub(crate) at: Option<String>,
-    /// Brokers started by `minikafka up`, used to derive the HTTP ports if --at is omitted
+    /// Comma-separated Kafka addresses; one live broker is enough
     #[arg(
         short,
         long = "bootstrap-server",

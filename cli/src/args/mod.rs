@@ -19,7 +19,7 @@ pub(crate) use admin::{
     Offsets, Quorum, TopicAlter, TopicWatch,
 };
 pub(crate) use chaos::Chaos;
-pub(crate) use explain::{Explain, LocalNode};
+pub(crate) use explain::{Explain, QueryTarget};
 pub(crate) use lab::{Down, Lab, LabCommand, Target, Ui};
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position};
@@ -324,9 +324,8 @@ pub(crate) struct Produce {
     /// Trace the records across all nodes and print each step, even if the write fails
     #[arg(long)]
     pub(crate) trace: bool,
-    /// HTTP address of a local node for --trace [default: derived from the bootstrap servers]
-    // This does not require --trace, because the variable may be set for a node in the same environment.
-    #[arg(long, value_name = "HOST:PORT", env = "KAFKA_MINIKAFKA_HTTP_LISTEN")]
+    /// Read the trace from the HTTP address of a local node instead of the bootstrap servers
+    #[arg(long, value_name = "HOST:PORT")]
     pub(crate) at: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
@@ -415,6 +414,19 @@ pub(crate) struct LogDump {
 impl Command {
     /// Returns the output format, which also applies to errors.
     pub(crate) fn output(&self) -> Output {
+        let json = match self {
+            Command::Lab(args) => return args.output,
+            Command::Explain(args) => return args.output,
+            Command::Bench(args) => return args.output(),
+            Command::Log(Log::Dump(args)) => args.json,
+            Command::Chaos(args) => args.json,
+            _ => return self.connection().map_or(Output::Table, |connection| connection.output),
+        };
+        if json { Output::Json } else { Output::Table }
+    }
+
+    /// Returns the connection flags of a client command.
+    pub(crate) fn connection(&self) -> Option<&Connection> {
         let connection = match self {
             Command::Up(_)
             | Command::Down(_)
@@ -424,16 +436,12 @@ impl Command {
             | Command::Node(_)
             | Command::Container(_)
             | Command::Completions { .. }
-            | Command::Health(_) => {
-                return Output::Table;
-            }
-            Command::Lab(args) => return args.output,
-            Command::Explain(args) => return args.output,
-            Command::Log(Log::Dump(args)) => {
-                return if args.json { Output::Json } else { Output::Table };
-            }
-            Command::Chaos(args) => return if args.json { Output::Json } else { Output::Table },
-            Command::Bench(args) => return args.output(),
+            | Command::Lab(_)
+            | Command::Explain(_)
+            | Command::Log(_)
+            | Command::Chaos(_)
+            | Command::Bench(_)
+            | Command::Health(_) => return None,
             Command::Topic(Topic::Create(args)) => &args.connection,
             Command::Topic(Topic::List(args)) => &args.connection,
             Command::Topic(Topic::Describe(args)) => &args.connection,
@@ -454,7 +462,7 @@ impl Command {
             Command::Cluster(Cluster::Info(args)) => &args.connection,
             Command::ApiVersions(args) => &args.connection,
         };
-        connection.output
+        Some(connection)
     }
 }
 

@@ -1,15 +1,13 @@
 //! `minikafka configs`: describes and changes topic and broker configs.
 
 use comfy_table::{Table, presets};
-use minikafka_client::{Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+use minikafka_client::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use minikafka_command::{Connection, Failure, Outcome, Output, connect, key_and_value, print_line, run};
 use minikafka_model::BrokerId;
-use minikafka_model::config::{Scope, min_isr_warning, setting_warning};
 use serde_json::{Value, json};
 
+use super::warnings;
 use crate::args::{ConfigEntity, Configs, ConfigsDescribe};
-
-const MIN_ISR: &str = "min.insync.replicas";
 
 /// `minikafka configs ...`.
 pub(crate) fn configs(args: &Configs) -> Outcome {
@@ -114,48 +112,6 @@ fn object(entry: &ConfigEntry) -> Value {
     })
 }
 
-fn warn(warning: Option<String>) {
-    if let Some(warning) = warning {
-        eprintln!("warning: {warning}");
-    }
-}
-
-/// Prints a warning for each setting of a new topic that has no effect.
-pub(super) async fn warn_for_new_topic(
-    admin: &Admin,
-    configs: &[(String, String)],
-    replication_factor: Option<i16>,
-) {
-    for (key, value) in configs {
-        warn(setting_warning(Scope::Topic, key, value));
-    }
-    let minimum = match configs.iter().rfind(|(key, _)| key == MIN_ISR) {
-        Some((_, value)) => Some(value.clone()),
-        None => default_min_isr(admin).await,
-    };
-    let replicas = replication_factor.and_then(|factor| usize::try_from(factor).ok());
-    warn(minimum.zip(replicas).and_then(|(minimum, replicas)| min_isr_warning(&minimum, replicas)));
-}
-
-/// Errors are ignored, because the topic has already been created.
-async fn default_min_isr(admin: &Admin) -> Option<String> {
-    let defaults = admin.describe_configs(&ConfigResource::ClusterDefault, None).await.ok()?;
-    defaults.into_iter().find(|entry| entry.name == MIN_ISR)?.value
-}
-
-/// Errors are ignored, because the change has already been accepted.
-async fn change_warning(admin: &Admin, resource: &ConfigResource, key: &str, value: &str) -> Option<String> {
-    match resource {
-        ConfigResource::Topic(name) if key == MIN_ISR => {
-            let topics = admin.describe_topics(std::slice::from_ref(name)).await.ok()?;
-            min_isr_warning(value, topics.first()?.partitions.values().next()?.replicas.len())
-        }
-        ConfigResource::Topic(_) => setting_warning(Scope::Topic, key, value),
-        ConfigResource::Broker(_) => setting_warning(Scope::Broker, key, value),
-        _ => setting_warning(Scope::ClusterDefault, key, value),
-    }
-}
-
 async fn change(
     resource: ConfigResource,
     changes: &[(String, ConfigChange)],
@@ -169,9 +125,7 @@ async fn change(
     let client = connect(connection, &[]).await?;
     client.admin().alter_configs(&resource, changes, validate_only).await?;
     for (key, change) in changes {
-        if let ConfigChange::Set(value) = change {
-            warn(change_warning(&client.admin(), &resource, key, value).await);
-        }
+        warnings::for_change(&client.admin(), &resource, key, change).await;
     }
     match connection.output {
         Output::Table => {

@@ -1,39 +1,34 @@
-//! `minikafka explain`: requests a prediction for a write from a local node and prints it.
+//! `minikafka explain`: asks the cluster about a write, a consumer group or its nodes, and prints the result.
 
-use std::io::{self, Write};
-
-use minikafka_command::{Failure, Outcome, Output};
+use minikafka_command::{Outcome, Output, print_line};
 use serde_json::Value;
 
-use super::local_node;
+use super::diagnostics;
 use crate::args::Explain;
 
 pub(crate) fn explain(args: &Explain) -> Outcome {
-    let (topic, acks) = (percent_encode(args.topic.name()), percent_encode(&args.acks));
-    let mut query = format!("topic={topic}&partition={}&acks={acks}", args.partition);
-    let mut add = |key: &str, value: Option<String>| {
-        if let Some(value) = value {
-            query += &format!("&{key}={value}");
-        }
-    };
-    add("timeout_ms", args.timeout.map(|it| it.as_millis().to_string()));
-    add("size", args.size.map(|it| it.to_string()));
-    add("producer_id", args.producer_id.map(|it| it.to_string()));
-    add("producer_epoch", args.producer_epoch.map(|it| it.to_string()));
-    add("sequence", args.sequence.map(|it| it.to_string()));
-    let response = local_node::get(&args.node, &format!("/v1/explain?{query}"))?;
-    let text = match args.output {
+    let response = diagnostics::query(&args.target, "explain", &params(args))?;
+    print_line(&match args.output {
         Output::Json => response.to_string(),
         Output::Table => to_text(&response),
-    };
-    writeln!(io::stdout(), "{text}").map_err(Failure::error)
+    })
 }
 
-fn percent_encode(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+fn params(args: &Explain) -> Vec<(&'static str, String)> {
+    let (subject, write) = (&args.subject, &args.write);
+    let params = [
+        ("topic", subject.positional.clone().or_else(|| subject.topic.clone())),
+        ("group", subject.group.clone()),
+        ("cluster", subject.cluster.then(String::new)),
+        ("partition", write.partition.map(|it| it.to_string())),
+        ("acks", write.acks.clone()),
+        ("timeout_ms", write.timeout.map(|it| it.as_millis().to_string())),
+        ("size", write.size.map(|it| it.to_string())),
+        ("producer_id", write.producer_id.map(|it| it.to_string())),
+        ("producer_epoch", write.producer_epoch.map(|it| it.to_string())),
+        ("sequence", write.sequence.map(|it| it.to_string())),
+    ];
+    params.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 /// Formats the prediction, the expected client errors, the details and their sources.
@@ -52,6 +47,9 @@ fn to_text(response: &Value) -> String {
     };
     let print = |it: &Value| format!("{}: {}", word(&it[0]), word(&it[1]));
     section("Your client will print", list("clients").iter().map(print).collect());
+    let summary = word(&response["text"]);
+    let problems = list("problems").into_iter().map(|problem| word(&problem["text"]));
+    section("Problems", problems.filter(|text| !summary.contains(text)).collect());
     section("Details", list("details").iter().map(word).collect());
     section("Related commands", list("commands").iter().map(word).collect());
     let source = |it: &Value| match (it["age_ms"].as_u64(), it["silent_because"].as_str()) {

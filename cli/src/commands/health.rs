@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use minikafka_cluster::{Health as Status, Http};
 use minikafka_command::{Failure, Kind, Outcome};
 
-use super::local_node;
+use super::diagnostics;
 use crate::args::Health;
 
 /// The retry interval of `--wait`.
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Checks the node over loopback, without name resolution. A failure includes the node's reasons.
 pub(crate) fn health(args: &Health) -> Outcome {
-    let address = local_node::address(&args.at)?;
+    let address = diagnostics::http_address(&args.at)?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let end = Instant::now() + args.wait.unwrap_or_default();

@@ -30,7 +30,7 @@ pub(crate) fn log_dirs(args: &LogDirs) -> Outcome {
         for (_, dir) in &mut found {
             dir.replicas.retain(|replica| topics.is_empty() || topics.contains(&replica.topic));
         }
-        if let (true, Some(failure)) = (found.is_empty(), failure.take()) {
+        if let Some(failure) = failure.take_if(|_| found.is_empty()) {
             return Err(failure);
         }
         print_line(&match args.connection.output {

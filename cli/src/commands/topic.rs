@@ -5,7 +5,7 @@ use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
 use minikafka_model::{BrokerId, ErrorCode};
 use serde_json::json;
 
-use super::{configs, describe, watch};
+use super::{describe, warnings, watch};
 use crate::args::{Topic, TopicAlter, TopicCreate, TopicDelete, TopicList};
 
 /// `minikafka topic ...`.
@@ -43,7 +43,7 @@ async fn create(args: &TopicCreate) -> Outcome {
     let results = client.admin().create_topics(&[topic], args.validate_only).await?;
     let result = results.into_iter().next().map(|(_, result)| result);
     if let Some(Ok(created)) = &result {
-        configs::warn_for_new_topic(&client.admin(), &args.config, created.replication_factor).await;
+        warnings::for_new_topic(&client.admin(), &args.config, created.replication_factor).await;
     }
     match result {
         Some(Ok(created)) => match args.connection.output {

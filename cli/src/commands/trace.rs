@@ -7,8 +7,8 @@ use minikafka_command::{Failure, Outcome, Output};
 use minikafka_model::TraceId;
 use serde_json::Value;
 
-use super::local_node;
-use crate::args::{LocalNode, Produce};
+use super::diagnostics;
+use crate::args::{Produce, QueryTarget};
 
 /// Followers record their last step shortly after the producer receives its response.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,12 +20,12 @@ pub(super) fn new_id() -> TraceId {
     TraceId(rand::random::<u128>().max(1))
 }
 
-/// Polls a local node until the trace is complete or the timeout expires, and prints it.
+/// Polls the cluster until the trace is complete or the timeout expires, and prints it.
 pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
-    let node = LocalNode { at: args.at.clone(), bootstrap: args.connection.bootstrap.clone() };
+    let target = QueryTarget { at: args.at.clone(), bootstrap: args.connection.servers() };
     let end = Instant::now() + TIMEOUT;
     let response = loop {
-        let response = local_node::get(&node, &format!("/v1/trace?id={trace}"))?;
+        let response = diagnostics::query(&target, "trace", &[("id", trace.to_string())])?;
         if response["complete"] == true || Instant::now() >= end {
             break response;
         }

@@ -1,56 +1,35 @@
 //! Runs the checks of the produce path in order. The first one that finds a problem gives the verdict.
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
-
 use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::clients;
 use crate::explanation::{Cause, Explanation, Outcome, Source, Verdict};
-use crate::facts::{
-    BrokerFacts, BrokerLiveness, ControllerFacts, Limits, Node, NodeReport, PartitionFacts, ReplicaFacts,
-    Role,
-};
+use crate::facts::{BrokerFacts, Limits, NodeReport, PartitionFacts, ReplicaFacts, Role};
 use crate::question::{Acks, Question};
-
-/// The node reports, indexed for the checks.
-pub(crate) struct ClusterView<'a> {
-    pub(crate) question: &'a Question,
-    pub(crate) brokers: BTreeMap<BrokerId, &'a BrokerFacts>,
-    controllers: Vec<&'a ControllerFacts>,
-    /// The number of controllers queried, which is all voters.
-    voters: usize,
-    /// The partition according to the newest metadata.
-    partition: Option<&'a PartitionFacts>,
-}
+use crate::view::{ClusterView, names};
 
 /// Topics that only Kafka itself writes to.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 type Check = fn(&ClusterView<'_>) -> Option<Verdict>;
 
-/// In the order of the produce path.
-const CHECKS: [Check; 9] = [
-    |view| view.frame(),
-    |view| view.topic(),
+/// The checks that apply to every writer, including a coordinator, in the order of the produce path.
+const CHECKS: [Check; 8] = [
     |view| view.no_leader(),
     |view| view.deposed(),
     |view| view.leader_silent(),
     |view| view.leader_not_serving(),
     |view| view.isr_too_small(),
     |view| view.batch(),
-    |view| view.held_back(),
+    |view| view.delayed(),
+    |view| view.about_to_be_fenced(),
 ];
 
 /// Predicts the outcome of a write from the state that the nodes reported.
 pub fn diagnose(question: &Question, reports: &[NodeReport]) -> Explanation {
     let view = ClusterView::of(question, reports);
-    let verdict = CHECKS.iter().find_map(|check| check(&view)).unwrap_or_else(|| view.fine());
-    let source = |report: &NodeReport| Source {
-        node: report.node.to_string(),
-        age_ms: report.said.is_ok().then_some(report.age_ms),
-        silent_because: report.said.as_ref().err().cloned(),
-    };
+    let verdict =
+        view.frame().or_else(|| view.topic()).or_else(|| view.obstacle()).unwrap_or_else(|| view.fine());
     Explanation {
         cause: verdict.cause,
         outcome: verdict.outcome,
@@ -60,71 +39,14 @@ pub fn diagnose(question: &Question, reports: &[NodeReport]) -> Explanation {
         details: view.details(),
         clients: clients::print(verdict.outcome, verdict.code),
         commands: view.commands(),
-        facts: reports.iter().map(source).collect(),
+        facts: reports.iter().map(Source::of).collect(),
     }
 }
 
-/// Formats a list as `1, 2 and 3`, or `none` if it is empty.
-pub(crate) fn names<T: Display>(list: &[T]) -> String {
-    match list {
-        [] => "none".to_owned(),
-        [one] => one.to_string(),
-        [first @ .., last] => {
-            let first: Vec<String> = first.iter().map(ToString::to_string).collect();
-            format!("{} and {last}", first.join(", "))
-        }
-    }
-}
-
-impl<'a> ClusterView<'a> {
-    fn of(question: &'a Question, reports: &'a [NodeReport]) -> ClusterView<'a> {
-        let facts = || reports.iter().filter_map(|report| report.said.as_ref().ok());
-        let brokers: BTreeMap<_, _> =
-            facts().filter_map(|it| it.broker.as_ref()).map(|it| (it.id, it)).collect();
-        let controllers: Vec<_> = facts().filter_map(|it| it.controller.as_ref()).collect();
-        let by_brokers = brokers.values().map(|it| (it.metadata_offset, it.partition.as_ref()));
-        let by_controllers = controllers.iter().map(|it| (it.metadata_offset, it.partition.as_ref()));
-        // The newest metadata wins, even if the partition was deleted in it.
-        let newest = by_brokers.chain(by_controllers).max_by_key(|(offset, _)| *offset);
-        ClusterView {
-            question,
-            partition: newest.and_then(|(_, partition)| partition),
-            voters: reports.iter().filter(|it| matches!(it.node, Node::Controller(_))).count(),
-            brokers,
-            controllers,
-        }
-    }
-
-    /// Whether a majority of the controllers responded, so that metadata changes can commit.
-    pub(crate) fn has_quorum(&self) -> bool {
-        self.controllers.len() * 2 > self.voters
-    }
-
-    pub(crate) fn quorum(&self) -> String {
-        format!("{} of {} controllers are reachable", self.controllers.len(), self.voters)
-    }
-
-    fn active(&self) -> Option<&'a ControllerFacts> {
-        self.controllers.iter().copied().filter(|it| it.active).max_by_key(|it| it.term)
-    }
-
-    pub(crate) fn liveness(&self, broker: BrokerId) -> Option<&'a BrokerLiveness> {
-        self.active()?.brokers.iter().find(|it| it.id == broker)
-    }
-
-    fn leading(&self) -> Option<(&'a BrokerFacts, &'a ReplicaFacts)> {
-        let leader = *self.brokers.get(&self.partition?.leader?)?;
-        Some((leader, leader.replica.as_ref()?))
-    }
-
-    /// The leader's replica, if it has taken the leader role.
-    pub(crate) fn leader(&self) -> Option<&'a ReplicaFacts> {
-        self.leading().map(|(_, replica)| replica).filter(|replica| replica.role == Role::Leader)
-    }
-
-    /// The name of the partition.
-    pub(crate) fn at(&self) -> String {
-        format!("{}-{}", self.question.topic, self.question.partition)
+impl ClusterView<'_> {
+    /// Returns the first reason why an append to the partition fails or waits.
+    pub(crate) fn obstacle(&self) -> Option<Verdict> {
+        CHECKS.iter().find_map(|check| check(self))
     }
 
     fn limits(&self) -> Option<Limits> {
@@ -179,6 +101,9 @@ impl<'a> ClusterView<'a> {
             );
         }
         text += &format!(". {}", self.unclean(partition, clean));
+        for problem in clean.iter().filter_map(|id| self.heartbeat_problem(*id)) {
+            text += &format!(" {}", problem.text);
+        }
         if !self.has_quorum() {
             text += &format!(" Only {}: an election needs a majority.", self.quorum());
         }
@@ -309,6 +234,18 @@ impl<'a> ClusterView<'a> {
                     offline_because.as_deref().unwrap_or("no reason was recorded")
                 ),
             )),
+            _ if self.stale_metadata_ms(leader).is_some() => Some(Verdict::refused(
+                Cause::MetadataStale,
+                match self.brokers.get(&leader)?.partition {
+                    Some(_) => ErrorCode::NotLeaderOrFollower,
+                    None => ErrorCode::UnknownTopicOrPartition,
+                },
+                format!(
+                    "{} It does not know that it leads {}.",
+                    self.metadata_problem(leader)?.text,
+                    self.at()
+                ),
+            )),
             _ => Some(Verdict::refused(
                 Cause::LeaderDeposed,
                 ErrorCode::NotLeaderOrFollower,
@@ -329,7 +266,7 @@ impl<'a> ClusterView<'a> {
             .followers
             .iter()
             .filter(|follower| !leader.isr.contains(&follower.id))
-            .map(|follower| self.missing(leader, follower))
+            .map(|follower| format!("broker {} {}", follower.id, self.out_of_sync(leader, follower).1))
             .collect();
         let text = format!(
             "The ISR of {} is {} (size {}), but acks=all needs {} (min.insync.replicas={}). Out of sync: {}.",
@@ -365,6 +302,25 @@ impl<'a> ClusterView<'a> {
         Some(Verdict::refused(Cause::ProducerRefused, code, why))
     }
 
+    /// Detects a replica that the write depends on and that is losing its session.
+    fn about_to_be_fenced(&self) -> Option<Verdict> {
+        let (leader, replica) = (self.partition?.leader?, self.leader()?);
+        let (problem, then) = match self.heartbeat_problem(leader) {
+            Some(problem) => (problem, "it loses the leadership"),
+            None if self.question.acks == Acks::All => (
+                replica.isr.iter().find_map(|id| self.heartbeat_problem(*id))?,
+                if replica.isr.len() > replica.needed {
+                    "it leaves the ISR"
+                } else {
+                    "writes fail with NOT_ENOUGH_REPLICAS"
+                },
+            ),
+            None => return None,
+        };
+        let text = format!("{} A write to {} succeeds now; after that, {then}.", problem.text, self.at());
+        Some(Verdict::accepted(problem.cause, None, text))
+    }
+
     fn fine(&self) -> Verdict {
         let waits = match (self.question.acks, self.leader()) {
             (Acks::All, Some(leader)) => {
@@ -375,7 +331,7 @@ impl<'a> ClusterView<'a> {
         };
         let text = format!("A write to {} succeeds: {waits}.", self.at());
         let text = if self.has_quorum() {
-            text
+            self.replica_problems().iter().fold(text, |text, problem| format!("{text} {}", problem.text))
         } else {
             format!(
                 "{text} However, only {}: if a replica fails, it cannot be removed from the ISR.",
@@ -385,7 +341,7 @@ impl<'a> ClusterView<'a> {
         Verdict::accepted(Cause::Nothing, None, text)
     }
 
-    fn details(&self) -> Vec<String> {
+    pub(crate) fn details(&self) -> Vec<String> {
         let mut details = Vec::new();
         if let Some(partition) = self.partition {
             details.push(format!(
@@ -398,7 +354,7 @@ impl<'a> ClusterView<'a> {
                 names(&partition.elr)
             ));
         }
-        if let Some(leader) = self.leader() {
+        if let Some(leader) = self.leader().filter(|leader| leader.log_end.is_some()) {
             details.push(format!(
                 "The leader's log end offset is {} and its high watermark is {}.",
                 leader.log_end.map_or(-1, |end| end.0),
@@ -413,7 +369,7 @@ impl<'a> ClusterView<'a> {
             }
         }
         let recent = self.brokers.values().flat_map(|broker| broker.recent.iter());
-        details.extend(recent.map(|it| format!("{} ms ago: {}", it.ms_ago, it.text)));
+        details.extend(recent.map(ToString::to_string));
         details
     }
 

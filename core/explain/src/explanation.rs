@@ -3,7 +3,9 @@
 use minikafka_model::ErrorCode;
 use serde::Serialize;
 
-/// The cause of a write's outcome.
+use crate::facts::NodeReport;
+
+/// The cause of a write's outcome, or of the state of a group or the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
@@ -37,8 +39,36 @@ pub enum Cause {
     FollowerDiskSlow,
     /// A follower is running but lags.
     FollowerSlow,
-    /// The write would succeed, but later than its deadline.
+    /// The write would succeed with the default timeout, but its own is too short.
     DeadlineTooShort,
+    /// The leader appends slowly.
+    LeaderDiskSlow,
+    /// A running broker's heartbeats do not reach the active controller.
+    HeartbeatsLost,
+    /// A running broker does not receive metadata.
+    MetadataStale,
+    /// The leader's ISR change gets no response, although the controllers have a majority.
+    IsrChangeStuck,
+    /// The controllers have no majority or no active controller.
+    NoQuorum,
+    /// A broker is down, paused or unreachable.
+    BrokerSilent,
+    /// A controller is down, paused or unreachable.
+    ControllerSilent,
+    /// The offsets topic has not been created.
+    OffsetsTopicMissing,
+    /// The group's coordinator is loading its partition.
+    CoordinatorLoading,
+    /// The group has no members.
+    GroupEmpty,
+    /// A rebalance waits for members to join.
+    WaitingForJoin,
+    /// A rebalance waits for the assignment to be computed or received.
+    WaitingForSync,
+    /// A rebalance waits for members to give up partitions (KIP-848).
+    WaitingForRevocation,
+    /// A group member has stopped sending heartbeats.
+    MemberSilent,
 }
 
 /// The predicted outcome of a write.
@@ -70,6 +100,42 @@ pub struct Source {
     /// The reason the query failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent_because: Option<String>,
+}
+
+impl Source {
+    pub(crate) fn of(report: &NodeReport) -> Source {
+        Source {
+            node: report.node.to_string(),
+            age_ms: report.said.is_ok().then_some(report.age_ms),
+            silent_because: report.said.as_ref().err().cloned(),
+        }
+    }
+}
+
+/// A fault in the cluster, whether or not it affects the subject of the question.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The root cause.
+    pub cause: Cause,
+    /// The affected node, such as `broker 2`, if there is a single one.
+    pub node: Option<String>,
+    /// The description for the user.
+    pub text: String,
+}
+
+/// The state of a group or the cluster, and its cause. The fields are those of [`Explanation`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The cause.
+    pub cause: Cause,
+    /// The explanation for the user.
+    pub text: String,
+    /// Supporting details, one sentence each.
+    pub details: Vec<String>,
+    /// The nodes that were queried.
+    pub facts: Vec<Source>,
 }
 
 /// What would happen to a write now, and why.

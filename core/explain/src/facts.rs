@@ -99,10 +99,19 @@ pub struct Limits {
 /// A recent event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recent {
-    /// The age of the event.
+    /// The age of the event, or 0 for a condition that still holds.
     pub ms_ago: u64,
     /// The event's message.
     pub text: String,
+}
+
+impl fmt::Display for Recent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.ms_ago {
+            0 => f.write_str(&self.text),
+            ms => write!(f, "{ms} ms ago: {}", self.text),
+        }
+    }
 }
 
 /// The role of a replica.
@@ -144,7 +153,7 @@ pub struct ReplicaFacts {
     pub lag_limit_ms: u64,
     /// On a leader: why it would refuse this producer's next batch, with the error's number.
     pub producer_refused: Option<(i16, String)>,
-    /// On a follower: the state of its fetcher.
+    /// On a follower: the state of its fetcher. On a leader whose disk is slow, only `append_ms` is set.
     pub fetching: Option<Fetching>,
 }
 
@@ -182,7 +191,7 @@ pub struct StreamFacts {
 }
 
 /// The state of a follower's fetcher.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Fetching {
     /// Time since it last had a request to send, or `None` if this thread has had none.
     pub asked_ms_ago: Option<u64>,

@@ -1,25 +1,25 @@
-//! Finds the in-sync replicas that delay an acks=all write, the cause, and the expected delay.
+//! Finds the replicas that delay a write, the cause, and the expected delay.
 
 use minikafka_model::BrokerId;
 
-use crate::diagnose::{ClusterView, names};
 use crate::explanation::{Cause, Verdict};
-use crate::facts::{Fetching, FollowerFacts, ReplicaFacts, StreamFacts};
-use crate::question::Acks;
+use crate::facts::{Fetching, FollowerFacts, ReplicaFacts, Role, StreamFacts};
+use crate::question::{Acks, DEFAULT_TIMEOUT_MS};
+use crate::view::{ClusterView, SLOW_APPEND_MS, names};
 
 /// A follower whose next request takes longer than this is slow.
 const SLOW_MS: u64 = 200;
-/// An append that takes longer than this indicates a slow disk.
-const SLOW_APPEND_MS: u64 = 100;
 /// A follower that has not fetched for this long is considered stopped.
 const STOPPED_MS: u64 = 1000;
 /// Two nodes are taken to report the same request if its ages differ by less than this.
 const SAME_MS: u64 = 300;
+/// A timeout of at most this cannot outlast the routine fencing of a failed broker.
+const MIN_FAILOVER_MS: u64 = 1000;
 
 /// An in-sync replica that does not acknowledge in time.
-struct LaggingReplica {
+pub(crate) struct LaggingReplica {
     id: BrokerId,
-    cause: Cause,
+    pub(crate) cause: Cause,
     why: String,
     /// Time until it acknowledges, if it is still making progress.
     acknowledges_ms: Option<u64>,
@@ -27,115 +27,206 @@ struct LaggingReplica {
     leaves_ms: u64,
 }
 
-impl ClusterView<'_> {
-    /// An accepted write waits for every in-sync replica.
-    pub(crate) fn held_back(&self) -> Option<Verdict> {
-        let leader = self.leader().filter(|_| self.question.acks == Acks::All)?;
-        let members = leader.followers.iter().filter(|it| leader.isr.contains(&it.id));
-        let lagging: Vec<LaggingReplica> =
-            members.filter_map(|member| self.lagging_replica(leader, member)).collect();
-        let worst = lagging.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), it.leaves_ms))?;
-        let who: Vec<String> =
-            lagging.iter().map(|it| format!("broker {} is in the ISR but {}", it.id, it.why)).collect();
-        let text = capital(&format!("{}. ", who.join("; ")));
-        let stuck = lagging.iter().filter(|it| it.acknowledges_ms.is_none()).count();
-        if stuck > 0 && !self.has_quorum() {
-            let text = format!(
-                "{text}It cannot be removed from the ISR ({}) because only {}. The write fails with \
-                 REQUEST_TIMED_OUT after {} ms.",
-                names(&leader.isr),
-                self.quorum(),
-                self.question.timeout_ms
-            );
-            return Some(Verdict::times_out(Cause::IsrFrozen, text));
-        }
-        let left = leader.isr.len() - stuck;
-        if left < leader.needed {
-            let text = format!(
-                "{text}It leaves the ISR in about {} ms, with {left} of {} required replicas remaining. \
-                 This write fails with REQUEST_TIMED_OUT after {} ms, and later writes fail with \
-                 NOT_ENOUGH_REPLICAS.",
-                worst.leaves_ms, leader.needed, self.question.timeout_ms
-            );
-            return Some(Verdict::times_out(worst.cause, text));
-        }
-        let waits = worst.acknowledges_ms.unwrap_or(worst.leaves_ms);
-        if waits > self.question.timeout_ms {
-            let text = format!(
-                "{text}The write needs about {waits} ms, but its timeout is {} ms. It fails with \
-                 REQUEST_TIMED_OUT, although the record is committed later.",
-                self.question.timeout_ms
-            );
-            return Some(Verdict::times_out(Cause::DeadlineTooShort, text));
-        }
-        let how = match worst.acknowledges_ms {
-            Some(_) => "The write succeeds once the record is replicated".to_owned(),
-            None => format!("It leaves the ISR, and the write succeeds with the other {left}"),
-        };
-        let text = format!("{text}{how}, in about {waits} ms.");
-        Some(Verdict::accepted(worst.cause, Some(waits), text))
+impl LaggingReplica {
+    pub(crate) fn text(&self) -> String {
+        format!("Broker {} is in the ISR but {}.", self.id, self.why)
     }
 
-    fn lagging_replica(&self, leader: &ReplicaFacts, member: &FollowerFacts) -> Option<LaggingReplica> {
-        let fetching = self
-            .brokers
-            .get(&member.id)
-            .map(|broker| broker.replica.as_ref().and_then(|replica| replica.fetching.as_ref()));
-        let turn = member.stream.filter(|it| it.open).map(|it| it.turn_ms);
-        let append = fetching.flatten().map_or(0, |it| it.append_ms);
+    fn delay_ms(&self) -> u64 {
+        self.acknowledges_ms.unwrap_or(self.leaves_ms)
+    }
+}
+
+impl ClusterView<'_> {
+    /// An accepted write waits for the leader's disk and, with acks=all, for every in-sync replica.
+    pub(crate) fn delayed(&self) -> Option<Verdict> {
+        let (leader, timeout) = (self.leader()?, self.question.timeout_ms);
+        let members =
+            leader.followers.iter().filter(|it| self.question.acks == Acks::All && is_awaited(leader, it.id));
+        let lagging: Vec<_> = members.filter_map(|member| self.lagging_replica(leader, member)).collect();
+        let disk = self.leader_disk_problem().map(|problem| problem.text);
+        let text =
+            disk.into_iter().chain(lagging.iter().map(LaggingReplica::text)).collect::<Vec<_>>().join(" ");
+        let disk_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
+        let worst = lagging.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), it.delay_ms()));
+        let waits = disk_ms + worst.map_or(0, LaggingReplica::delay_ms);
+        let stuck: Vec<_> = lagging.iter().filter(|it| it.acknowledges_ms.is_none()).collect();
+        let cause = match worst {
+            // A leader that waits for its disk also makes its followers look slow.
+            Some(worst) if disk_ms > 0 && stuck.is_empty() && worst.cause == Cause::FollowerSlow => {
+                Cause::LeaderDiskSlow
+            }
+            Some(worst) if !stuck.is_empty() || worst.delay_ms() > disk_ms => worst.cause,
+            _ if disk_ms > 0 => Cause::LeaderDiskSlow,
+            _ => worst?.cause,
+        };
+        if let Some((cause, because)) = self.isr_frozen(&stuck) {
+            let text = format!(
+                "{text} It cannot be removed from the ISR ({}) because {because}. The write fails with \
+                 REQUEST_TIMED_OUT after {timeout} ms.",
+                names(&leader.isr)
+            );
+            return Some(Verdict::times_out(cause, text));
+        }
+        let left = leader.isr.iter().filter(|id| stuck.iter().all(|it| it.id != **id)).count();
+        if !stuck.is_empty() && left < leader.needed {
+            let text = format!(
+                "{text} It leaves the ISR in about {} ms, with {left} of {} required replicas remaining. \
+                 This write fails with REQUEST_TIMED_OUT after {timeout} ms, and later writes fail with \
+                 NOT_ENOUGH_REPLICAS.",
+                worst?.leaves_ms, leader.needed
+            );
+            return Some(Verdict::times_out(cause, text));
+        }
+        if waits > timeout && self.question.acks != Acks::None {
+            let routine =
+                stuck.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
+            let cause = if routine && waits <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
+            let text = format!(
+                "{text} The write needs about {waits} ms, but its timeout is {timeout} ms. It fails with \
+                 REQUEST_TIMED_OUT, although the record is committed later."
+            );
+            return Some(Verdict::times_out(cause, text));
+        }
+        let how = match worst {
+            None => "The write succeeds after those queued before it".to_owned(),
+            Some(_) if stuck.is_empty() => "The write succeeds once the record is replicated".to_owned(),
+            Some(_) => format!("It leaves the ISR, and the write succeeds with the other {left}"),
+        };
+        Some(Verdict::accepted(cause, Some(waits), format!("{text} {how}, in about {waits} ms.")))
+    }
+
+    /// Returns why the stuck replicas stay in the ISR, if they do.
+    fn isr_frozen(&self, stuck: &[&LaggingReplica]) -> Option<(Cause, String)> {
+        if !stuck.is_empty() && !self.has_quorum() {
+            return Some((Cause::IsrFrozen, format!("only {}", self.quorum())));
+        }
+        // The controller removes a silent broker without a request from the leader.
+        let needs_leader = stuck.iter().any(|it| it.cause != Cause::FollowerSilent);
+        let leader = self.partition?.leader?;
+        let removed =
+            stuck.iter().any(|it| self.partition.is_some_and(|newest| !newest.isr.contains(&it.id)));
+        if let Some(ms) = self.stale_metadata_ms(leader).filter(|_| removed) {
+            return Some((
+                Cause::MetadataStale,
+                format!("the leader, broker {leader}, has received no metadata for {ms} ms"),
+            ));
+        }
+        let waits = self.stuck_isr_change().filter(|_| needs_leader)?.waits_ms;
+        Some((
+            Cause::IsrChangeStuck,
+            format!("the leader's ISR change has had no response from the controller for {waits} ms"),
+        ))
+    }
+
+    fn replica_of(&self, broker: BrokerId) -> Option<&ReplicaFacts> {
+        self.brokers.get(&broker)?.replica.as_ref()
+    }
+
+    pub(crate) fn lagging_replica(
+        &self,
+        leader: &ReplicaFacts,
+        member: &FollowerFacts,
+    ) -> Option<LaggingReplica> {
+        let fetching = self.replica_of(member.id).and_then(|replica| replica.fetching.as_ref());
+        let stream = member.stream.filter(|it| it.open);
+        let append = fetching.map_or(0, |it| it.append_ms);
         let lags = member.log_end < leader.log_end;
         let late = lags && member.caught_up_ms_ago.is_none_or(|ms| ms >= STOPPED_MS);
-        if turn.is_some_and(|ms| ms < SLOW_MS) && append < SLOW_APPEND_MS && !late {
+        let unable = self.unable_to_fetch(member.id);
+        if unable.is_none()
+            && stream.is_some_and(|it| it.turn_ms < SLOW_MS)
+            && append < SLOW_APPEND_MS
+            && !late
+        {
             return None;
         }
-        let (cause, why) = match fetching {
-            None => (Cause::FollowerSilent, self.silent(member.id)),
-            Some(fetching) => why(member, leader, fetching),
-        };
-        let stopped = fetching.flatten().is_some_and(|it| it.stopped);
+        let fetches = unable.is_none() && fetching.is_some_and(|it| !it.stopped);
+        let (cause, why) = unable.unwrap_or_else(|| why(member, leader, fetching));
         let moves = match cause {
             Cause::FollowerDiskSlow => true,
-            Cause::FollowerSlow => !stopped && turn.is_some_and(|ms| ms < STOPPED_MS),
+            Cause::FollowerSlow => fetches && stream.is_some_and(is_progressing),
             _ => false,
         };
         let caught_up = if lags { member.caught_up_ms_ago.unwrap_or(leader.lag_limit_ms) } else { 0 };
         // The leader checks every half lag time, which adds a quarter on average.
         let by_leader = leader.lag_limit_ms.saturating_sub(caught_up) + leader.lag_limit_ms / 4;
-        let session = self.liveness(member.id).and_then(|liveness| liveness.session_left_ms);
-        let by_controllers = session.filter(|_| cause == Cause::FollowerSilent);
+        let session = match cause {
+            Cause::FollowerSilent => self.liveness(member.id),
+            _ => self.missed_heartbeats(member.id),
+        };
         Some(LaggingReplica {
             id: member.id,
             cause,
             why,
-            acknowledges_ms: moves.then_some(turn.unwrap_or(0).max(append)),
-            leaves_ms: by_controllers.map_or(by_leader, |left| left.min(by_leader)),
+            acknowledges_ms: moves.then_some(stream.map_or(0, |it| it.turn_ms).max(append)),
+            leaves_ms: session
+                .and_then(|it| it.session_left_ms)
+                .map_or(by_leader, |left| left.min(by_leader)),
         })
     }
 
-    fn silent(&self, broker: BrokerId) -> String {
+    /// Finds the causes that the fetch stream does not show, because all partitions share it.
+    fn unable_to_fetch(&self, broker: BrokerId) -> Option<(Cause, String)> {
+        if !self.brokers.contains_key(&broker) {
+            return Some((Cause::FollowerSilent, self.silent(broker)));
+        }
+        let replica = self.replica_of(broker);
+        if let Some(ReplicaFacts { role: Role::Offline, offline_because: Some(why), .. }) = replica {
+            return Some((Cause::FollowerSlow, format!("is not fetching because its log is offline: {why}")));
+        }
+        let ms = self.stale_metadata_ms(broker)?;
+        (replica.and_then(|it| it.leader_epoch) < Some(self.partition?.leader_epoch)).then(|| {
+            (
+                Cause::MetadataStale,
+                format!("does not know the leader: it has received no metadata for {ms} ms"),
+            )
+        })
+    }
+
+    pub(crate) fn silent(&self, broker: BrokerId) -> String {
         let heard = self.liveness(broker).and_then(|liveness| liveness.heard_ms_ago);
         let heard = heard.map_or_else(String::new, |ms| format!(" (last heartbeat {ms} ms ago)"));
         format!("is not responding{heard}: it is down, paused or unreachable")
     }
 
     /// Describes why a replica is outside the ISR and when it last caught up.
-    pub(crate) fn missing(&self, leader: &ReplicaFacts, follower: &FollowerFacts) -> String {
+    pub(crate) fn out_of_sync(&self, leader: &ReplicaFacts, follower: &FollowerFacts) -> (Cause, String) {
+        let id = follower.id;
         let since = follower.caught_up_ms_ago.map_or_else(
             || "not caught up in this leader epoch".to_owned(),
             |ms| format!("last caught up {ms} ms ago"),
         );
-        let why = match self.brokers.get(&follower.id) {
-            None => self.silent(follower.id),
-            Some(_) if self.liveness(follower.id).is_some_and(|liveness| liveness.fenced) => {
-                "is fenced by the controller".to_owned()
+        let (cause, why) = self.unable_to_fetch(id).unwrap_or_else(|| {
+            if self.liveness(id).is_some_and(|liveness| liveness.fenced) {
+                return match self.missed_heartbeats(id) {
+                    Some(_) => (
+                        Cause::HeartbeatsLost,
+                        "is fenced because its heartbeats do not reach the controller".to_owned(),
+                    ),
+                    None => (Cause::FollowerSlow, "is fenced by the controller".to_owned()),
+                };
             }
-            Some(broker) => {
-                let fetching = broker.replica.as_ref().and_then(|replica| replica.fetching.as_ref());
-                why(follower, leader, fetching).1
+            if self.stuck_isr_change().is_some_and(|change| change.wanted.contains(&id)) {
+                let text =
+                    "cannot rejoin because the leader's ISR change gets no response from the controller";
+                return (Cause::IsrChangeStuck, text.to_owned());
             }
-        };
-        format!("broker {} {why} ({since})", follower.id)
+            why(follower, leader, self.replica_of(id).and_then(|replica| replica.fetching.as_ref()))
+        });
+        (cause, format!("{why} ({since})"))
     }
+}
+
+/// Whether the follower is in the maximal ISR, which includes proposed members (KIP-497).
+fn is_awaited(leader: &ReplicaFacts, follower: BrokerId) -> bool {
+    leader.isr.contains(&follower)
+        || leader.isr_change.as_ref().is_some_and(|it| it.wanted.contains(&follower))
+}
+
+/// A turn that is longer than the time since the last request has completed, so requests still arrive.
+fn is_progressing(stream: StreamFacts) -> bool {
+    stream.open && (stream.turn_ms < STOPPED_MS || stream.turn_ms > stream.asked_ms_ago)
 }
 
 /// Determines why a running follower lags, from the state at both ends of its fetch stream.
@@ -147,41 +238,47 @@ fn why(member: &FollowerFacts, leader: &ReplicaFacts, fetching: Option<&Fetching
     let Some(fetching) = fetching else {
         return (Cause::FollowerSlow, format!("is not fetching, {behind}"));
     };
-    if fetching.append_ms >= SLOW_APPEND_MS {
-        let text = format!("appends slowly, {} ms for the last fetch, {behind}", fetching.append_ms);
-        return (Cause::FollowerDiskSlow, text);
-    }
     if fetching.stopped {
         return (Cause::FollowerSlow, format!("has stopped fetching, {behind}"));
     }
+    // This comes before the disk, because the last append may date from before the link failed.
     if let Some(way) = cut(member.stream, fetching) {
         let trouble = fetching.trouble.as_ref().map_or_else(String::new, |it| format!(" ({it})"));
         return (Cause::LinkCut, format!("cannot fetch: {way}{trouble}, {behind}"));
     }
-    let turn = member.stream.map_or(0, |it| it.turn_ms);
-    (Cause::FollowerSlow, format!("takes {turn} ms from one fetch to the next, {behind}"))
+    if fetching.append_ms >= SLOW_APPEND_MS {
+        let text = format!("appends slowly, {} ms for the last fetch, {behind}", fetching.append_ms);
+        return (Cause::FollowerDiskSlow, text);
+    }
+    let text = match member.stream.map_or(0, |it| it.turn_ms) {
+        ..SLOW_MS => "is catching up".to_owned(),
+        turn if fetching.unheard_ms.is_some() => {
+            format!("has a slow link to the leader, {turn} ms from one fetch to the next")
+        }
+        turn => format!("takes {turn} ms from one fetch to the next"),
+    };
+    (Cause::FollowerSlow, format!("{text}, {behind}"))
 }
 
 /// Describes the direction in which the link is broken, if it is.
 fn cut(stream: Option<StreamFacts>, fetching: &Fetching) -> Option<&'static str> {
     let asked = fetching.asked_ms_ago?;
-    let waits = fetching.unheard_ms.is_some() && asked >= STOPPED_MS;
+    // A stream that is open but never got a request has no turns either.
+    let progressing =
+        stream.is_some_and(|it| is_progressing(it) && it.asked_ms_ago <= asked + it.turn_ms + STOPPED_MS);
+    let waits = fetching.unheard_ms.is_some() && asked >= STOPPED_MS && !progressing;
     if fetching.trouble.is_none() && !waits {
         return None;
     }
     if stream.is_none_or(|it| it.asked_ms_ago > asked + SAME_MS) {
         return Some("its requests do not reach the leader");
     }
-    // The leader received the latest request. That shows the direction only once the follower has retried.
-    let again = fetching.unheard_ms.is_some_and(|first| first >= asked + SAME_MS);
-    Some(if again {
+    // The leader received a recent request. That shows the direction only once the follower has retried.
+    Some(if fetching.unheard_ms.is_some_and(|first| first >= asked + SAME_MS) {
         "the leader's responses do not reach it, though its requests reach the leader"
-    } else {
+    } else if fetching.trouble.is_some() {
         "it has just lost its connection to the leader"
+    } else {
+        "its link to the leader carries no traffic"
     })
-}
-
-fn capital(text: &str) -> String {
-    let mut letters = text.chars();
-    letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }

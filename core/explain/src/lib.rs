@@ -1,4 +1,4 @@
-//! Predicts the outcome of a write and explains its cause.
+//! Explains the outcome of a write, the state of a consumer group, and the faults of a cluster.
 //!
 //! No single node has the full picture. The leader knows its log and its followers' progress, a follower
 //! knows the state of its fetcher, and the controllers know broker liveness and whether they have a quorum.
@@ -11,18 +11,26 @@ mod clients;
 mod diagnose;
 mod explanation;
 mod facts;
+mod group;
 mod lagging;
+mod problems;
 mod question;
+mod risks;
 mod trace;
+mod view;
 
 pub use diagnose::diagnose;
-pub use explanation::{Cause, Explanation, Outcome, Source};
+pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
 pub use facts::{
     BrokerFacts, BrokerLiveness, ControllerFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node,
     NodeReport, PartitionFacts, Recent, ReplicaFacts, Role, StreamFacts,
 };
-pub use question::{Acks, ProducerParams, Question};
+pub use group::{CoordinatorFacts, diagnose_group, offsets_question};
+pub use problems::{diagnose_cluster, problems};
+pub use question::{Acks, ProducerParams, Query, Question};
+pub use risks::{quorum_risk, setting_risk};
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
+pub use view::SLOW_APPEND_MS;
 
 // Earlier names, kept for compatibility.
 #[doc(hidden)]

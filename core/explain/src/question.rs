@@ -1,9 +1,38 @@
-//! The parameters of the write to explain.
+//! What to explain: a write, a consumer group or the cluster.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+
+/// The subject of an explanation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Query {
+    /// A write.
+    Write(Question),
+    /// The consumer group with this id.
+    Group(String),
+    /// The nodes and the controller quorum.
+    Cluster,
+}
+
+impl Query {
+    /// Parses the parameters of `/v1/explain`: `group=ID`, `cluster`, or those of a [`Question`].
+    ///
+    /// # Errors
+    /// Returns a message that names the invalid parameter.
+    pub fn parse(params: &BTreeMap<String, String>) -> Result<Query, String> {
+        let (key, query) = match params.get("group") {
+            Some(id) => ("group", Query::Group(id.clone())),
+            None if params.contains_key("cluster") => ("cluster", Query::Cluster),
+            None => return Question::from_words(params).map(Query::Write),
+        };
+        match params.keys().find(|other| *other != key) {
+            Some(other) => Err(format!("parameter '{other}' cannot be combined with '{key}'")),
+            None => Ok(query),
+        }
+    }
+}
 
 /// How long the producer waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -46,7 +75,7 @@ pub struct ProducerParams {
 }
 
 /// The clients' usual deadline.
-const THIRTY_SECONDS_MS: u64 = 30_000;
+pub(crate) const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 
 impl Question {
     /// A write with acks=all and the clients' usual deadline.
@@ -55,11 +84,17 @@ impl Question {
             topic: topic.to_owned(),
             partition,
             acks: Acks::All,
-            timeout_ms: THIRTY_SECONDS_MS,
+            timeout_ms: DEFAULT_TIMEOUT_MS,
             size: None,
             producer: ProducerParams::default(),
         }
     }
+
+    /// Asks for the nodes' own state only: no topic has an empty name.
+    pub fn without_partition() -> Question {
+        Question::new("", 0)
+    }
+
     /// Parses query parameters. Only `topic` is required.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ mod macros;
 
 pub mod api;
 pub mod codec;
+pub mod diagnostics;
 pub mod doc;
 pub mod embedded;
 mod error;

@@ -42,6 +42,12 @@ pub struct Failure {
     hint: Option<String>,
     code: Option<ErrorCode>,
     retriable: bool,
+    /// Whether a deadline passed. The kind follows the last error, so it may not show that.
+    timed_out: bool,
+    /// The `explain` parameters of what the command worked on. Empty for the cluster as a whole.
+    subject: Vec<(&'static str, String)>,
+    /// The code of the cause that the cluster reported.
+    cause: Option<String>,
 }
 
 impl Failure {
@@ -57,7 +63,16 @@ impl Failure {
 
     /// A failure of this kind.
     pub fn of(kind: Kind, message: impl fmt::Display) -> Failure {
-        Failure { kind, message: message.to_string(), hint: None, code: None, retriable: false }
+        Failure {
+            kind,
+            message: message.to_string(),
+            hint: None,
+            code: None,
+            retriable: false,
+            timed_out: false,
+            subject: Vec::new(),
+            cause: None,
+        }
     }
 
     /// Creates a failure whose exit code follows from a Kafka error code.
@@ -70,6 +85,27 @@ impl Failure {
     pub fn hint(mut self, hint: impl fmt::Display) -> Failure {
         self.hint = Some(hint.to_string());
         self
+    }
+
+    /// Names the consumer group that [`Failure::explained_by`] asks the cluster about.
+    pub fn about_group(self, group: &str) -> Failure {
+        Failure { subject: vec![("group", group.to_owned())], ..self }
+    }
+
+    /// Returns what to ask the cluster about, or `None` if its faults cannot have caused this failure.
+    pub(crate) fn subject(&self) -> Option<&[(&'static str, String)]> {
+        let unavailable = match self.kind {
+            Kind::TimedOut | Kind::CannotConnect => true,
+            Kind::Refused => self.code.is_some_and(lacks_replicas),
+            Kind::Error => self.retriable,
+            _ => false,
+        };
+        (unavailable || self.timed_out).then_some(&self.subject)
+    }
+
+    /// Replaces the hint with the cluster's explanation.
+    pub(crate) fn caused_by(self, cause: String, text: &str) -> Failure {
+        Failure { cause: Some(cause), ..self }.hint(format!("cause: {text}"))
     }
 
     /// Returns the kind, which determines the exit code.
@@ -88,6 +124,7 @@ impl Failure {
                 "retriable": self.retriable,
                 "message": self.message,
                 "hint": self.hint,
+                "cause": self.cause,
             }})
             .to_string(),
         };
@@ -125,15 +162,27 @@ impl fmt::Display for Failure {
     }
 }
 
+fn lacks_replicas(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotEnoughReplicas
+            | ErrorCode::NotEnoughReplicasAfterAppend
+            | ErrorCode::LeaderNotAvailable
+            | ErrorCode::PreferredLeaderNotAvailable
+            | ErrorCode::EligibleLeadersNotAvailable
+    )
+}
+
 /// Maps the Kafka errors that have a dedicated exit code.
 fn kind_of(code: ErrorCode) -> Option<Kind> {
     match code {
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => Some(Kind::NotFound),
-        ErrorCode::NotEnoughReplicas
-        | ErrorCode::NotEnoughReplicasAfterAppend
-        | ErrorCode::LeaderNotAvailable
-        | ErrorCode::PreferredLeaderNotAvailable
-        | ErrorCode::EligibleLeadersNotAvailable => Some(Kind::Refused),
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound => {
+            Some(Kind::NotFound)
+        }
+        _ if lacks_replicas(code) => Some(Kind::Refused),
+        ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic => {
+            Some(Kind::Refused)
+        }
         ErrorCode::RequestTimedOut => Some(Kind::TimedOut),
         _ => None,
     }
@@ -153,6 +202,7 @@ impl From<Error> for Failure {
         let failure = Failure {
             code: error.kafka_code(),
             retriable: error.is_retriable(),
+            timed_out: matches!(error, Error::TimedOut { .. }),
             ..Failure::of(kind, &error)
         };
         match kind {
@@ -180,12 +230,23 @@ impl From<EnqueueError> for Failure {
 
 impl From<ProduceError> for Failure {
     fn from(error: ProduceError) -> Failure {
+        let mut subject =
+            vec![("topic", error.topic().to_owned()), ("partition", error.partition().to_string())];
+        if let GaveUp::Deadline { limit } = error.gave_up() {
+            subject.push(("timeout_ms", limit.as_millis().to_string()));
+        }
         let by_code = error.kafka_code().and_then(kind_of);
         let kind = match error.gave_up() {
             GaveUp::Deadline { .. } => by_code.unwrap_or(Kind::TimedOut),
             _ => by_code.unwrap_or(Kind::Error),
         };
-        Failure { code: error.kafka_code(), retriable: error.is_retriable(), ..Failure::of(kind, &error) }
+        Failure {
+            code: error.kafka_code(),
+            retriable: error.is_retriable(),
+            timed_out: matches!(error.gave_up(), GaveUp::Deadline { .. }),
+            subject,
+            ..Failure::of(kind, &error)
+        }
     }
 }
 

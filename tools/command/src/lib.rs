@@ -1,12 +1,14 @@
 //! Code that all commands share: failures and exit codes, connection flags, input and output.
 
 mod connect;
+mod diagnostics;
 mod failure;
 mod flags;
 mod input;
 mod output;
 
 pub use connect::{connect, run};
+pub use diagnostics::query_brokers;
 pub use failure::{Failure, Kind, Outcome};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};

@@ -1,7 +1,9 @@
-//! Logs warnings for accepted settings that have no effect. Kafka's responses have no field for them.
+//! Logs warnings for accepted settings that are risky or have no effect. Kafka's responses have no field for
+//! them.
 
+use minikafka_explain::setting_risk;
 use minikafka_metadata::Image;
-use minikafka_model::config::{Scope, min_isr_warning, setting_warning};
+use minikafka_model::config::{Scope, setting_warning};
 
 use super::describe_configs::{BROKER, TOPIC};
 
@@ -9,10 +11,8 @@ pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
 /// Warns about one setting of a topic.
 pub(super) fn warn_for_topic(topic: &str, replication_factor: Option<usize>, key: &str, value: &str) {
-    let warning = match replication_factor {
-        Some(replicas) if key == MIN_ISR => min_isr_warning(value, replicas),
-        _ => setting_warning(Scope::Topic, key, value),
-    };
+    let warning =
+        setting_warning(Scope::Topic, key, value).or_else(|| setting_risk(key, value, replication_factor));
     if let Some(warning) = warning {
         tracing::warn!("topic {topic}: {warning}");
     }
@@ -29,7 +29,7 @@ pub(super) fn warn_for_resource(image: &Image, resource_type: i8, name: &str, ke
         BROKER => (Scope::Broker, "broker "),
         _ => return,
     };
-    if let Some(warning) = setting_warning(scope, key, value) {
+    if let Some(warning) = setting_warning(scope, key, value).or_else(|| setting_risk(key, value, None)) {
         tracing::warn!("{label}{name}: {warning}");
     }
 }

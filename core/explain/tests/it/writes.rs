@@ -1,169 +1,16 @@
-//! Diagnoses of a synthetic cluster: three brokers, three controllers and one partition led by broker 1.
+//! The checks of the produce path and their order.
 
-use minikafka_explain::{
-    Acks, BrokerFacts, BrokerLiveness, Cause, ControllerFacts, Explanation, Facts, Fetching, FollowerFacts,
-    Limits, Node, NodeReport, Outcome, PartitionFacts, Question, ReplicaFacts, Role, StreamFacts, diagnose,
-};
-use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
+use minikafka_explain::{Acks, Cause, Outcome, Question, ReplicaFacts, Role};
+use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 
-/// The state of a healthy cluster, which each test modifies.
-struct Cluster {
-    question: Question,
-    partition: PartitionFacts,
-    brokers: Vec<BrokerFacts>,
-    controllers: Vec<ControllerFacts>,
-}
-
-fn replica(role: Role) -> ReplicaFacts {
-    ReplicaFacts {
-        role,
-        leader_epoch: Some(LeaderEpoch(4)),
-        log_end: Some(Offset(100)),
-        high_watermark: Some(Offset(100)),
-        offline_because: None,
-        isr: Vec::new(),
-        needed: 0,
-        configured: 2,
-        isr_change: None,
-        followers: Vec::new(),
-        lag_limit_ms: 2000,
-        producer_refused: None,
-        fetching: None,
-    }
-}
-
-impl Cluster {
-    fn well() -> Cluster {
-        let ids: Vec<BrokerId> = (1..=3).map(BrokerId).collect();
-        let partition = PartitionFacts {
-            replicas: ids.clone(),
-            isr: ids.clone(),
-            elr: Vec::new(),
-            last_known_leader: None,
-            leader: Some(BrokerId(1)),
-            leader_epoch: LeaderEpoch(4),
-            partition_epoch: PartitionEpoch(7),
-            unclean_allowed: false,
-        };
-        let follower = |id| FollowerFacts {
-            id: BrokerId(id),
-            log_end: Some(Offset(100)),
-            caught_up_ms_ago: Some(10),
-            stream: Some(StreamFacts { open: true, asked_ms_ago: 100, turn_ms: 1 }),
-        };
-        let leader = ReplicaFacts {
-            isr: ids,
-            needed: 2,
-            followers: vec![follower(2), follower(3)],
-            ..replica(Role::Leader)
-        };
-        let fetching = Fetching {
-            asked_ms_ago: Some(100),
-            unheard_ms: None,
-            append_ms: 0,
-            stopped: false,
-            trouble: None,
-        };
-        let following = ReplicaFacts { fetching: Some(fetching), ..replica(Role::Follower) };
-        let broker = |id, replica| BrokerFacts {
-            id: BrokerId(id),
-            fenced: false,
-            controller_silence_ms: Some(20),
-            metadata_offset: Some(MetadataOffset(50)),
-            partition: None,
-            replica: Some(replica),
-            limits: Limits { request: 10_000, batch: 1000, segment: 2000 },
-            recent: Vec::new(),
-        };
-        let liveness = |id| BrokerLiveness {
-            id: BrokerId(id),
-            fenced: false,
-            heard_ms_ago: Some(200),
-            session_left_ms: Some(1300),
-        };
-        let controller = |id| ControllerFacts {
-            id: ControllerId(id),
-            active: id == 101,
-            term: Term(3),
-            voters: 3,
-            metadata_offset: Some(MetadataOffset(50)),
-            partition: None,
-            brokers: (1..=3).map(liveness).collect(),
-        };
-        Cluster {
-            question: Question::new("t", 0),
-            partition,
-            brokers: vec![broker(1, leader), broker(2, following.clone()), broker(3, following)],
-            controllers: (101..=103).map(controller).collect(),
-        }
-    }
-
-    fn leader(&mut self) -> &mut ReplicaFacts {
-        self.brokers[0].replica.as_mut().expect("it leads")
-    }
-
-    /// Broker 3 as the leader sees it.
-    fn third(&mut self) -> &mut FollowerFacts {
-        &mut self.leader().followers[1]
-    }
-
-    /// How broker 3 fetches.
-    fn fetching(&mut self) -> &mut Fetching {
-        self.brokers[2].replica.as_mut().and_then(|it| it.fetching.as_mut()).expect("it follows")
-    }
-
-    /// Broker 3 has asked for nothing for so long.
-    fn third_stops(&mut self, ms: u64) {
-        let lags = FollowerFacts {
-            log_end: Some(Offset(90)),
-            caught_up_ms_ago: Some(ms),
-            stream: Some(StreamFacts { open: true, asked_ms_ago: ms, turn_ms: ms }),
-            ..self.third().clone()
-        };
-        *self.third() = lags;
-    }
-
-    fn diagnose(mut self) -> Explanation {
-        let partition = Some(self.partition);
-        self.brokers.iter_mut().for_each(|it| it.partition.clone_from(&partition));
-        self.controllers.iter_mut().for_each(|it| it.partition.clone_from(&partition));
-        let said = |ids: &[i32], id: i32| ids.contains(&id);
-        let brokers: Vec<i32> = self.brokers.iter().map(|it| it.id.0).collect();
-        let controllers: Vec<i32> = self.controllers.iter().map(|it| it.id.0).collect();
-        let silent = |node| NodeReport { node, age_ms: 500, said: Err("no answer".to_owned()) };
-        let mut reports: Vec<NodeReport> = Vec::new();
-        for it in self.brokers {
-            let facts = Facts { broker: Some(it.clone()), controller: None };
-            reports.push(NodeReport { node: Node::Broker(it.id), age_ms: 2, said: Ok(facts) });
-        }
-        for it in self.controllers {
-            let facts = Facts { broker: None, controller: Some(it.clone()) };
-            reports.push(NodeReport {
-                node: Node::Controller(it.id.to_string()),
-                age_ms: 2,
-                said: Ok(facts),
-            });
-        }
-        reports
-            .extend((1..=3).filter(|id| !said(&brokers, *id)).map(|id| silent(Node::Broker(BrokerId(id)))));
-        let rest = (101..=103).filter(|id| !said(&controllers, *id));
-        reports.extend(rest.map(|id| silent(Node::Controller(id.to_string()))));
-        diagnose(&self.question, &reports)
-    }
-}
-
-fn has(text: &str, words: &[&str]) {
-    for word in words {
-        assert!(text.contains(word), "'{word}' is missing in: {text}");
-    }
-}
+use crate::cluster::{Cluster, has, replica};
 
 #[test]
 fn a_healthy_cluster_takes_the_write() {
-    let result = Cluster::well().diagnose();
+    let result = Cluster::healthy().diagnose();
     assert_eq!((result.cause, result.outcome), (Cause::Nothing, Outcome::Accepted { after_ms: None }));
     assert_eq!((result.code, result.clients.len(), result.facts.len()), (None, 0, 6));
-    let mut alone = Cluster::well();
+    let mut alone = Cluster::healthy();
     alone.controllers.truncate(1);
     let result = alone.diagnose();
     assert_eq!(result.cause, Cause::Nothing, "a lost majority alone stops no write");
@@ -172,7 +19,7 @@ fn a_healthy_cluster_takes_the_write() {
 
 #[test]
 fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
-    let mut few = Cluster::well();
+    let mut few = Cluster::healthy();
     few.leader().isr = vec![BrokerId(1)];
     few.third_stops(4000);
     few.brokers.truncate(2);
@@ -183,7 +30,7 @@ fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
         &result.text,
         &["(size 1)", "needs 2", "broker 2", "broker 3 is not responding", "last caught up 4000 ms ago"],
     );
-    let mut one = Cluster::well();
+    let mut one = Cluster::healthy();
     one.leader().isr = vec![BrokerId(1)];
     one.question.acks = Acks::Leader;
     assert_eq!(one.diagnose().cause, Cause::Nothing);
@@ -192,7 +39,7 @@ fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
 #[test]
 fn a_silent_member_leaves_the_isr_if_the_controllers_can_decide() {
     let silent = || {
-        let mut cluster = Cluster::well();
+        let mut cluster = Cluster::healthy();
         cluster.third_stops(700);
         cluster.brokers.truncate(2);
         cluster
@@ -221,7 +68,7 @@ fn a_silent_member_leaves_the_isr_if_the_controllers_can_decide() {
 #[test]
 fn both_ends_of_a_stream_identify_the_fault() {
     let result = |spoil: &dyn Fn(&mut Cluster)| {
-        let mut cluster = Cluster::well();
+        let mut cluster = Cluster::healthy();
         cluster.third_stops(1500);
         spoil(&mut cluster);
         let result = cluster.diagnose();
@@ -264,7 +111,7 @@ fn both_ends_of_a_stream_identify_the_fault() {
 
 #[test]
 fn a_full_disk_is_reported_though_the_leader_works() {
-    let mut cluster = Cluster::well();
+    let mut cluster = Cluster::healthy();
     cluster.leader().offline_because = Some("no space left on device".to_owned());
     let result = cluster.diagnose();
     assert_eq!((result.cause, result.code), (Cause::ReplicaOffline, Some(56)));
@@ -273,7 +120,7 @@ fn a_full_disk_is_reported_though_the_leader_works() {
 
 #[test]
 fn without_a_leader_it_says_who_can_lead_and_what_unclean_costs() {
-    let mut dead = Cluster::well();
+    let mut dead = Cluster::healthy();
     dead.partition.leader = None;
     dead.partition.isr = Vec::new();
     dead.partition.elr = vec![BrokerId(1)];
@@ -296,18 +143,18 @@ fn without_a_leader_it_says_who_can_lead_and_what_unclean_costs() {
 
 #[test]
 fn a_leader_that_is_not_one_any_more() {
-    let mut deposed = Cluster::well();
+    let mut deposed = Cluster::healthy();
     deposed.partition.leader = Some(BrokerId(2));
     deposed.partition.leader_epoch = LeaderEpoch(5);
     let result = deposed.diagnose();
     assert_eq!(result.cause, Cause::LeaderDeposed);
     has(&result.text, &["Broker 1 believes", "leader epoch 4", "broker 2 leads in epoch 5"]);
-    let mut silent = Cluster::well();
+    let mut silent = Cluster::healthy();
     silent.brokers.remove(0);
     let result = silent.diagnose();
     assert_eq!((result.cause, result.outcome), (Cause::LeaderSilent, Outcome::Unsent));
     has(&result.text, &["session expires in 1300 ms"]);
-    let mut offline = Cluster::well();
+    let mut offline = Cluster::healthy();
     *offline.leader() =
         ReplicaFacts { offline_because: Some("bad disk".to_owned()), ..replica(Role::Offline) };
     let result = offline.diagnose();
@@ -317,7 +164,7 @@ fn a_leader_that_is_not_one_any_more() {
 #[test]
 fn what_refuses_a_write_comes_before_what_makes_it_wait() {
     let slow = |size| {
-        let mut cluster = Cluster::well();
+        let mut cluster = Cluster::healthy();
         cluster.third_stops(1500);
         cluster.question.size = size;
         let result = cluster.diagnose();
@@ -326,18 +173,18 @@ fn what_refuses_a_write_comes_before_what_makes_it_wait() {
     assert_eq!(slow(Some(900)), (Cause::FollowerSlow, None));
     assert_eq!(slow(Some(1001)), (Cause::TooLarge, Some(10)));
     assert_eq!(slow(Some(10_001)), (Cause::TooLarge, None), "the connection is closed");
-    let mut twice = Cluster::well();
+    let mut twice = Cluster::healthy();
     twice.leader().producer_refused = Some((45, "out of order.".to_owned()));
     twice.leader().isr = vec![BrokerId(1)];
     assert_eq!(twice.diagnose().cause, Cause::IsrTooSmall, "the ISR is looked at first");
-    let mut internal = Cluster::well();
+    let mut internal = Cluster::healthy();
     internal.question.topic = "__consumer_offsets".to_owned();
     assert_eq!(internal.diagnose().code, Some(17));
 }
 
 #[test]
 fn no_node_responds() {
-    let mut dark = Cluster::well();
+    let mut dark = Cluster::healthy();
     (dark.brokers, dark.controllers) = (Vec::new(), Vec::new());
     let result = dark.diagnose();
     assert_eq!(result.cause, Cause::Unknown);

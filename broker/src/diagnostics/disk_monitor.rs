@@ -1,0 +1,170 @@
+//! Times the leader's appends, and keeps the network threads responsive while the disk is slow.
+//!
+//! Appends normally run on a network thread, because a hand-off costs ten times as much as the write. While
+//! the disk is slow, the tasks that append or wait for a replica's lock are polled on the blocking pool
+//! instead. A connection then waits only for its own requests.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use minikafka_explain::SLOW_APPEND_MS;
+use minikafka_model::Mono;
+use minikafka_node::{Clock, FaultKind, Faults};
+use tokio::sync::{Notify, Semaphore};
+
+/// An append that takes this long indicates a slow disk.
+pub(crate) const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
+/// How long a slow append counts if no other follows.
+const RELEVANCE: Duration = Duration::from_secs(10);
+/// The maximum number of tasks that are polled on the blocking pool at once.
+const MAX_THREADS: u32 = 256;
+
+#[derive(Debug)]
+pub(crate) struct DiskMonitor {
+    clock: Clock,
+    /// The start of an append in progress, in microseconds of the monotonic clock, or 0.
+    started: AtomicU64,
+    /// The duration of the last append if it was slow, or 0.
+    slow_ms: AtomicU64,
+    slow_until: AtomicU64,
+    fault_injected: AtomicBool,
+    threads: Semaphore,
+}
+
+struct NotifyWaker(Notify);
+
+impl Wake for NotifyWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
+impl DiskMonitor {
+    pub(crate) fn new(clock: Clock) -> DiskMonitor {
+        DiskMonitor {
+            clock,
+            started: AtomicU64::new(0),
+            slow_ms: AtomicU64::new(0),
+            slow_until: AtomicU64::new(0),
+            fault_injected: AtomicBool::new(false),
+            threads: Semaphore::new(MAX_THREADS as usize),
+        }
+    }
+
+    /// Records the start of an append. Pass the result to [`DiskMonitor::end_append`].
+    pub(crate) fn start_append(&self) -> Mono {
+        let now = self.clock.mono();
+        // Of concurrent appends, the oldest is kept.
+        let _ = self.started.compare_exchange(0, now.0, Relaxed, Relaxed);
+        now
+    }
+
+    pub(crate) fn end_append(&self, started: Mono) {
+        let now = self.clock.mono();
+        let took = now.since(started);
+        self.slow_until.store(now.after(RELEVANCE).0, Relaxed);
+        self.slow_ms.store(if took >= SLOW_APPEND { took.as_millis() as u64 } else { 0 }, Relaxed);
+        let _ = self.started.compare_exchange(started.0, 0, Relaxed, Relaxed);
+    }
+
+    fn last_slow_ms(&self) -> Option<u64> {
+        let ms = self.slow_ms.load(Relaxed);
+        (ms > 0 && self.clock.mono().0 < self.slow_until.load(Relaxed)).then_some(ms)
+    }
+
+    /// Returns how long the last append took, or the current one has taken, if that is slow.
+    pub(crate) fn slow_append_ms(&self) -> Option<u64> {
+        let started = Some(self.started.load(Relaxed)).filter(|started| *started > 0);
+        let so_far = started.map(|started| self.clock.mono().0.saturating_sub(started) / 1000);
+        so_far.filter(|ms| *ms >= SLOW_APPEND_MS).max(self.last_slow_ms())
+    }
+
+    fn is_slow(&self) -> bool {
+        self.fault_injected.load(Relaxed) || self.slow_append_ms().is_some()
+    }
+
+    /// Treats the disk as slow for exactly as long as a disk fault is injected.
+    pub(crate) async fn follow_faults(self: Arc<Self>, faults: Arc<Faults>) {
+        loop {
+            let changed = faults.changed();
+            let on_disk = faults.list().into_iter().filter(|fault| fault.spec.kind == FaultKind::Disk);
+            let expires_in_ms = on_disk.map(|fault| fault.expires_in_ms).max();
+            if self.fault_injected.swap(expires_in_ms.is_some(), Relaxed) && expires_in_ms.is_none() {
+                self.slow_ms.store(0, Relaxed);
+            }
+            match expires_in_ms {
+                Some(ms) => drop(tokio::time::timeout(Duration::from_millis(ms + 1), changed).await),
+                None => changed.await,
+            }
+        }
+    }
+
+    /// Runs a task that may block on the disk: in place normally, on the blocking pool while it is slow.
+    pub(crate) fn isolate<F>(self: &Arc<Self>, task: F) -> impl Future<Output = F::Output> + use<F>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (monitor, mut task) = (Arc::clone(self), Box::pin(task));
+        async move {
+            loop {
+                let in_place = poll_fn(|context| {
+                    if monitor.is_slow() { Poll::Ready(None) } else { task.as_mut().poll(context).map(Some) }
+                });
+                if let Some(output) = in_place.await {
+                    return output;
+                }
+                let woken = Arc::new(NotifyWaker(Notify::new()));
+                let waker = Waker::from(Arc::clone(&woken));
+                let permit = monitor.threads.acquire().await;
+                let polling = tokio::task::spawn_blocking(move || {
+                    (task.as_mut().poll(&mut Context::from_waker(&waker)), task)
+                });
+                task = match polling.await {
+                    Ok((Poll::Ready(output), _)) => return output,
+                    Ok((Poll::Pending, task)) => task,
+                    // The task panicked or the runtime is shutting down. Either stops the broker.
+                    Err(_) => return std::future::pending().await,
+                };
+                drop(permit);
+                woken.0.notified().await;
+            }
+        }
+    }
+
+    /// Waits for the polls on the blocking pool and allows no more. They need the runtime's timers, so call
+    /// this before the runtime shuts down.
+    pub(crate) async fn drain(&self) {
+        if let Ok(permits) = self.threads.acquire_many(MAX_THREADS).await {
+            permits.forget();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_task_leaves_its_thread_after_a_slow_append_and_returns_when_that_is_old() {
+        let monitor = Arc::new(DiskMonitor::new(Clock::new()));
+        let disk = Arc::clone(&monitor);
+        let home = std::thread::current().id();
+        let at_home = move || async move {
+            tokio::task::yield_now().await;
+            std::thread::current().id() == home
+        };
+        let task = async move {
+            let before = at_home().await;
+            let started = disk.start_append();
+            std::thread::sleep(SLOW_APPEND);
+            disk.end_append(started);
+            let during = at_home().await;
+            disk.slow_until.store(0, Relaxed);
+            [before, during, at_home().await]
+        };
+        assert_eq!(monitor.isolate(task).await, [true, false, true]);
+    }
+}

@@ -1,0 +1,67 @@
+//! Sends a diagnostic query to the bootstrap servers, or to the HTTP address given with `--at`.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use minikafka_cluster::{Http, HttpError};
+use minikafka_command::{BOOTSTRAP, Failure, Kind, Outcome, bare_address, query_brokers, run};
+use serde_json::Value;
+
+use crate::args::QueryTarget;
+
+/// Configures the HTTP address of a node that shares this environment, as in a container.
+const HTTP_LISTEN: &str = "KAFKA_MINIKAFKA_HTTP_LISTEN";
+
+/// Returns the JSON of `/v1/ROUTE?PARAMS`.
+pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
+    let own_node =
+        std::env::var(HTTP_LISTEN).ok().filter(|at| !at.is_empty() && target.bootstrap == BOOTSTRAP);
+    let Some(at) = target.at.clone().or(own_node) else {
+        return query_brokers(&target.bootstrap, route, params);
+    };
+    let params: Vec<String> =
+        params.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
+    let (http, path) = (Http::at(http_address(&at)?), format!("/v1/{route}?{}", params.join("&")));
+    run(async { http.get(&path).await.map_err(|error| failure(&error)) })
+}
+
+fn percent_encode(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    text.bytes()
+        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
+/// Parses `--at`. Any host that is not a loopback address is replaced by 127.0.0.1.
+pub(super) fn http_address(at: &str) -> Outcome<SocketAddr> {
+    let port = port(at).ok_or_else(|| Failure::usage(format!("--at {at}: expected HOST:PORT or a port")))?;
+    let loopback = bare_address(at).parse::<SocketAddr>().ok().filter(|address| address.ip().is_loopback());
+    Ok(loopback.unwrap_or((Ipv4Addr::LOCALHOST, port).into()))
+}
+
+fn port(address: &str) -> Option<u16> {
+    bare_address(address).rsplit(':').next()?.parse().ok()
+}
+
+fn failure(error: &HttpError) -> Failure {
+    if let HttpError::NoResponse { .. } = error {
+        return Failure::of(Kind::CannotConnect, error)
+            .hint("--at takes the minikafka.http.listen address of a local node; -b takes a Kafka address");
+    }
+    let HttpError::Status { status: 400, body, .. } = error else { return Failure::error(error) };
+    let body: Value = serde_json::from_str(body).unwrap_or_default();
+    Failure::usage(body["error"].as_str().unwrap_or("the node rejected the request"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bad_request_is_a_usage_error() {
+        let of = |status, body: &str| {
+            failure(&HttpError::Status { url: String::new(), status, body: body.into() })
+        };
+        assert_eq!(of(400, r#"{"error":"no"}"#).kind(), Kind::Usage);
+        assert_eq!(of(404, "").kind(), Kind::Error);
+    }
+}

@@ -1,0 +1,88 @@
+//! Prints warnings for settings that are risky or have no effect.
+//!
+//! The lookups ignore errors, because the cluster has already accepted the change.
+
+use minikafka_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicView};
+use minikafka_explain::{quorum_risk, setting_risk};
+use minikafka_model::config::{Scope, setting_warning};
+
+use crate::args::Up;
+
+const MIN_ISR: &str = "min.insync.replicas";
+/// The maximum number of topics that are named after a change of the cluster-wide minimum ISR.
+const MAX_TOPICS: usize = 10;
+
+fn warn(warning: Option<String>) {
+    if let Some(warning) = warning {
+        eprintln!("warning: {warning}");
+    }
+}
+
+/// Warns about the flags of `minikafka up`. No topic can have more replicas than there are brokers.
+pub(crate) fn warn_for_cluster(args: &Up) {
+    let replicas = args.set.iter().rfind(|(key, _)| key == "default.replication.factor");
+    let replicas = replicas.and_then(|(_, value)| value.parse().ok()).or(args.brokers.map(usize::from));
+    args.set.iter().for_each(|(key, value)| warn(setting_risk(key, value, replicas)));
+    let voters = args.controllers.or(args.brokers.filter(|_| args.combined));
+    warn(voters.and_then(|voters| quorum_risk(voters.into())));
+}
+
+/// Warns about the settings of a new topic, and about the minimum ISR that it inherits.
+pub(super) async fn for_new_topic(admin: &Admin, configs: &[(String, String)], replicas: Option<i16>) {
+    let replicas = replicas.and_then(|factor| usize::try_from(factor).ok());
+    for (key, value) in configs {
+        warn(setting_warning(Scope::Topic, key, value).or_else(|| setting_risk(key, value, replicas)));
+    }
+    if configs.iter().all(|(key, _)| key != MIN_ISR) {
+        warn(inherited_risk(admin, replicas).await);
+    }
+}
+
+/// Warns about one change to the configuration of a topic or of brokers.
+pub(super) async fn for_change(admin: &Admin, resource: &ConfigResource, key: &str, change: &ConfigChange) {
+    let (scope, replicas) = match resource {
+        ConfigResource::Topic(name) => {
+            let topics = admin.describe_topics(std::slice::from_ref(name)).await.unwrap_or_default();
+            (Scope::Topic, topics.first().and_then(replication_factor))
+        }
+        ConfigResource::Broker(_) => (Scope::Broker, None),
+        _ => (Scope::ClusterDefault, None),
+    };
+    match (change, scope, key) {
+        (ConfigChange::Set(value), Scope::ClusterDefault, MIN_ISR) => {
+            for_inheriting_topics(admin, value).await;
+        }
+        (ConfigChange::Set(value), ..) => {
+            warn(setting_warning(scope, key, value).or_else(|| setting_risk(key, value, replicas)));
+        }
+        (ConfigChange::Unset, Scope::Topic, MIN_ISR) => warn(inherited_risk(admin, replicas).await),
+        (ConfigChange::Unset, ..) => {}
+    }
+}
+
+async fn for_inheriting_topics(admin: &Admin, minimum: &str) {
+    let Ok(cluster) = admin.describe_all_topics().await else { return };
+    let mut named = 0;
+    for topic in cluster.topics.values() {
+        let Some(risk) = setting_risk(MIN_ISR, minimum, replication_factor(topic)) else { continue };
+        let resource = ConfigResource::Topic(topic.name.clone());
+        let Ok(entries) = admin.describe_configs(&resource, None).await else { return };
+        if entries.iter().any(|entry| entry.name == MIN_ISR && entry.source == ConfigSource::Topic) {
+            continue;
+        }
+        if named == MAX_TOPICS {
+            return warn(Some("more topics are affected".to_owned()));
+        }
+        named += 1;
+        warn(Some(format!("topic {}: {risk}", topic.name)));
+    }
+}
+
+async fn inherited_risk(admin: &Admin, replicas: Option<usize>) -> Option<String> {
+    let defaults = admin.describe_configs(&ConfigResource::ClusterDefault, None).await.ok()?;
+    setting_risk(MIN_ISR, &defaults.into_iter().find(|entry| entry.name == MIN_ISR)?.value?, replicas)
+}
+
+fn replication_factor(topic: &TopicView) -> Option<usize> {
+    topic.partitions.values().map(|partition| partition.replicas.len()).min()
+}

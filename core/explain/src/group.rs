@@ -1,0 +1,224 @@
+//! Explains why a consumer group is rebalancing or stuck.
+//!
+//! A coordinator can do nothing that its partition of the offsets topic cannot store, so that partition is
+//! checked first, and then the members. Clients choose ids and reasons, so control characters are escaped.
+
+use minikafka_model::group::{
+    CoordinatorState, CoordinatorStatus, GroupState, GroupStatus, MemberStatus, OFFSETS_TOPIC, Rebalance,
+    RebalanceCause, WaitKind,
+};
+use minikafka_model::{BrokerId, WallMs};
+use serde::{Deserialize, Serialize};
+
+use crate::explanation::{Cause, Diagnosis, Outcome, Source};
+use crate::facts::NodeReport;
+use crate::question::Question;
+use crate::view::{ClusterView, some_names};
+
+/// The number of members that the details describe.
+const MAX_MEMBERS: usize = 20;
+
+/// What a rebalance may wait for. An earlier kind holds up the later ones.
+const WAITS: [(WaitKind, Cause, &str); 7] = [
+    (WaitKind::Join, Cause::WaitingForJoin, "to join. A consumer joins when its application polls"),
+    (WaitKind::InitialDelay, Cause::WaitingForJoin, "new members (group.initial.rebalance.delay.ms)"),
+    (WaitKind::Sync, Cause::WaitingForSync, "to send SyncGroup"),
+    (
+        WaitKind::Revocation,
+        Cause::WaitingForRevocation,
+        "to give up partitions. A consumer does so when its application polls",
+    ),
+    (WaitKind::StaticReturn, Cause::WaitingForJoin, "to return as a static member"),
+    (
+        WaitKind::AssignmentInterval,
+        Cause::WaitingForSync,
+        "the next assignment (group.consumer.assignment.interval.ms)",
+    ),
+    (WaitKind::Heartbeat, Cause::WaitingForSync, "to pick up the new assignment with a heartbeat"),
+];
+
+/// What one broker knows about a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CoordinatorFacts {
+    /// The broker id.
+    pub broker: BrokerId,
+    /// The time of the report on that broker's clock.
+    pub now: WallMs,
+    /// `offsets.commit.timeout.ms`.
+    pub write_timeout_ms: u64,
+    /// The state of the coordinator and the group.
+    pub status: CoordinatorStatus,
+}
+
+/// Returns the coordinator's write to the group's partition. [`diagnose_group`] needs the reports on it.
+pub fn offsets_question(coordinators: &[CoordinatorFacts]) -> Question {
+    let question = |facts: &CoordinatorFacts| {
+        Some(Question {
+            timeout_ms: facts.write_timeout_ms,
+            ..Question::new(OFFSETS_TOPIC, facts.status.partition?.0)
+        })
+    };
+    coordinators.iter().find_map(question).unwrap_or_else(Question::without_partition)
+}
+
+/// Explains the state of a group from each broker's facts and the reports on [`offsets_question`].
+pub fn diagnose_group(id: &str, coordinators: &[CoordinatorFacts], reports: &[NodeReport]) -> Diagnosis {
+    let question = offsets_question(coordinators);
+    let view = ClusterView::of(&question, reports);
+    let coordinator =
+        coordinators.iter().find(|facts| view.partition.is_none_or(|it| it.leader == Some(facts.broker)));
+    let (cause, state) = match coordinator {
+        Some(facts) => coordinator_state(facts, &view),
+        None => (Cause::BrokerSilent, "has no coordinator that responds.".to_owned()),
+    };
+    let at = view.at();
+    let (cause, text) = match view.obstacle() {
+        Some(verdict) if !matches!(verdict.outcome, Outcome::Accepted { .. }) => (
+            verdict.cause,
+            format!(
+                "cannot commit offsets or complete a rebalance, because its coordinator cannot write to \
+                 {at}. {}",
+                verdict.text
+            ),
+        ),
+        Some(verdict) => (
+            if matches!(cause, Cause::Nothing | Cause::GroupEmpty | Cause::BrokerSilent) {
+                verdict.cause
+            } else {
+                cause
+            },
+            format!("{state} Its commits and rebalances are written to {at}. {}", verdict.text),
+        ),
+        None => (cause, state),
+    };
+    Diagnosis {
+        cause,
+        text: format!("Group {} {text}", id.escape_debug()),
+        details: coordinator.into_iter().flat_map(details).chain(view.details()).collect(),
+        facts: reports.iter().map(Source::of).collect(),
+    }
+}
+
+fn coordinator_state(facts: &CoordinatorFacts, view: &ClusterView<'_>) -> (Cause, String) {
+    if let Some(group) = &facts.status.group {
+        let (cause, text) = rebalance_wait(group).unwrap_or_else(|| membership(group));
+        return match group.rebalances.last() {
+            Some(last) => (cause, format!("{text} The last change was {}", change(last, facts.now))),
+            None => (cause, text),
+        };
+    }
+    let waits = format!("waits for its coordinator, broker {}, to load {}", facts.broker, view.at());
+    let no_topic = format!("has no coordinator, because {OFFSETS_TOPIC} cannot be created.");
+    match (&facts.status.state, view.quorum_problem()) {
+        (CoordinatorState::NoTopic { .. }, Some(problem)) => {
+            (problem.cause, format!("{no_topic} {}", problem.text))
+        }
+        (CoordinatorState::NoTopic { replication_factor, brokers }, _) if brokers < replication_factor => (
+            Cause::OffsetsTopicMissing,
+            format!(
+                "{no_topic} It needs {replication_factor} brokers (offsets.topic.replication.factor), and \
+                 the cluster has {brokers}."
+            ),
+        ),
+        (CoordinatorState::NoTopic { .. } | CoordinatorState::Active { .. }, _) => {
+            (Cause::Unknown, "does not exist: it has no members and no committed offsets.".to_owned())
+        }
+        (CoordinatorState::NotCoordinator, _) => (Cause::CoordinatorLoading, format!("{waits}.")),
+        (CoordinatorState::Loading { remaining }, _) => {
+            (Cause::CoordinatorLoading, format!("{waits}: {remaining} offsets are left."))
+        }
+        (CoordinatorState::Failed { reason }, _) => {
+            (Cause::CoordinatorLoading, format!("{waits} again after an error: {reason}."))
+        }
+    }
+}
+
+fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
+    WAITS.iter().find_map(|(kind, cause, what)| {
+        let waits = || group.waits.iter().filter(|wait| wait.kind == *kind);
+        let limit = waits().map(|wait| wait.remaining_ms).max()?;
+        let describe = |id: &String| match group.members.binary_search_by(|it| it.member_id.cmp(id)) {
+            Ok(index) => member(&group.members[index]),
+            Err(_) => id.escape_debug().to_string(),
+        };
+        let members: Vec<String> = waits().filter_map(|wait| wait.member_id.as_ref()).map(describe).collect();
+        let who = if members.is_empty() { String::new() } else { some_names(&members) + " " };
+        let rebalancing = if group.state == GroupState::Stable { "" } else { "is rebalancing and " };
+        Some((*cause, format!("{rebalancing}waits at most {limit} ms more for {who}{what}.")))
+    })
+}
+
+fn membership(group: &GroupStatus) -> (Cause, String) {
+    let silent: Vec<String> = group.members.iter().filter(|it| is_silent(it)).map(member).collect();
+    match (group.state, group.members.len()) {
+        (_, 0) => (Cause::GroupEmpty, "has no members.".to_owned()),
+        (GroupState::Stable, _) if !silent.is_empty() => (
+            Cause::MemberSilent,
+            format!(
+                "gets no heartbeats from {}. A member keeps its partitions until its session expires.",
+                some_names(&silent)
+            ),
+        ),
+        (GroupState::Stable, 1) => (Cause::Nothing, "is stable with 1 member.".to_owned()),
+        (GroupState::Stable, count) => (Cause::Nothing, format!("is stable with {count} members.")),
+        _ => (Cause::WaitingForSync, "is rebalancing and waits for the new assignment.".to_owned()),
+    }
+}
+
+fn is_silent(member: &MemberStatus) -> bool {
+    member.silent_ms > member.session_timeout_ms / 2
+}
+
+fn member(member: &MemberStatus) -> String {
+    let host = member.client_host.trim_start_matches('/');
+    let mut text = format!("client {} at {host}", member.client_id.escape_debug());
+    if let Some(instance) = &member.instance_id {
+        text += &format!(", instance {}", instance.escape_debug());
+    }
+    if is_silent(member) {
+        text +=
+            &format!(", silent for {} ms of a {} ms session", member.silent_ms, member.session_timeout_ms);
+    }
+    format!("{} ({text})", member.member_id.escape_debug())
+}
+
+fn change(rebalance: &Rebalance, now: WallMs) -> String {
+    let who = rebalance
+        .member_id
+        .as_ref()
+        .map_or("a member".to_owned(), |id| format!("member {}", id.escape_debug()));
+    let what = match rebalance.cause {
+        RebalanceCause::Joined => format!("{who} joined"),
+        RebalanceCause::Rejoined => format!("{who} joined again"),
+        RebalanceCause::SubscriptionChanged => format!("{who} changed its subscription or owned partitions"),
+        RebalanceCause::Left => format!("{who} left"),
+        RebalanceCause::SessionTimeout => format!("{who} timed out without a heartbeat"),
+        RebalanceCause::RebalanceTimeout => format!("{who} timed out in a rebalance (max.poll.interval.ms)"),
+        RebalanceCause::TopicsChanged => "a subscribed topic was created, deleted or extended".to_owned(),
+        RebalanceCause::Downgraded => "the group returned to the classic protocol".to_owned(),
+        RebalanceCause::TooLarge => "the group exceeded group.max.size or max.message.bytes".to_owned(),
+    };
+    let reason =
+        rebalance.client_reason.as_ref().map_or_else(String::new, |reason| format!(", saying {reason:?}"));
+    format!("{} ms ago: {what}{reason}.", (now.0 - rebalance.at.0).max(0))
+}
+
+fn details(facts: &CoordinatorFacts) -> Vec<String> {
+    let Some(group) = &facts.status.group else { return Vec::new() };
+    let mut details = vec![format!(
+        "Coordinator: broker {}. Protocol: {}. State: {}. Generation: {}.",
+        facts.broker, group.group_type, group.state, group.epoch
+    )];
+    if let CoordinatorState::Active { uncommitted_records: records @ 1.., stalled_ms, .. } =
+        facts.status.state
+    {
+        details
+            .push(format!("{records} records of the coordinator have been uncommitted for {stalled_ms} ms."));
+    }
+    details.extend(group.members.iter().take(MAX_MEMBERS).map(|it| format!("Member {}.", member(it))));
+    if group.members.len() > MAX_MEMBERS {
+        details.push(format!("{} more members are not listed.", group.members.len() - MAX_MEMBERS));
+    }
+    details.extend(group.rebalances.iter().map(|rebalance| change(rebalance, facts.now)));
+    details
+}

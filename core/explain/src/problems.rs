@@ -1,0 +1,132 @@
+//! Lists the root causes in a cluster. A write's verdict names one cause, often a consequence of these.
+
+use minikafka_model::BrokerId;
+
+use crate::explanation::{Cause, Diagnosis, Problem, Source};
+use crate::facts::{Node, NodeReport};
+use crate::question::Question;
+use crate::view::{ClusterView, names, some_names};
+
+/// Lists the problems of the quorum, the partition's replicas and the other nodes, in that order.
+pub fn problems(question: &Question, reports: &[NodeReport]) -> Vec<Problem> {
+    ClusterView::of(question, reports).problems()
+}
+
+/// Describes the health of the nodes. `leaderless` names the partitions without a leader.
+pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagnosis {
+    let question = Question::without_partition();
+    let view = ClusterView::of(&question, reports);
+    let mut problems = view.problems();
+    if !leaderless.is_empty() {
+        let text = format!("There is no leader for {}.", some_names(leaderless));
+        problems.push(Problem { cause: Cause::NoLeader, node: None, text });
+    }
+    problems.sort_by_key(|problem| problem.cause == Cause::ControllerSilent);
+    let (cause, text) = match problems.first() {
+        Some(first) => {
+            (first.cause, problems.iter().map(|it| it.text.as_str()).collect::<Vec<_>>().join(" "))
+        }
+        None => (
+            Cause::Nothing,
+            "All nodes respond, a controller is active and every partition has a leader.".to_owned(),
+        ),
+    };
+    Diagnosis { cause, text, details: view.details(), facts: reports.iter().map(Source::of).collect() }
+}
+
+fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem {
+    Problem { cause, node: Some(Node::Broker(broker).to_string()), text }
+}
+
+impl ClusterView<'_> {
+    fn problems(&self) -> Vec<Problem> {
+        let mut problems: Vec<Problem> =
+            self.quorum_problem().into_iter().chain(self.replica_problems()).collect();
+        for problem in self.reports.iter().flat_map(|report| self.node_problems(report)) {
+            let covers = |known: &Problem| {
+                known.node == problem.node && [problem.cause, Cause::FollowerSilent].contains(&known.cause)
+            };
+            if !problems.iter().any(covers) {
+                problems.push(problem);
+            }
+        }
+        problems
+    }
+
+    pub(crate) fn quorum_problem(&self) -> Option<Problem> {
+        let state = match (self.has_quorum(), self.active()) {
+            (true, Some(_)) => return None,
+            (true, None) => "has no active controller, although",
+            (false, _) => "has no majority: only",
+        };
+        let text = format!(
+            "The controller quorum {state} {}. Topics, configs, leaders and ISRs cannot change.",
+            self.quorum()
+        );
+        Some(Problem { cause: Cause::NoQuorum, node: None, text })
+    }
+
+    fn node_problems(&self, report: &NodeReport) -> Vec<Problem> {
+        match (&report.node, &report.said) {
+            (Node::Broker(id), Ok(_)) => {
+                self.heartbeat_problem(*id).into_iter().chain(self.metadata_problem(*id)).collect()
+            }
+            (Node::Broker(id), Err(_)) => {
+                vec![on_broker(*id, Cause::BrokerSilent, format!("Broker {id} {}.", self.silent(*id)))]
+            }
+            (Node::Controller(_), Ok(_)) => Vec::new(),
+            (Node::Controller(name), Err(_)) => vec![Problem {
+                cause: Cause::ControllerSilent,
+                node: Some(report.node.to_string()),
+                text: format!("Controller {name} is not responding."),
+            }],
+        }
+    }
+
+    pub(crate) fn replica_problems(&self) -> Vec<Problem> {
+        let Some(leader) = self.leader() else { return Vec::new() };
+        let followers = leader.followers.iter().filter_map(|follower| {
+            let id = follower.id;
+            if leader.isr.contains(&id) {
+                return self.lagging_replica(leader, follower).map(|it| on_broker(id, it.cause, it.text()));
+            }
+            let (cause, why) = self.out_of_sync(leader, follower);
+            Some(on_broker(id, cause, format!("Broker {id} is out of sync and {why}.")))
+        });
+        self.leader_disk_problem().into_iter().chain(followers).chain(self.isr_change_problem()).collect()
+    }
+
+    pub(crate) fn leader_disk_problem(&self) -> Option<Problem> {
+        let (id, ms) = self.slow_leader_disk()?;
+        let text = format!("Broker {id} leads {}, but its disk is slow: an append takes {ms} ms.", self.at());
+        Some(on_broker(id, Cause::LeaderDiskSlow, text))
+    }
+
+    fn isr_change_problem(&self) -> Option<Problem> {
+        let (id, change) = (self.partition?.leader?, self.stuck_isr_change()?);
+        let text = format!(
+            "Broker {id} proposed the ISR {} and has had no response from the controller for {} ms.",
+            names(&change.wanted),
+            change.waits_ms
+        );
+        Some(on_broker(id, Cause::IsrChangeStuck, text))
+    }
+
+    pub(crate) fn heartbeat_problem(&self, id: BrokerId) -> Option<Problem> {
+        let session = self.missed_heartbeats(id).filter(|_| self.brokers.contains_key(&id))?;
+        let result = match session.session_left_ms {
+            Some(left) if !session.fenced => format!("will be fenced in {left} ms"),
+            _ => "is fenced".to_owned(),
+        };
+        let text = format!(
+            "Broker {id} is running, but its heartbeats do not reach the controller, so it {result}."
+        );
+        Some(on_broker(id, Cause::HeartbeatsLost, text))
+    }
+
+    pub(crate) fn metadata_problem(&self, id: BrokerId) -> Option<Problem> {
+        let ms = self.stale_metadata_ms(id)?;
+        let text = format!("Broker {id} has received no metadata from the controller for {ms} ms.");
+        Some(on_broker(id, Cause::MetadataStale, text))
+    }
+}

@@ -1,0 +1,132 @@
+//! Indexes the node reports and answers the questions that several checks share.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use minikafka_model::BrokerId;
+
+use crate::facts::{
+    BrokerFacts, BrokerLiveness, ControllerFacts, IsrChange, Node, NodeReport, PartitionFacts, ReplicaFacts,
+    Role,
+};
+use crate::question::Question;
+
+/// An append that takes this many milliseconds or more indicates a slow disk.
+pub const SLOW_APPEND_MS: u64 = 100;
+/// The active controller reports progress every 500 ms, so a longer silence means that metadata is stale.
+const STALE_METADATA_MS: u64 = 2000;
+/// A working controller decides an ISR change well within this time.
+const STUCK_ISR_CHANGE_MS: u64 = 1000;
+
+/// The node reports, indexed for the checks.
+pub(crate) struct ClusterView<'a> {
+    pub(crate) question: &'a Question,
+    pub(crate) brokers: BTreeMap<BrokerId, &'a BrokerFacts>,
+    pub(crate) reports: &'a [NodeReport],
+    pub(crate) controllers: Vec<&'a ControllerFacts>,
+    /// The number of controllers queried, which is all voters.
+    voters: usize,
+    /// The partition according to the newest metadata.
+    pub(crate) partition: Option<&'a PartitionFacts>,
+}
+
+/// Formats a list as `1, 2 and 3`, or `none` if it is empty.
+pub(crate) fn names<T: Display>(list: &[T]) -> String {
+    match list {
+        [] => "none".to_owned(),
+        [one] => one.to_string(),
+        [first @ .., last] => {
+            let first: Vec<String> = first.iter().map(ToString::to_string).collect();
+            format!("{} and {last}", first.join(", "))
+        }
+    }
+}
+
+/// Like [`names`], but only counts the items after the first five.
+pub(crate) fn some_names<T: Display>(list: &[T]) -> String {
+    let mut listed: Vec<String> = list.iter().take(5).map(ToString::to_string).collect();
+    if list.len() > listed.len() {
+        listed.push(format!("{} more", list.len() - listed.len()));
+    }
+    names(&listed)
+}
+
+impl<'a> ClusterView<'a> {
+    pub(crate) fn of(question: &'a Question, reports: &'a [NodeReport]) -> ClusterView<'a> {
+        let facts = || reports.iter().filter_map(|report| report.said.as_ref().ok());
+        let brokers: BTreeMap<_, _> =
+            facts().filter_map(|it| it.broker.as_ref()).map(|it| (it.id, it)).collect();
+        let controllers: Vec<_> = facts().filter_map(|it| it.controller.as_ref()).collect();
+        let by_brokers = brokers.values().map(|it| (it.metadata_offset, it.partition.as_ref()));
+        let by_controllers = controllers.iter().map(|it| (it.metadata_offset, it.partition.as_ref()));
+        // The newest metadata wins, even if the partition was deleted in it.
+        let newest = by_brokers.chain(by_controllers).max_by_key(|(offset, _)| *offset);
+        ClusterView {
+            question,
+            reports,
+            partition: newest.and_then(|(_, partition)| partition),
+            voters: reports.iter().filter(|it| matches!(it.node, Node::Controller(_))).count(),
+            brokers,
+            controllers,
+        }
+    }
+
+    /// Whether a majority of the controllers responded, so that metadata changes can commit.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.controllers.len() * 2 > self.voters
+    }
+
+    pub(crate) fn quorum(&self) -> String {
+        format!("{} of {} controllers are reachable", self.controllers.len(), self.voters)
+    }
+
+    pub(crate) fn active(&self) -> Option<&'a ControllerFacts> {
+        self.controllers.iter().copied().filter(|it| it.active).max_by_key(|it| it.term)
+    }
+
+    pub(crate) fn liveness(&self, broker: BrokerId) -> Option<&'a BrokerLiveness> {
+        self.active()?.brokers.iter().find(|it| it.id == broker)
+    }
+
+    pub(crate) fn leading(&self) -> Option<(&'a BrokerFacts, &'a ReplicaFacts)> {
+        let leader = *self.brokers.get(&self.partition?.leader?)?;
+        Some((leader, leader.replica.as_ref()?))
+    }
+
+    /// The leader's replica, if it has taken the leader role.
+    pub(crate) fn leader(&self) -> Option<&'a ReplicaFacts> {
+        self.leading().map(|(_, replica)| replica).filter(|replica| replica.role == Role::Leader)
+    }
+
+    /// The name of the partition.
+    pub(crate) fn at(&self) -> String {
+        format!("{}-{}", self.question.topic, self.question.partition)
+    }
+
+    /// Returns the broker's session if at least half of it has passed without a heartbeat.
+    pub(crate) fn missed_heartbeats(&self, broker: BrokerId) -> Option<&'a BrokerLiveness> {
+        self.liveness(broker).filter(|it| match (it.heard_ms_ago, it.session_left_ms) {
+            _ if !self.has_quorum() => false,
+            (Some(heard), Some(left)) => heard > left,
+            _ => it.fenced && it.session_left_ms.is_none(),
+        })
+    }
+
+    /// Returns how long the broker has received no metadata, if a controller is there to send it.
+    pub(crate) fn stale_metadata_ms(&self, broker: BrokerId) -> Option<u64> {
+        let silence = self.brokers.get(&broker)?.controller_silence_ms?;
+        (silence > STALE_METADATA_MS && self.has_quorum() && self.active().is_some()).then_some(silence)
+    }
+
+    /// Returns the leader's ISR change if it is overdue although the controllers could decide it.
+    pub(crate) fn stuck_isr_change(&self) -> Option<&'a IsrChange> {
+        let change = self.leader()?.isr_change.as_ref()?;
+        (change.waits_ms >= STUCK_ISR_CHANGE_MS && self.has_quorum()).then_some(change)
+    }
+
+    /// Returns the leader and the duration of its appends, if they are slow.
+    pub(crate) fn slow_leader_disk(&self) -> Option<(BrokerId, u64)> {
+        let append_ms = self.leader()?.fetching.as_ref()?.append_ms;
+        Some((self.partition?.leader?, append_ms)).filter(|_| append_ms >= SLOW_APPEND_MS)
+    }
+}

@@ -1,0 +1,166 @@
+//! A synthetic cluster: three brokers, three controllers and one partition led by broker 1.
+
+use minikafka_explain::{
+    BrokerFacts, BrokerLiveness, ControllerFacts, Explanation, Facts, Fetching, FollowerFacts, Limits, Node,
+    NodeReport, PartitionFacts, Question, ReplicaFacts, Role, StreamFacts, diagnose,
+};
+use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
+
+/// The state of a healthy cluster, which each test modifies.
+pub(crate) struct Cluster {
+    pub(crate) question: Question,
+    pub(crate) partition: PartitionFacts,
+    pub(crate) brokers: Vec<BrokerFacts>,
+    pub(crate) controllers: Vec<ControllerFacts>,
+}
+
+pub(crate) fn replica(role: Role) -> ReplicaFacts {
+    ReplicaFacts {
+        role,
+        leader_epoch: Some(LeaderEpoch(4)),
+        log_end: Some(Offset(100)),
+        high_watermark: Some(Offset(100)),
+        offline_because: None,
+        isr: Vec::new(),
+        needed: 0,
+        configured: 2,
+        isr_change: None,
+        followers: Vec::new(),
+        lag_limit_ms: 2000,
+        producer_refused: None,
+        fetching: None,
+    }
+}
+
+impl Cluster {
+    pub(crate) fn healthy() -> Cluster {
+        let ids: Vec<BrokerId> = (1..=3).map(BrokerId).collect();
+        let partition = PartitionFacts {
+            replicas: ids.clone(),
+            isr: ids.clone(),
+            elr: Vec::new(),
+            last_known_leader: None,
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(4),
+            partition_epoch: PartitionEpoch(7),
+            unclean_allowed: false,
+        };
+        let follower = |id| FollowerFacts {
+            id: BrokerId(id),
+            log_end: Some(Offset(100)),
+            caught_up_ms_ago: Some(10),
+            stream: Some(StreamFacts { open: true, asked_ms_ago: 100, turn_ms: 1 }),
+        };
+        let leader = ReplicaFacts {
+            isr: ids,
+            needed: 2,
+            followers: vec![follower(2), follower(3)],
+            ..replica(Role::Leader)
+        };
+        let fetching = Fetching {
+            asked_ms_ago: Some(100),
+            unheard_ms: None,
+            append_ms: 0,
+            stopped: false,
+            trouble: None,
+        };
+        let following = ReplicaFacts { fetching: Some(fetching), ..replica(Role::Follower) };
+        let broker = |id, replica| BrokerFacts {
+            id: BrokerId(id),
+            fenced: false,
+            controller_silence_ms: Some(20),
+            metadata_offset: Some(MetadataOffset(50)),
+            partition: None,
+            replica: Some(replica),
+            limits: Limits { request: 10_000, batch: 1000, segment: 2000 },
+            recent: Vec::new(),
+        };
+        let liveness = |id| BrokerLiveness {
+            id: BrokerId(id),
+            fenced: false,
+            heard_ms_ago: Some(200),
+            session_left_ms: Some(1300),
+        };
+        let controller = |id| ControllerFacts {
+            id: ControllerId(id),
+            active: id == 101,
+            term: Term(3),
+            voters: 3,
+            metadata_offset: Some(MetadataOffset(50)),
+            partition: None,
+            brokers: (1..=3).map(liveness).collect(),
+        };
+        Cluster {
+            question: Question::new("t", 0),
+            partition,
+            brokers: vec![broker(1, leader), broker(2, following.clone()), broker(3, following)],
+            controllers: (101..=103).map(controller).collect(),
+        }
+    }
+
+    pub(crate) fn leader(&mut self) -> &mut ReplicaFacts {
+        self.brokers[0].replica.as_mut().expect("it leads")
+    }
+
+    /// Broker 3 as the leader sees it.
+    pub(crate) fn third(&mut self) -> &mut FollowerFacts {
+        &mut self.leader().followers[1]
+    }
+
+    /// How broker 3 fetches.
+    pub(crate) fn fetching(&mut self) -> &mut Fetching {
+        self.brokers[2].replica.as_mut().and_then(|it| it.fetching.as_mut()).expect("it follows")
+    }
+
+    /// Broker 3 has asked for nothing for so long.
+    pub(crate) fn third_stops(&mut self, ms: u64) {
+        let lags = FollowerFacts {
+            log_end: Some(Offset(90)),
+            caught_up_ms_ago: Some(ms),
+            stream: Some(StreamFacts { open: true, asked_ms_ago: ms, turn_ms: ms }),
+            ..self.third().clone()
+        };
+        *self.third() = lags;
+    }
+
+    /// Nodes that were removed do not respond, and a partition without replicas does not exist.
+    pub(crate) fn reports(&self) -> Vec<NodeReport> {
+        let partition = || Some(self.partition.clone()).filter(|it| !it.replicas.is_empty());
+        let report = |node, facts: Option<Facts>| NodeReport {
+            node,
+            age_ms: 2,
+            said: facts.ok_or_else(|| "no response".to_owned()),
+        };
+        let brokers = (1..=3).map(BrokerId).map(|id| {
+            let broker = self
+                .brokers
+                .iter()
+                .find(|it| it.id == id)
+                .map(|it| BrokerFacts { partition: partition(), ..it.clone() });
+            report(Node::Broker(id), broker.map(|it| Facts { broker: Some(it), controller: None }))
+        });
+        let controllers = (101..=103).map(ControllerId).map(|id| {
+            let controller = self
+                .controllers
+                .iter()
+                .find(|it| it.id == id)
+                .map(|it| ControllerFacts { partition: partition(), ..it.clone() });
+            report(
+                Node::Controller(id.to_string()),
+                controller.map(|it| Facts { broker: None, controller: Some(it) }),
+            )
+        });
+        brokers.chain(controllers).collect()
+    }
+
+    pub(crate) fn diagnose(&self) -> Explanation {
+        diagnose(&self.question, &self.reports())
+    }
+}
+
+#[track_caller]
+pub(crate) fn has(text: &str, words: &[&str]) {
+    for word in words {
+        assert!(text.contains(word), "'{word}' is missing in: {text}");
+    }
+}

@@ -1,0 +1,6 @@
+//! Diagnoses of a synthetic cluster.
+
+mod cluster;
+mod faults;
+mod groups;
+mod writes;

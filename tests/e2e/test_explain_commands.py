@@ -1,0 +1,165 @@
+"""Explanations reach the command line through one Kafka address: on request, after timeouts, as warnings."""
+
+import contextlib
+import json
+import os
+import select
+import socket
+import socketserver
+import struct
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cluster import BINARY, Cluster, eventually
+
+USAGE, CANNOT_CONNECT, TIMED_OUT = 2, 4, 5
+
+
+def run(command, bootstrap, **env):
+    arguments = [BINARY, *command.split(), "-b", bootstrap]
+    return subprocess.run(
+        arguments, input="x\n", capture_output=True, text=True, timeout=60, env=os.environ | env, check=False
+    )
+
+
+def prints(command, bootstrap, text, **env):
+    def check():
+        result = run(command, bootstrap, **env)
+        assert text in result.stdout + result.stderr, result
+        return result
+
+    return eventually(f"`{command}` prints '{text}'", check, 40)
+
+
+@contextlib.contextmanager
+def server(handle):
+    """Calls `handle` with each connection to a new loopback port."""
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), lambda connection, *_: handle(connection)) as it:
+        threading.Thread(target=it.serve_forever, args=(0.02,)).start()
+        try:
+            yield f"127.0.0.1:{it.server_address[1]}"
+        finally:
+            it.shutdown()
+
+
+def published(broker):
+    """Forwards an unrelated port to the broker's Kafka port, as Docker does."""
+
+    def forward(client):
+        with contextlib.suppress(OSError), socket.create_connection(broker.address()) as upstream:
+            while data := (source := select.select([client, upstream], [], [])[0][0]).recv(65536):
+                (upstream if source is client else client).sendall(data)
+
+    return server(forward)
+
+
+@pytest.mark.parametrize(
+    ("response", "code", "text"),
+    [
+        (struct.pack(">iihbib", 12, 1, 0, 1, 0, 0), 1, "does not support explain: it is Apache Kafka"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", CANNOT_CONNECT, "not a plaintext Kafka listener"),
+        (b"", CANNOT_CONNECT, "closed the connection"),
+    ],
+    ids=["kafka", "http", "closed"],
+)
+def test_other_servers(response, code, text):
+    with server(lambda client: client.recv(65536) and client.sendall(response)) as address:
+        result = run("explain t", address)
+    assert result.returncode == code and text in result.stderr and address in result.stderr, result
+
+
+class TestHealthyCluster:
+    @pytest.fixture(scope="class")
+    def c(self):
+        with Cluster("--brokers", "2", "--controllers", "2", timers={}) as c:
+            c.create("t", [[1, 2]])
+            yield c
+
+    def test_a_published_kafka_port_is_enough(self, c):
+        with published(c.brokers[2]) as address:
+            prints("explain t", address, "A write to t-0 succeeds")
+            prints("explain --cluster", address, "All nodes respond", KAFKA_MINIKAFKA_HTTP_LISTEN=address)
+            prints("produce t --trace", address, "appended by follower 2")
+
+    @pytest.mark.parametrize("arguments", ["", "t --group g", "--group g -p 1", "--cluster t", "t --acks 2"])
+    def test_invalid_arguments(self, c, arguments):
+        assert run(f"explain {arguments}", c.bootstrap).returncode == USAGE
+
+    def test_risky_settings_warn(self, c):
+        for command, warning in [
+            ("topic create one --replication-factor 1 --config min.insync.replicas=1", None),
+            ("topic create two --replication-factor 2 --config min.insync.replicas=2", "any one replica"),
+            ("configs set t unclean.leader.election.enable=true", "loses acknowledged records"),
+            ("configs set t unclean.leader.election.enable=false", None),
+            ("configs set --all-brokers min.insync.replicas=3", "topic t: min.insync.replicas=3 is greater"),
+            ("configs unset one min.insync.replicas", "the effective minimum is 1"),
+            ("configs set --all-brokers min.insync.replicas=1", None),
+        ]:
+            result = run(command, c.bootstrap)
+            assert result.returncode == 0 and len(result.stderr.splitlines()) == bool(warning), result
+            assert not warning or warning in result.stderr, result
+        assert "loses acknowledged records" in c.brokers[1].log() + c.brokers[2].log()
+        assert "use an odd number" in c.controllers[101].log()
+        assert "use an odd number" in "".join(c.talk)
+
+    def test_a_paused_bootstrap_server_is_skipped(self, whole):
+        whole.brokers[1].pause()
+        prints("explain --cluster", whole.bootstrap, "Broker 1 is not responding")
+
+
+class TestOneSurvivor:
+    @pytest.fixture(scope="class")
+    def address(self):
+        with Cluster("--combined", timers={}) as c:
+            c.create("led", [[2, 1, 3]])
+            c.create("lost", [[1, 2, 3]])
+            c.brokers[1].kill()
+            c.brokers[3].kill()
+            with published(c.brokers[2]) as address:
+                yield address
+            c.brokers[2].kill()
+
+    def test_the_servers_of_a_configuration_file_are_asked(self, address, tmp_path):
+        (file := tmp_path / "client.properties").write_text(f"bootstrap.servers={address}\n")
+        command = [BINARY, "topic", "create", "x", "--timeout", "1s", "--command-config", file]
+        eventually(
+            "the cause is printed",
+            lambda: (
+                b"no majority" in subprocess.run(command, capture_output=True, timeout=60, check=False).stderr
+            ),
+            40,
+        )
+
+    def test_explain_and_trace(self, address):
+        prints("explain led -o json", address, '"cause":"isr_frozen"')
+        prints("produce led --trace --timeout 1s -X enable.idempotence=false", address, "not committed")
+
+    def test_every_command_names_the_cause(self, address):
+        def check(case):
+            command, code, text = case
+            result = prints(f"{command} --timeout 2s -o json", address, text)
+            error = json.loads(result.stderr.splitlines()[-1])["error"]
+            assert error["cause"] and text in error["hint"] and code in (None, result.returncode), result
+
+        no_majority = "The controller quorum has no majority"
+        cases = [
+            ("topic create x", TIMED_OUT, no_majority),
+            ("topic delete led", TIMED_OUT, no_majority),
+            ("topic alter led --partitions 2", TIMED_OUT, no_majority),
+            ("configs set led retention.ms=1", TIMED_OUT, no_majority),
+            ("leader elect lost", TIMED_OUT, no_majority),
+            ("features eligible.leader.replicas.version=1", TIMED_OUT, no_majority),
+            ("quorum status", TIMED_OUT, no_majority),
+            ("produce new", None, no_majority),
+            ("produce led --acks all", TIMED_OUT, "only 1 of 3 controllers"),
+            ("produce lost", TIMED_OUT, "Broker 1 leads lost-0 but is not responding"),
+            ("offsets lost", None, "Broker 1 is not responding"),
+            ("consume lost --to end", None, "Broker 1 is not responding"),
+            ("leader history lost", None, "Broker 1 is not responding"),
+            ("log-dirs", None, "Broker 1 is not responding"),
+            ("configs describe --broker 3", None, "Broker 3 is not responding"),
+        ]
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(check, cases))

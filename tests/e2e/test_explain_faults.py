@@ -1,0 +1,157 @@
+"""`explain` names the root cause of each kind of injected fault, on each role that the fault applies to."""
+
+import contextlib
+
+import clients
+import pytest
+from cluster import LAB, Cluster, eventually
+
+LEADER, FOLLOWER, CONTROLLERS = "leader", "follower", "controllers"
+FAULTS = {"minikafka.lab.faults.enable": "true", "replica.fetch.backoff.ms": 200}
+
+
+def inject(c, role, **fault):
+    """Broker 1 leads and broker 3 follows."""
+    nodes = {LEADER: [c.brokers[1]], FOLLOWER: [c.brokers[3]], CONTROLLERS: c.controllers.values()}[role]
+    for node in nodes:
+        node.post("/v1/faults", {"for_ms": 120_000, **fault})
+
+
+def explained(c, topic, cause, problem=None, text=""):
+    """Waits for an explanation with this cause, this (root cause, node) and this text."""
+
+    def check():
+        result = c.brokers[2].get(f"/v1/explain?topic={topic}")
+        problems = [(it["cause"], it["node"]) for it in result["problems"]]
+        assert result["cause"] == cause and text in result["text"], result
+        assert problem in [None, *problems], result
+        return result
+
+    return eventually(f"explain reports {cause}", check, 30, every=0.1)
+
+
+@contextlib.contextmanager
+def load(c, topic):
+    writer = clients.Writer(c.brokers[1], topic, acks=1, pause=0.02)
+    try:
+        yield
+    finally:
+        writer.end()
+
+
+def create(c, topic, min_isr=2):
+    c.create(topic, [[1, 2, 3]], min_insync_replicas=min_isr)
+    with contextlib.closing(clients.Raw(c.brokers[1])) as raw:
+        eventually("a write is replicated", lambda: raw.produce(topic, b"x")[0] == 0, 30)
+    explained(c, topic, "nothing")
+
+
+class TestDataPath:
+    """A follower stays in the ISR for longer than a producer waits, as with the default timers."""
+
+    @pytest.fixture(scope="class")
+    def c(self):
+        with Cluster("--controllers", "1", config=FAULTS, timers={"replica.lag.time.max.ms": 90_000}) as c:
+            yield c
+
+    @pytest.mark.parametrize(("role", "peer"), [(LEADER, "3"), (FOLLOWER, "1")])
+    @pytest.mark.parametrize("direction", ["in", "out"])
+    @pytest.mark.parametrize(
+        ("action", "cause", "text", "outcome"),
+        [
+            ("drop", "link_cut", "cannot fetch", "times_out"),
+            ("hold", "link_cut", "cannot fetch", "times_out"),
+            ("delay", "follower_slow", "slow link", "accepted"),
+        ],
+    )
+    def test_replication(self, whole, topic, role, peer, direction, action, cause, text, outcome):
+        create(whole, topic)
+        with load(whole, topic):
+            inject(
+                whole, role, kind="replication", peer=peer, direction=direction, action=action, delay_ms=400
+            )
+            assert explained(whole, topic, cause, (cause, "broker 3"), text)["outcome"] == outcome
+
+    def test_fetching(self, whole, topic):
+        create(whole, topic)
+        with load(whole, topic):
+            inject(whole, LEADER, kind="fetching", action="stop")
+            assert "Broker 1 has an injected fetching fault" in str(
+                explained(whole, topic, "nothing")["details"]
+            )
+            inject(whole, FOLLOWER, kind="fetching", action="stop")
+            assert explained(whole, topic, "follower_slow", text="has stopped fetching")["code"] == 7
+
+    @pytest.mark.parametrize(("role", "node"), [(LEADER, "broker 1"), (FOLLOWER, "broker 3")])
+    def test_disk(self, whole, topic, role, node):
+        create(whole, topic)
+        with load(whole, topic):
+            inject(whole, role, kind="disk", action="slow", delay_ms=700)
+            explained(whole, topic, f"{role}_disk_slow", (f"{role}_disk_slow", node))
+
+    @pytest.mark.parametrize(("broker", "cause"), [(1, "leader_silent"), (3, "follower_silent")])
+    def test_pause(self, whole, topic, broker, cause):
+        create(whole, topic)
+        whole.brokers[broker].pause()
+        explained(whole, topic, cause, text=f"Broker {broker}")
+
+    def test_a_broker_with_a_slow_disk_shuts_down_cleanly(self, whole, topic):
+        create(whole, topic)
+        with load(whole, topic):
+            inject(whole, LEADER, kind="disk", action="slow", delay_ms=700)
+            explained(whole, topic, "leader_disk_slow")
+            whole.brokers[1].stop()
+        log = whole.brokers[1].log()
+        assert "shut down completed" in log and "panic" not in log
+
+    def test_a_broker_with_a_stalled_disk_serves_metadata(self, c, topic):
+        create(c, topic)
+        inject(c, LEADER, kind="disk", action="slow", delay_ms=100_000)
+        with load(c, topic):
+            try:
+                explained(c, topic, "leader_disk_slow")
+                assert c.partition(topic, at=1)["leader"] == 1
+            finally:
+                c.brokers[1].kill()
+
+
+class TestControlPath:
+    @pytest.fixture(scope="class")
+    def c(self):
+        timers = LAB | {"broker.session.timeout.ms": 3000, "replica.lag.time.max.ms": 1000}
+        with Cluster("--controllers", "1", config=FAULTS, timers=timers) as c:
+            yield c
+
+    @pytest.mark.parametrize("role", [LEADER, CONTROLLERS])
+    def test_isr_changes(self, whole, topic, role):
+        create(whole, topic)
+        with load(whole, topic):
+            inject(whole, role, kind="isr", action="drop")
+            inject(whole, FOLLOWER, kind="fetching", action="stop")
+            assert explained(whole, topic, "isr_change_stuck", ("follower_slow", "broker 3"))["code"] == 7
+
+    def test_heartbeats(self, whole, topic):
+        whole.create(topic, [[1]])
+        whole.create(f"{topic}-followed", [[2, 1, 3]], min_insync_replicas=2)
+        inject(whole, LEADER, kind="heartbeats", action="drop")
+        inject(whole, CONTROLLERS, kind="heartbeats", peer="3", action="hold")
+        explained(whole, topic, "no_leader", ("heartbeats_lost", "broker 1"), "heartbeats do not reach")
+        for node in ("broker 1", "broker 3"):
+            explained(whole, f"{topic}-followed", "isr_too_small", ("heartbeats_lost", node))
+
+    def test_metadata(self, whole, topic):
+        inject(whole, LEADER, kind="metadata", action="drop")
+        inject(whole, CONTROLLERS, kind="metadata", peer="3", action="hold")
+        topics = [
+            {
+                "Name": f"{topic}-{ids[0]}",
+                "NumPartitions": -1,
+                "ReplicationFactor": -1,
+                "Assignments": [{"PartitionIndex": 0, "BrokerIds": ids}],
+                "Configs": [{"Name": "min.insync.replicas", "Value": "2"}],
+            }
+            for ids in ([1, 2], [2, 3])
+        ]
+        clients.ask(whole.brokers[2], "CreateTopics", 7, {"Topics": topics, "timeoutMs": 10_000})
+        explained(whole, f"{topic}-1", "metadata_stale", ("metadata_stale", "broker 1"))
+        explained(whole, f"{topic}-2", "isr_too_small", ("metadata_stale", "broker 3"), "no metadata")

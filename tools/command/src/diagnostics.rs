@@ -1,0 +1,164 @@
+//! Sends `explain` and `trace` queries to the bootstrap servers over the Kafka protocol.
+
+use std::io;
+use std::time::Duration;
+
+use minikafka_client::Address;
+use minikafka_model::properties;
+use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
+use minikafka_wire::{Frame, decode_response, encode_request};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::connect::run;
+use crate::failure::{Failure, Kind, Outcome};
+use crate::flags::{BOOTSTRAP, Connection};
+use crate::input::read_text;
+
+/// The timeout per broker of a query that the user asked for.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout per broker of the query after a failure, when the user's own timeout has already passed.
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this, the next broker is queried too. A paused broker accepts connections but never responds.
+const NEXT_BROKER_DELAY: Duration = Duration::from_millis(300);
+const MAX_RESPONSE_BYTES: u32 = 256 << 20;
+const CLIENT: &str = "minikafka-cli";
+const CORRELATION_ID: i32 = 1;
+
+/// Returns the JSON of `/v1/ROUTE?PARAMS` from the first bootstrap server that responds. Blocks.
+pub fn query_brokers<T: DeserializeOwned>(
+    bootstrap: &str,
+    route: &str,
+    params: &[(&str, String)],
+) -> Outcome<T> {
+    run(query(bootstrap, route, params, TIMEOUT))
+}
+
+impl Connection {
+    /// Returns the bootstrap servers in effect: from `-X`, `-b`, the configuration file or the default. The
+    /// list is empty if the file cannot be read again, as with a pipe.
+    pub fn servers(&self) -> String {
+        const KEY: &str = "bootstrap.servers";
+        if let Some((_, servers)) = self.set.iter().rfind(|(key, _)| key == KEY) {
+            return servers.clone();
+        }
+        let Some(file) = self.command_config.as_ref().filter(|_| self.bootstrap == BOOTSTRAP) else {
+            return self.bootstrap.clone();
+        };
+        let Some(Ok(text)) = file.is_file().then(|| read_text(file)) else { return String::new() };
+        let line = properties::parse(&text).into_iter().rfind(|(_, key, _)| key == KEY);
+        line.map_or_else(|| self.bootstrap.clone(), |(.., servers)| servers)
+    }
+}
+
+/// The part of an explanation that is attached to a failure.
+#[derive(Deserialize)]
+struct Finding {
+    cause: String,
+    text: String,
+}
+
+/// Explains `subject` or, if nothing is wrong with it, the cluster.
+fn find_cause(bootstrap: &str, subject: &[(&str, String)]) -> Option<Finding> {
+    let cluster = [("cluster", String::new())];
+    for params in [subject, &cluster].into_iter().filter(|params| !params.is_empty()) {
+        let finding: Finding = run(query(bootstrap, "explain", params, CAUSE_TIMEOUT)).ok()?;
+        // The loss of a minority of the controllers makes no command fail.
+        if !["nothing", "unknown", "group_empty", "controller_silent"].contains(&finding.cause.as_str()) {
+            return Some(finding);
+        }
+    }
+    None
+}
+
+impl Failure {
+    /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
+    pub fn explained_by(self, bootstrap: &str) -> Failure {
+        match self.subject().and_then(|subject| find_cause(bootstrap, subject)) {
+            Some(Finding { cause, text }) => self.caused_by(cause, &text),
+            None => self,
+        }
+    }
+}
+
+async fn query<T: DeserializeOwned>(
+    bootstrap: &str,
+    route: &str,
+    params: &[(&str, String)],
+    limit: Duration,
+) -> Outcome<T> {
+    let request = DiagnosticRequest {
+        client_software_name: CLIENT.to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        route: route.to_owned(),
+        params: params
+            .iter()
+            .map(|(name, value)| Param { name: (*name).to_owned(), value: value.clone() })
+            .collect(),
+    };
+    let frame = encode_request(CORRELATION_ID, Some(CLIENT), VERSION, &request).map_err(Failure::usage)?;
+    let (address, response) = first_response(addresses(bootstrap)?, &frame, limit).await?;
+    if !response.invalid.0.is_empty() {
+        return Err(Failure::usage(String::from_utf8_lossy(&response.invalid.0)));
+    }
+    if response.json.0.is_empty() {
+        return Err(Failure::error(format!(
+            "the broker at {address} does not support {route}: it is Apache Kafka, another implementation \
+             or minikafka 0.1.0"
+        ))
+        .hint("`minikafka topic describe` and `minikafka quorum status` work with any Kafka cluster"));
+    }
+    serde_json::from_slice(&response.json.0)
+        .map_err(|error| Failure::error(format!("{address} sent a malformed {route} response: {error}")))
+}
+
+fn addresses(bootstrap: &str) -> Outcome<Vec<Address>> {
+    let listed = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
+    match listed.map(str::parse).collect::<Result<Vec<Address>, _>>() {
+        Ok(addresses) if addresses.is_empty() => Err(Failure::usage("--bootstrap-server names no broker")),
+        parsed => parsed.map_err(|error| Failure::usage(format!("--bootstrap-server: {error}"))),
+    }
+}
+
+async fn first_response(
+    addresses: Vec<Address>,
+    frame: &Frame,
+    limit: Duration,
+) -> Outcome<(Address, DiagnosticResponse)> {
+    let (mut untried, mut attempts, mut errors) = (addresses.into_iter(), JoinSet::new(), Vec::new());
+    loop {
+        if let Some(address) = untried.next() {
+            let frame = frame.clone();
+            attempts.spawn(async move { (timeout(limit, exchange(&address, frame)).await, address) });
+        }
+        let attempt = tokio::select! {
+            attempt = attempts.join_next() => attempt,
+            () = sleep(NEXT_BROKER_DELAY) => continue,
+        };
+        match attempt.transpose().map_err(Failure::error)? {
+            Some((Ok(Ok(response)), address)) => return Ok((address, response)),
+            Some((Ok(Err(error)), address)) => errors.push(format!("{address} ({error})")),
+            Some((Err(_), address)) => errors.push(format!("{address} (no response within {limit:?})")),
+            None => {
+                return Err(Failure::of(Kind::CannotConnect, format!("no broker responded: {}", errors.join(", ")))
+                    .hint("name the Kafka address of a live broker with -b, or a local node's HTTP address with --at"));
+            }
+        }
+    }
+}
+
+async fn exchange(address: &Address, mut frame: Frame) -> io::Result<DiagnosticResponse> {
+    let mut stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
+    stream.write_all_buf(&mut frame).await?;
+    let length = stream.read_u32().await.map_err(|_| io::Error::other("it closed the connection"))?;
+    if length > MAX_RESPONSE_BYTES {
+        return Err(io::Error::other("it is not a plaintext Kafka listener"));
+    }
+    let mut body = Vec::new();
+    stream.take(length.into()).read_to_end(&mut body).await?;
+    decode_response::<DiagnosticRequest>(&body.into(), CORRELATION_ID, VERSION).map_err(io::Error::other)
+}
