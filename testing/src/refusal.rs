@@ -2,8 +2,9 @@
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::{
-    ApiKey, Frame, RequestFrame, Response, WireError, create_topics, delete_topics, encode_response, fetch,
-    init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce,
+    ApiKey, Frame, RequestFrame, Response, WireError, consumer_group_heartbeat, create_topics, delete_topics,
+    encode_response, fetch, heartbeat, init_producer_id, join_group, list_offsets, metadata, offset_commit,
+    offset_for_leader_epoch, produce, sync_group,
 };
 
 /// Whether [`refuse`] supports this API.
@@ -18,6 +19,11 @@ pub(crate) fn can_be_refused(api: ApiKey) -> bool {
             | ApiKey::DeleteTopics
             | ApiKey::InitProducerId
             | ApiKey::OffsetForLeaderEpoch
+            | ApiKey::OffsetCommit
+            | ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            | ApiKey::Heartbeat
+            | ApiKey::ConsumerGroupHeartbeat
     )
 }
 
@@ -37,6 +43,23 @@ pub(crate) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Option<
                 init_producer_id::InitProducerIdResponse { error_code: code, ..Default::default() };
             answer(request, &response)
         }
+        ApiKey::OffsetCommit => answer(request, &committed(request.decode()?, code)),
+        ApiKey::JoinGroup => {
+            answer(request, &join_group::JoinGroupResponse { error_code: code, ..Default::default() })
+        }
+        ApiKey::SyncGroup => {
+            answer(request, &sync_group::SyncGroupResponse { error_code: code, ..Default::default() })
+        }
+        ApiKey::Heartbeat => {
+            answer(request, &heartbeat::HeartbeatResponse { error_code: code, ..Default::default() })
+        }
+        ApiKey::ConsumerGroupHeartbeat => answer(
+            request,
+            &consumer_group_heartbeat::ConsumerGroupHeartbeatResponse {
+                error_code: code,
+                ..Default::default()
+            },
+        ),
         _ => return Ok(None),
     };
     frame.map(Some)
@@ -44,6 +67,25 @@ pub(crate) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Option<
 
 fn answer<R: Response>(request: &RequestFrame, response: &R) -> Result<Frame, WireError> {
     encode_response(request.correlation_id, request.version, response)
+}
+
+fn committed(
+    request: offset_commit::OffsetCommitRequest,
+    error_code: i16,
+) -> offset_commit::OffsetCommitResponse {
+    let partition = |it: offset_commit::CommitPartition| offset_commit::PartitionResult {
+        partition_index: it.partition_index,
+        error_code,
+    };
+    let topic = |it: offset_commit::CommitTopic| offset_commit::TopicResult {
+        name: it.name,
+        topic_id: it.topic_id,
+        partitions: it.partitions.into_iter().map(partition).collect(),
+    };
+    offset_commit::OffsetCommitResponse {
+        topics: request.topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
 }
 
 fn produced(request: &produce::ProduceRequest, code: i16) -> produce::ProduceResponse {
@@ -185,6 +227,6 @@ mod tests {
     #[test]
     fn most_client_apis_can_be_refused() {
         let known: Vec<ApiKey> = APIS.iter().map(|api| api.key).filter(|key| can_be_refused(*key)).collect();
-        assert_eq!(known.len(), 8, "{known:?}");
+        assert_eq!(known.len(), 13, "{known:?}");
     }
 }

@@ -120,7 +120,9 @@ fn kafka_10284_and_20601_a_restarted_static_member_keeps_its_place_in_a_full_gro
         );
         f.fail_over();
         assert_eq!(f.sync(&new.member_id, 1, &[]), Ok(assignment(ALL)));
-        assert_eq!(f.join(static_join(&old)), Err(ErrorCode::FencedInstanceId));
+        let mut stale = commit(&old, 1, 0, 5);
+        stale.group_instance_id = Some("instance".into());
+        assert_eq!(f.commit(stale), ErrorCode::FencedInstanceId);
     }
 }
 
