@@ -4,6 +4,7 @@ use minikafka_control::{
     Command, ConfigOp, CreateTopics, DeleteTopics, IncrementalAlterConfigs, NamedResource, NewTopic,
     PartitionName, ReassignPartitions, Reassignment, TopicSelector,
 };
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, PartitionIndex};
 
 use crate::context::Context;
@@ -20,7 +21,7 @@ pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
     let configs = [
         ("min.insync.replicas", &*cx.setup.config.min_insync_replicas.to_string()),
         ("cleanup.policy", if cx.setup.compacts() { "compact,delete" } else { "delete" }),
-        ("internal.segment.bytes", cx.pick(&["1024", "4096"])),
+        ("internal.segment.bytes", if name == OFFSETS_TOPIC { "4096" } else { cx.pick(&["1024", "4096"]) }),
         ("retention.ms", if events { cx.pick(&["-1", "1500", "4000"]) } else { "-1" }),
         ("unclean.leader.election.enable", if events && cx.chance(20) { "true" } else { "false" }),
     ]

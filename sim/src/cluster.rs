@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use minikafka_control::Command;
 use minikafka_metadata::Image;
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ControllerId, Mono, TopicPartition};
 use minikafka_quorum::QuorumError;
 use minikafka_raft::RaftLog;
@@ -15,7 +16,7 @@ use minikafka_storage::{DirectoryError, SimDisk, SimFault};
 use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS};
 use crate::broker::Broker;
 use crate::checker::Checker;
-use crate::client::{Client, Consumer, Producer};
+use crate::client::{Client, Consumer, GroupClient, Producer};
 use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
 use crate::controller::Controller;
 use crate::coverage::Event;
@@ -293,6 +294,7 @@ impl Cluster {
         match self.clients.get_mut(usize::from(id)).filter(|(at, _)| image.topic(at.topic).is_some()) {
             Some((at, Client::Producer(producer))) => producer.step(&self.cx, *at, &self.broker_ids, &input),
             Some((at, Client::Consumer(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
+            Some((at, Client::Group(client))) => client.step(&self.cx, *at, &self.broker_ids, image, input),
             None => {}
         }
     }
@@ -351,6 +353,10 @@ impl Cluster {
                 }
                 self.checker.client_event(id, at, event)
             }
+            Observation::Group { at, group, epoch, seen } => {
+                let Node::Client(id) = node else { unreachable!("{seen:?} from {node:?}") };
+                self.checker.group_event(id, at, group, epoch, seen)
+            }
             Observation::Log(at, _) | Observation::Replica(at, _) | Observation::Follower(at, _) => {
                 let Some(Process::Broker(broker)) = &self.machines[&node].process else { return Ok(()) };
                 self.checker.broker_event(broker, at, &observation)
@@ -361,11 +367,15 @@ impl Cluster {
     fn add_clients(&mut self, at: TopicPartition) {
         let age_ms = if self.image().topic_id(ARCHIVE) == Some(at.topic) { ARCHIVE_AGE_MS } else { 0 };
         let first = self.clients.len() as u16;
-        let clients = [
-            Client::Producer(Producer::new(&self.cx, first, true, age_ms)),
-            Client::Producer(Producer::new(&self.cx, first + 1, false, age_ms)),
-            Client::Consumer(Consumer::new()),
-        ];
+        let clients = if self.image().topic_id(OFFSETS_TOPIC) == Some(at.topic) {
+            GroupClient::workload().map(Client::Group).collect()
+        } else {
+            vec![
+                Client::Producer(Producer::new(&self.cx, first, true, age_ms)),
+                Client::Producer(Producer::new(&self.cx, first + 1, false, age_ms)),
+                Client::Consumer(Consumer::new()),
+            ]
+        };
         for (id, client) in (first..).zip(clients) {
             self.clients.push((at, client));
             self.schedule(

@@ -30,6 +30,7 @@ pub(crate) enum Timer {
     /// A controller's fsync completes.
     Sync,
     Feed,
+    Coordinator,
     LogManager,
     Cleaner,
     Replica(TopicPartition),
@@ -51,6 +52,25 @@ pub(crate) enum Observation {
     Replica(TopicPartition, ReplicaEvent),
     Follower(TopicPartition, FollowerEvent),
     Client(TopicPartition, ClientEvent),
+    /// A response from the coordinator that leads `at` in `epoch`.
+    Group {
+        at: TopicPartition,
+        group: &'static str,
+        epoch: LeaderEpoch,
+        seen: GroupObservation,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum GroupObservation {
+    Committed(i64),
+    Fetched(i64),
+    /// The member has owned each of these topics from the given time until `until`.
+    Owned {
+        since: BTreeMap<String, Mono>,
+        until: Mono,
+        generation: i32,
+    },
 }
 
 #[derive(Debug, Clone, Copy)]

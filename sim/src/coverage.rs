@@ -86,6 +86,11 @@ kinds! {
         BrokerLoadedSnapshot,
         VoterReplaced,
         SoleVoterRefusedToStart,
+        CoordinatorLoaded,
+        CoordinatorRolledBack,
+        OffsetCommitted,
+        OffsetFetched,
+        OwnershipConfirmed,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_storage::{Disk, EntryKind};
 
@@ -101,6 +102,10 @@ impl Cluster {
         for (_, client) in self.clients.iter().filter(|(partition, _)| *partition == at) {
             match client {
                 Client::Producer(it) => ensure!(it.is_finished(), "a write to {name} is not acknowledged"),
+                Client::Group(it) => {
+                    let balanced = it.member.as_ref().is_none_or(|member| member.owned.len() == 1);
+                    ensure!(it.settled && balanced, "group {} has not settled", it.group);
+                }
                 Client::Consumer(it) => {
                     ensure!(Some(it.position) == end, "the consumer of {name} is stuck at {}", it.position);
                 }
@@ -126,7 +131,8 @@ impl Cluster {
 
     /// Compares everything that a converged cluster stores with the history.
     pub(crate) fn check_final_state(&mut self) -> Checked {
-        for (at, state) in self.image().clone().partitions() {
+        let offsets = self.image().topic_id(OFFSETS_TOPIC);
+        for (at, state) in self.image().clone().partitions().filter(|(at, _)| Some(at.topic) != offsets) {
             let mut logs = Vec::new();
             for broker in state.replicas.iter().filter_map(|id| self.broker(*id)) {
                 self.checker.quorum.check_image(&broker.image)?;

@@ -7,8 +7,8 @@ use minikafka_history::RecordId;
 use minikafka_metadata::Position;
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ControllerId, ErrorCode, LeaderEpoch, MetadataOffset, Offset, TopicPartition,
-    WallMs,
+    BrokerEpoch, BrokerId, ControllerId, ErrorCode, LeaderEpoch, MetadataOffset, Mono, Offset,
+    TopicPartition, WallMs,
 };
 use minikafka_quorum::{FeedEntry, FeedSnapshot};
 use minikafka_replication::{Acks, FetchResponse, LeaderBounds, SessionRequest, StreamId};
@@ -137,6 +137,18 @@ pub(crate) enum Message {
         position: Offset,
         result: ReadResult,
     },
+    GroupRequest {
+        stream: StreamId,
+        /// When the client closes the connection, after which the request is not read.
+        expires: Mono,
+        request: Box<minikafka_group::Request>,
+    },
+    GroupResponse {
+        stream: StreamId,
+        /// The coordinator's leader epoch. Only the checker uses it.
+        epoch: Option<LeaderEpoch>,
+        result: Box<Result<minikafka_group::Response, ErrorCode>>,
+    },
 }
 
 impl Message {
@@ -151,6 +163,8 @@ impl Message {
             | Message::Fetched { stream, .. }
             | Message::GetBounds { stream, .. }
             | Message::Bounds { stream, .. }
+            | Message::GroupRequest { stream, .. }
+            | Message::GroupResponse { stream, .. }
             | Message::Produce { stream, .. }
             | Message::Produced { stream, .. } => Some(*stream),
             _ => None,

@@ -17,6 +17,10 @@ pub(crate) const DATA_DIR: &str = "/data";
 /// The static configuration of every node. Retention keeps its default of seven days.
 pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| {
     let given = [
+        ("group.consumer.assignment.interval.ms", "100"),
+        ("group.consumer.session.timeout.ms", "1000"),
+        ("group.initial.rebalance.delay.ms", "100"),
+        ("group.min.session.timeout.ms", "1000"),
         ("log.cleaner.backoff.ms", "200"),
         ("log.cleaner.dedupe.buffer.size", "400"),
         ("log.cleaner.io.max.bytes.per.second", "20000"),
@@ -62,6 +66,11 @@ impl Setup {
         self.seed.is_multiple_of(3)
     }
 
+    /// Whether consumer groups run, as they do with every fifth seed.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.seed.is_multiple_of(5)
+    }
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
@@ -105,4 +114,6 @@ pub enum Bug {
     Quorum(minikafka_quorum::SeededBug),
     /// A log restores only the last batch of each producer from a snapshot.
     SnapshotKeepsLastBatchOnly,
+    /// In every group coordinator.
+    Coordinator(minikafka_coordinator::SeededBug),
 }

@@ -37,3 +37,8 @@ fn quorum_bugs_are_caught() {
 fn the_storage_bug_is_caught() {
     assert_caught([Bug::SnapshotKeepsLastBatchOnly]);
 }
+
+#[test]
+fn coordinator_bugs_are_caught() {
+    assert_caught(minikafka_coordinator::SeededBug::ALL.iter().copied().map(Bug::Coordinator));
+}

@@ -1,6 +1,7 @@
 //! A broker process: connects the production log manager and replicas to the simulated network.
 
 mod controller_link;
+mod coordinator;
 mod replication;
 mod requests;
 mod runtime;
@@ -33,6 +34,7 @@ pub(crate) struct Broker {
     pub(crate) disk_exhausted: bool,
     link: controller_link::Link,
     streams: replication::Streams,
+    coordinator: Option<coordinator::Coordinator>,
     parked: BTreeMap<Ticket, requests::Parked>,
 }
 
@@ -65,6 +67,7 @@ impl Broker {
             disk_exhausted: false,
             link: controller_link::Link::new(cx, voters),
             streams: replication::Streams::default(),
+            coordinator: cx.setup.has_groups().then(|| coordinator::Coordinator::new(cx, id)),
             parked: BTreeMap::new(),
         })
     }
@@ -84,12 +87,14 @@ impl Broker {
                 Deferred::Event(event) => self.report(event),
             }
         }
+        self.drive_coordinator(false);
     }
 
     fn timer(&mut self, timer: Timer) {
         self.rt.timers.fired(&self.cx, timer);
         match timer {
             Timer::Tick => self.update_lifecycle(BrokerLifecycle::tick),
+            Timer::Coordinator => self.drive_coordinator(true),
             Timer::Feed => self.check_feed(),
             Timer::CallTimeout(call) => self.complete_call(call, Err(None)),
             Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.tick(&self.rt), timer),

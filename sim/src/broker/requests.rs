@@ -30,6 +30,9 @@ impl Broker {
             }
             Message::Produce { stream, write } => self.produce(client, stream, write),
             Message::Consume { at, position } => self.consume(client, at, position),
+            Message::GroupRequest { stream, expires, ref request } if self.cx.now() < expires => {
+                self.submit_to_coordinator(client, stream, (**request).clone());
+            }
             _ => {}
         }
     }

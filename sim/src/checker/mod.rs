@@ -2,6 +2,7 @@
 
 mod durability;
 mod fencing;
+mod groups;
 mod quorum;
 mod retention;
 
@@ -11,16 +12,18 @@ use std::rc::Rc;
 use minikafka_history::{Anomaly, History, Report};
 use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
-use minikafka_model::{BrokerId, Offset, TopicId, TopicPartition};
+use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use minikafka_raft::Entry;
 use minikafka_replication::{Replica, ReplicaEvent};
 
 use crate::broker::Broker;
-use crate::context::{Checked, ClientEvent, Context, Observation};
+use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observation};
 use crate::coverage::Event;
 use crate::records::Record;
 use durability::Durability;
 use fencing::Fencing;
+use groups::GroupChecker;
 use quorum::QuorumChecker;
 pub(crate) use retention::MAX_STALENESS;
 
@@ -35,7 +38,9 @@ struct Partition {
 
 impl Partition {
     fn check(&mut self, check: impl FnOnce(&mut Durability) -> Checked) -> Checked {
+        // The offsets partition holds no numbered records. `GroupChecker` covers it.
         if !self.has_lost
+            && !self.name.starts_with(OFFSETS_TOPIC)
             && let Err(violation) = check(&mut self.durability)
         {
             ensure!(self.may_lose, "{}: {violation}", self.name);
@@ -53,6 +58,7 @@ pub(crate) struct Checker {
     /// The broker that has lost data and has not recovered yet.
     pub(crate) impaired: Option<BrokerId>,
     beyond_budget: bool,
+    groups: GroupChecker,
 }
 
 /// A numeric key that every simulated topic sets.
@@ -68,6 +74,7 @@ impl Checker {
             partitions: BTreeMap::new(),
             impaired: None,
             beyond_budget: false,
+            groups: GroupChecker::default(),
         }
     }
 
@@ -238,6 +245,26 @@ impl Checker {
             _ => {}
         }
         self.partition(at).check(|it| it.client_event(client, event))
+    }
+
+    pub(crate) fn group_event(
+        &mut self,
+        client: u16,
+        at: TopicPartition,
+        group: &'static str,
+        epoch: LeaderEpoch,
+        seen: GroupObservation,
+    ) -> Checked {
+        self.cx.count(match seen {
+            GroupObservation::Committed(_) => Event::OffsetCommitted,
+            GroupObservation::Fetched(_) => Event::OffsetFetched,
+            GroupObservation::Owned { .. } => Event::OwnershipConfirmed,
+        });
+        if self.partition(at).may_lose {
+            return Ok(());
+        }
+        let deposed = self.quorum.image.partition(at).is_some_and(|it| it.leader_epoch > epoch);
+        self.groups.observe(client, group, epoch, deposed, seen)
     }
 
     /// Adds the final logs of a partition, the leader's first. They must agree even if records were lost,

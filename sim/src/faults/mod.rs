@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, Mono};
 
 use crate::admin::{self, ARCHIVE, EVENTS, REPLICATION_FACTOR};
@@ -86,6 +87,7 @@ impl Injector {
                 // One more write shows that the partition is available.
                 Client::Producer(producer) => producer.remaining = 1,
                 Client::Consumer(consumer) => consumer.finishing = true,
+                Client::Group(client) => client.finishing = true,
             }
         }
         self.eventually(|it| it.cluster.has_converged())?;
@@ -222,7 +224,8 @@ impl Injector {
 
     /// Creates missing topics, and renews the budget once the cluster is healthy.
     fn maintain(&mut self) -> Checked {
-        for name in [ARCHIVE, EVENTS] {
+        let groups = self.cx.setup.has_groups() && self.cluster.image().topic_id(ARCHIVE).is_some();
+        for name in [ARCHIVE, EVENTS].into_iter().chain(groups.then_some(OFFSETS_TOPIC)) {
             let image = self.cluster.image();
             let active = image.brokers().values().filter(|it| it.is_active()).count();
             if image.topic_id(name).is_none() && active >= REPLICATION_FACTOR {
