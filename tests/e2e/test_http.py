@@ -30,6 +30,12 @@ def test_raft_state_of_controllers(c):
     assert len({s["term"] for s in states}) == 1
 
 
+def test_topic_events_have_the_id_as_text(c, topic):
+    c.create(topic, [[1]])
+    created = eventually("the event", lambda: [e for n in c.controllers.values() for e in c.kinds(n) if e["kind"] == "topic_created"], 10)
+    assert len(created[0]["topic_id"]) == 22
+
+
 def test_events_are_typed(c):
     events = [e for n in c.nodes for e in c.kinds(n)]
     assert events and all({"seq", "kind", "text"} <= e.keys() for e in events), events[:2]

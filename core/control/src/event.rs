@@ -161,6 +161,7 @@ pub enum ControlEvent {
         /// The name.
         topic: Arc<str>,
         /// The id.
+        #[serde(serialize_with = "as_text")]
         topic_id: TopicId,
         /// Its number of partitions.
         partitions: usize,
@@ -172,6 +173,7 @@ pub enum ControlEvent {
         /// The name.
         topic: Arc<str>,
         /// The id.
+        #[serde(serialize_with = "as_text")]
         topic_id: TopicId,
     },
     /// A topic got more partitions.
@@ -385,4 +387,9 @@ impl ControlEvent {
             _ => Ok(()),
         }
     }
+}
+
+/// A JSON value cannot hold a 128-bit number.
+fn as_text<S: serde::Serializer>(id: &TopicId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&id.0)
 }
