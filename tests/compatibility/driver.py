@@ -1,0 +1,124 @@
+"""Runs third-party clients against one cluster. A run of all clients updates docs/compatibility.md."""
+
+import argparse
+import contextlib
+import re
+import shutil
+import sys
+import threading
+import time
+
+from cluster import ROOT, Cluster, eventually
+from group_support import OFFSETS, Group
+from programs import go, java, kafkajs, kcat, python
+from scenarios import LOGS, PARTITIONS, TIMEOUT, TOPIC, Connect, Feed, Scenario, Streams
+
+# Name: title, scenario, and the function that installs the program.
+CLIENTS = {
+    "java": ("Java", Scenario, lambda: java("Consume", "classic")),
+    "java-848": ("Java, KIP-848", Scenario, lambda: java("Consume", "consumer")),
+    "confluent-kafka": ("confluent-kafka", Scenario, lambda: python("confluent-kafka")),
+    "confluent-kafka-848": ("confluent-kafka, KIP-848", Scenario, lambda: python("confluent-kafka", "-848")),
+    "kafka-python": ("kafka-python", Scenario, lambda: python("kafka-python")),
+    "aiokafka": ("aiokafka", Scenario, lambda: python("aiokafka")),
+    "franz-go": ("franz-go", Scenario, lambda: go("franz-go")),
+    "sarama": ("Sarama", Scenario, lambda: go("sarama")),
+    "kafka-go": ("kafka-go", Scenario, lambda: go("kafka-go")),
+    "kafkajs": ("KafkaJS", Scenario, kafkajs),
+    "kcat": ("`kcat -G`", Scenario, kcat),
+    "streams": ("Kafka Streams", Streams, lambda: java("WordCount", "state")),
+    "connect": ("Kafka Connect", Connect, lambda: java("org.apache.kafka.connect.cli.ConnectDistributed")),
+}
+CHECKS = ["consume", "rebalance", "failover", "resume", "complete"]
+CONFIG = {
+    "default.replication.factor": 3,
+    "min.insync.replicas": 2,
+    # All groups share a coordinator, so one kill tests every client.
+    "offsets.topic.num.partitions": 1,
+    # Only closed segments are compacted, and state should be restored from compacted logs.
+    "log.roll.ms": 10_000,
+}
+PAGE = ROOT / "docs/compatibility.md"
+
+
+def run_checks(scenarios, results, *checks):
+    """Runs the scenarios in parallel. A scenario ends at its first failure."""
+
+    def run(scenario):
+        row = results[scenario.name]
+        for check in checks:
+            if "FAIL" in row.values():
+                return
+            start, detail = time.monotonic(), ""
+            try:
+                getattr(scenario, check)()
+                row[check] = "pass"
+            except Exception as error:  # noqa: BLE001 (any error is a result, and the other clients go on)
+                row[check], detail = "FAIL", f": {error!r}"
+                scenario.close()
+            seconds = time.monotonic() - start
+            sys.stderr.write(f"{scenario.name} {check}: {row[check]} after {seconds:.0f} s{detail}\n")
+
+    threads = [threading.Thread(target=run, args=(scenario,), daemon=True) for scenario in scenarios]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+
+
+def run_cluster(programs):
+    results = {name: {} for name in programs}
+    shutil.rmtree(LOGS, ignore_errors=True)
+    LOGS.mkdir(parents=True)
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(Cluster("--controllers=1", timers=CONFIG, data=LOGS / "cluster"))
+        # Each broker leads one partition. The coordinator leads the first, and the output topics.
+        first = Group(cluster).node.id
+        brokers = sorted(cluster.brokers, key=lambda broker: broker != first)
+        cluster.create(TOPIC, [brokers[p:] + brokers[:p] for p in PARTITIONS])
+        feed = Feed(cluster)
+        feed.start()
+        stack.callback(feed.stop)
+        scenarios = [CLIENTS[name][1](name, program, cluster, feed) for name, program in programs.items()]
+        for scenario in scenarios:
+            stack.callback(scenario.close)
+
+        run_checks(scenarios, results, "consume", "rebalance")
+        eventually("the ISR is full", lambda: len(cluster.partition(OFFSETS)["isr"]) == 3, TIMEOUT)
+        coordinator = Group(cluster).node
+        coordinator.kill()
+        print(f"killed the coordinator, {coordinator}", file=sys.stderr)
+        run_checks(scenarios, results, "failover", "resume")
+        feed.stop()
+        run_checks(scenarios, results, "complete")
+    return results
+
+
+def table(programs, results):
+    header = ["Client", "Version", *map(str.capitalize, CHECKS)]
+    rows = [header, ["---"] * len(header)]
+    for name, row in results.items():
+        rows.append([CLIENTS[name][0], programs[name].version, *(row.get(c, "not run") for c in CHECKS)])
+    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="tests/compatibility/run", description=__doc__)
+    parser.add_argument("client", nargs="*", help=f"{', '.join(CLIENTS)} (default: all)")
+    selected = parser.parse_args().client
+    for name in selected:
+        if name not in CLIENTS:
+            parser.error(f"unknown client {name!r}: choose from {', '.join(CLIENTS)}")
+    programs = {name: CLIENTS[name][2]() for name in selected or CLIENTS}
+    results = run_cluster(programs)
+    text = table(programs, results)
+    print(text)
+    if not selected:
+        PAGE.write_text(re.sub(r"\| Client \| Version .*\n(\|.*\n)*", text, PAGE.read_text()))
+    failed = sum("FAIL" in row.values() for row in results.values())
+    print(f"Logs: {LOGS}\n{len(results) - failed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

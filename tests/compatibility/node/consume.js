@@ -1,0 +1,16 @@
+// A KafkaJS group consumer. docs/compatibility.md describes the arguments and the output.
+import process from "node:process";
+import { Kafka } from "kafkajs";
+
+const [bootstrap, groupId, topic] = process.argv.slice(2);
+const consumer = new Kafka({ brokers: bootstrap.split(",") }).consumer({ groupId });
+
+/** @param {import("kafkajs").EachMessagePayload} payload */
+async function eachMessage({ message }) {
+  process.stdout.write(`${message.value}\n`);
+}
+
+process.once("SIGTERM", () => consumer.disconnect().then(() => process.exit()));
+await consumer.connect();
+await consumer.subscribe({ topics: [topic] });
+await consumer.run({ eachMessage });
