@@ -190,7 +190,7 @@ fn change(rebalance: &Rebalance, now: WallMs) -> String {
     let what = match rebalance.cause {
         RebalanceCause::Joined => format!("{who} joined"),
         RebalanceCause::Rejoined => format!("{who} joined again"),
-        RebalanceCause::SubscriptionChanged => format!("{who} changed its subscription or owned partitions"),
+        RebalanceCause::SubscriptionChanged => format!("{who} changed its subscription"),
         RebalanceCause::Left => format!("{who} left"),
         RebalanceCause::SessionTimeout => format!("{who} timed out without a heartbeat"),
         RebalanceCause::RebalanceTimeout => format!("{who} timed out in a rebalance (max.poll.interval.ms)"),
