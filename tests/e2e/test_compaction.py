@@ -11,11 +11,17 @@ import pytest
 from clients import BROKER, TOPIC, ask, codec, read_all
 from cluster import BINARY, eventually
 from config_support import DAY, HOUR, Log, covers, restart, small_cluster
+from group_support import OFFSETS, Group
 from metrics import Metrics
 
 BACKOFF, BUFFER = "log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size"
 RATE = "log.cleaner.io.max.bytes.per.second"
-CONFIG = {BACKOFF: 20, "log.retention.check.interval.ms": 50, "broker.session.timeout.ms": 4000}
+CONFIG = {
+    "offsets.topic.num.partitions": 1,
+    BACKOFF: 20,
+    "log.retention.check.interval.ms": 50,
+    "broker.session.timeout.ms": 4000,
+}
 COMPACT = {"cleanup.policy": "compact"}
 # Compacts everything, including the active segment.
 EAGER = {**COMPACT, "max.compaction.lag.ms": 1}
@@ -267,6 +273,46 @@ def test_a_repaired_follower_copies_gaps_and_producer_state_under_the_delete_pol
     restart(one, {})
     settle(two)
     wait_for(log, [10, 11, 12, 13])
+
+
+def test_committed_offsets_load_from_a_compacted_log(c):
+    log, idle, busy = Log(c), Group(c), Group(c)
+    for offset in range(20):
+        assert (idle if offset < 5 else busy).commit(log.name, offset) == 0
+    log.alter(TOPIC, OFFSETS, EAGER)
+    for node in c.brokers.values():
+        settle(node)
+    wait("one record per group", lambda: len(read_all(c.bootstrap, OFFSETS)) == 2)
+    restart(busy.node, {})
+    wait("the offsets", lambda: [Group(c, it.name).offsets() for it in (idle, busy)] == [[4], [19]])
+
+
+def test_a_sole_replica_is_left_alone_once_the_cleaner_finds_damage(c):
+    log = Log(c, {"internal.segment.bytes": 100})
+    put(log, "aaaa")
+    segments = sorted(log.directory.glob("0*.log"))
+    with open(segments[2], "r+b") as file:
+        file.seek(65)
+        file.write(b"x")
+    before = [path.read_bytes() for path in segments]
+    log.alter(TOPIC, log.name, EAGER)
+    wait("the blocked repair", lambda: (log.state()["repair"] or {}).get("stage") == "blocked")
+    settle(log.broker)
+    assert [path.read_bytes() for path in segments] == before
+    assert log.delete() == 0
+
+
+def test_a_round_without_space_is_reported_and_retried(c):
+    log = Log(c)
+    put(log, "aa")
+    (log.directory / "cleaned.tmp").symlink_to("/dev/full")
+    log.alter(TOPIC, log.name, EAGER)
+    wait_for(log, [1])
+    events = [event for event in c.kinds(log.broker) if event.get("topic") == log.name]
+    (failure,) = (event for event in events if event["kind"] == "compaction_failed")
+    assert "No space left" in failure["reason"]
+    settle(log.broker)
+    assert Metrics(log.broker)("kafka_log_logcleanermanager_uncleanable_partitions_count") == 0
 
 
 def test_compaction_pauses_while_the_controllers_are_unreachable(c):

@@ -175,6 +175,8 @@ fn kafka_4529_a_tombstone_stays_until_its_horizon_even_after_a_restart() {
 
     let (_, mut follower) = copy_to_follower(&log);
     follower.set_config(config());
+    follower.roll_now(now()).unwrap();
+    follower.sync().unwrap();
     compact(&mut follower, after(100)).unwrap();
     assert_eq!(record_offsets(&follower), [1, 2, 3], "a horizon from elsewhere does not count");
 
@@ -247,6 +249,15 @@ fn any_buffer_size_reaches_the_same_result() {
         assert_eq!(records(&log), expected, "{buffer} bytes");
         assert!(log.segment_count() < segments && log.segments.iter().all(|it| it.size() <= 1000));
     }
+}
+
+#[test]
+fn a_segment_that_turns_out_too_large_to_merge_starts_the_next_copy() {
+    let (disk, mut log) = log_of(&["a a b c", "d d e f g h i j"]);
+    let expected = table(&log);
+    assert_eq!(compact(&mut log, now()).unwrap().removed_records, 2);
+    assert_eq!(log.segments.iter().map(|it| it.base.0).collect::<Vec<_>>(), [0, 4, 12]);
+    assert_eq!(records(&reopen(&disk, unclean(12))), expected);
 }
 
 #[test]
