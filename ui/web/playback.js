@@ -14,6 +14,24 @@ export function seek(time) {
   update({ cursor: Math.min(end, Math.max(start, time)), playing: false, heldTrace: null });
 }
 
+/**
+ * Shows the last moment of a step in the latest recorded run of a scenario.
+ * @param {string} name
+ * @param {number} step
+ */
+export function seekToStep(name, step) {
+  /** @type {import("./schema.js").Meta["scenario"]} */
+  let run;
+  let time = null;
+  for (const { record } of recording().entries) {
+    const wasRunning = run?.status === "running";
+    run = record.tables.meta?.scenario ?? run;
+    if (run?.name === name && run.step <= step && (wasRunning || run.status === "running"))
+      time = record.time_ms;
+  }
+  if (time !== null) seek(time);
+}
+
 export function goLive() {
   const { file } = ui;
   update({ cursor: null, playing: false, file: null, heldTrace: null });

@@ -4,8 +4,9 @@
 import { h } from "../dom.js";
 import { localized, printable, seconds, t, term } from "../i18n.js";
 import { cancelScenario, runAction, startProducer, startScenario } from "../lab.js";
+import { seekToStep } from "../playback.js";
 import { labLock, prefer, ui, update } from "../store.js";
-import { badge, icon, iconButton, labButton, nodeText, panel, withCode } from "./widgets.js";
+import { badge, button, icon, iconButton, labButton, nodeText, panel, withCode } from "./widgets.js";
 
 /** @param {string} title @param {string} summary @param {() => unknown} start @param {string} [name] */
 function card(title, summary, start, name) {
@@ -70,7 +71,10 @@ export function scenarioView(state) {
       "li",
       { class: done ? "ok" : current ? tone : "idle", "aria-current": current && "step" },
       h("span.marker", {}, done ? "✓" : index + 1),
-      h("p", {}, withCode(localized(text))),
+      button(h("span", {}, withCode(localized(text))), () => seekToStep(run.name, index), {
+        class: "link",
+        disabled: ui.cursor === null && !done,
+      }),
     );
   });
   const close = iconButton("close", t("dismiss"), () => update({ dismissedScenario: JSON.stringify(run) }));
@@ -83,6 +87,7 @@ export function scenarioView(state) {
       "div.panel-body",
       { "data-status": run.status },
       h("ol.steps", {}, steps),
+      !running && h("p.small.muted", {}, t("scenario.review")),
       h(
         "div",
         {},

@@ -43,8 +43,9 @@ function summarize({ entries, start, end, latest }, markerSlots) {
     const next = entries[index + 1]?.record.time_ms ?? time;
     paint(health, time, next - time > GAP_MS ? time : next, statusTone(status));
     for (const write of type === "update" ? Object.values(tables.writes ?? {}) : []) {
-      if (write && write.outcome !== "pending")
-        paint(writes, time, time + WRITE_MS, outcomeTone(write.outcome));
+      if (!write || write.outcome === "pending") continue;
+      if (write.took_ms > WRITE_MS) paint(writes, write.sent_at_ms, time, "warn");
+      paint(writes, time, time + WRITE_MS, outcomeTone(write.outcome));
     }
     for (const event of Object.values(tables.events ?? {})) {
       const key = event && keyEvent(event);
