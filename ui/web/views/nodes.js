@@ -45,7 +45,13 @@ function brokerCard(state, node) {
     h(
       "div.spread",
       {},
-      notes.length ? h("p.toned", {}, notes.join(" · ")) : h("p.muted", {}, t("node.leads", node)),
+      notes.length
+        ? h(
+            "p.toned",
+            {},
+            notes.map((note) => h("span", {}, note)),
+          )
+        : h("p.muted", {}, t("node.leads", node)),
       labButton([icon(repairs ? "play" : "bolt"), label], open, props),
     ),
   );
