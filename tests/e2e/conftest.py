@@ -10,6 +10,7 @@ import ports  # noqa: E402
 names = itertools.count(1)
 # These files keep a core busy. They share one worker, so that together they cannot starve the timers of other clusters.
 CPU_BOUND = {"test_bench", "test_chaos", "test_kafka_tools", "test_library", "test_matrix", "test_probe", "test_random_requests"}
+CPU_BOUND |= {"test_web_live", "test_web_replay"}
 # This file waits for minutes, so it starts first.
 LONGEST = "test_tool_cases"
 
