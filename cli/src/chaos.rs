@@ -25,6 +25,7 @@ pub(crate) fn run(args: &Chaos) -> Outcome {
         acks_all: args.acks != "1",
         unclean_elections: args.unclean_elections,
         recovery_timeout: args.recovery_timeout,
+        groups: !args.no_groups && !args.unclean_elections,
         hold: args.hold,
         keep: args.keep,
         settings: args.set.clone(),

@@ -79,6 +79,7 @@ def test_no_anomaly_under_every_kind_of_fault(tmp_path):
     assert verdict["acknowledged"] >= 200_000
     assert verdict["verified"] >= 0.75 * verdict["acknowledged"]
     assert min(verdict["expired"], verdict["reassignments"], verdict["topics_deleted"]) > 0
+    assert min(verdict["group_commits"], verdict["group_assignments"]) > 20
     assert list(tmp_path.iterdir()) == []
 
 

@@ -50,6 +50,9 @@ pub(crate) struct Chaos {
     /// Enable unclean leader elections with min.insync.replicas=1, which loses records
     #[arg(long)]
     pub(crate) unclean_elections: bool,
+    /// Run no consumer groups (implied by --unclean-elections)
+    #[arg(long)]
+    pub(crate) no_groups: bool,
     /// Fail if the cluster takes longer to recover from a fault
     #[arg(long, value_name = "TIME", default_value = "90s", value_parser = duration)]
     pub(crate) recovery_timeout: Duration,

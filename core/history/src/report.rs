@@ -8,7 +8,7 @@ use serde::Serialize;
 /// Examples kept for each kind of anomaly.
 const MAX_EXAMPLES: usize = 10;
 
-/// A violation of the log's guarantees.
+/// A violation of the guarantees of a log or a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Anomaly {
@@ -24,17 +24,26 @@ pub enum Anomaly {
     DivergedReplicas,
     /// The log holds a record that nobody sent, or whose write was definitely rejected.
     NeverWritten,
+    /// A group's offset is below a commit that had been acknowledged.
+    CommitWentBack,
+    /// A group moved past records that none of its members received.
+    SkippedByGroup,
+    /// Two members own a partition in the same generation.
+    TwoOwners,
 }
 
 impl Anomaly {
     /// Every kind, in the order of a report.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 9] = [
         Self::Lost,
         Self::Duplicated,
         Self::Reordered,
         Self::ReadThenGone,
         Self::DivergedReplicas,
         Self::NeverWritten,
+        Self::CommitWentBack,
+        Self::SkippedByGroup,
+        Self::TwoOwners,
     ];
 }
 
@@ -47,6 +56,9 @@ impl fmt::Display for Anomaly {
             Self::ReadThenGone => "read then gone",
             Self::DivergedReplicas => "diverged replicas",
             Self::NeverWritten => "never written",
+            Self::CommitWentBack => "commit went back",
+            Self::SkippedByGroup => "skipped by a group",
+            Self::TwoOwners => "two owners",
         })
     }
 }

@@ -15,6 +15,7 @@ use serde::de::IgnoredAny;
 
 use crate::error::Error;
 use crate::recorder::Recorder;
+use crate::topics::ARCHIVE;
 use crate::workload::Workload;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -225,6 +226,32 @@ impl Monitor<'_> {
         .await
     }
 
+    /// Waits until every group has committed, so that the offsets topic is created before the first fault.
+    pub(crate) async fn groups_started(&self) -> Result<(), Error> {
+        poll(self.timeout, async || {
+            self.recorder.lock().groups.iter().try_for_each(|group| {
+                require(!group.fetched.is_empty(), format_args!("group {} has not committed", group.name))
+            })
+        })
+        .await
+    }
+
+    /// Checks that every group has committed all that the consumer at the end of the log has read.
+    fn check_groups(&self) -> Result<(), Pending> {
+        let Recorder { partitions, groups, .. } = &*self.recorder.lock();
+        for partition in partitions.iter().filter(|partition| partition.topic == ARCHIVE) {
+            for group in groups {
+                let (index, offset) =
+                    (partition.index, group.fetched.get(&partition.index).map_or(0, |offset| offset.0));
+                require(
+                    offset >= partition.position,
+                    format_args!("group {} is stuck at offset {offset} of {ARCHIVE}-{index}", group.name),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until the cluster is healthy and all replicas and consumers have reached the end of the log.
     pub(crate) async fn converged(&self) -> Result<Snapshot, Error> {
         poll(self.timeout, async || {
@@ -245,6 +272,7 @@ impl Monitor<'_> {
                     format_args!("the consumer of {name} is stuck at offset {position}"),
                 )?;
             }
+            self.check_groups()?;
             Ok(snapshot)
         })
         .await

@@ -75,6 +75,8 @@ pub struct Options {
     pub acks_all: bool,
     /// Enables unclean leader elections, with `min.insync.replicas=1`.
     pub unclean_elections: bool,
+    /// Runs consumer groups and checks their assignments and commits.
+    pub groups: bool,
     /// The time that the cluster gets to recover once no fault is active.
     pub recovery_timeout: Duration,
     /// Keeps the recovered cluster running until a stop signal arrives.

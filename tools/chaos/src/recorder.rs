@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use minikafka_history::{Anomaly, History, RecordId, Report};
+use minikafka_history::{Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report};
 use minikafka_model::Offset;
 
 use crate::topics::TopicSpec;
@@ -90,10 +90,18 @@ impl Partition {
     }
 }
 
+pub(crate) struct GroupRecord {
+    pub(crate) name: &'static str,
+    pub(crate) history: GroupHistory,
+    /// The offsets that the coordinator returned last.
+    pub(crate) fetched: GroupOffsets,
+}
+
 #[derive(Default)]
 pub(crate) struct Recorder {
     /// Never shrinks, so that clients can keep indexes into it.
     pub(crate) partitions: Vec<Partition>,
+    pub(crate) groups: Vec<GroupRecord>,
     /// The counts and findings so far.
     pub(crate) verdict: Verdict,
 }
@@ -108,6 +116,7 @@ impl Recorder {
         let anomalies = Anomaly::ALL.map(|kind| (kind, Default::default())).into();
         let mut report = Report { anomalies, ..Report::default() };
         self.partitions.iter().for_each(|partition| partition.history.check(&mut report));
+        self.groups.iter().for_each(|group| group.history.check(&mut report));
         let Report { acknowledged, verified, anomalies } = report;
         let expired = self.partitions.iter().map(|partition| partition.log_start.0.unsigned_abs()).sum();
         let verdict = Verdict { acknowledged, verified, anomalies, expired, ..self.verdict.clone() };

@@ -23,10 +23,16 @@ use crate::verdict::{Outcome, Verdict};
 use crate::workload::Workload;
 
 /// Short timers and small files, so that every background task runs many times between faults.
-const NODE_SETTINGS: [(&str, &str); 17] = [
+const NODE_SETTINGS: &[(&str, &str)] = &[
     ("auto.create.topics.enable", "false"),
     ("broker.heartbeat.interval.ms", "200"),
     ("broker.session.timeout.ms", "1200"),
+    ("group.consumer.heartbeat.interval.ms", "300"),
+    ("group.consumer.min.heartbeat.interval.ms", "300"),
+    ("group.consumer.min.session.timeout.ms", "2000"),
+    ("group.consumer.session.timeout.ms", "2000"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.min.session.timeout.ms", "2000"),
     ("leader.imbalance.check.interval.seconds", "5"),
     ("log.flush.offset.checkpoint.interval.ms", "2000"),
     ("log.initial.task.delay.ms", "200"),
@@ -37,6 +43,8 @@ const NODE_SETTINGS: [(&str, &str); 17] = [
     ("minikafka.lab.faults.enable", "true"),
     ("minikafka.log.scrub.bytes.per.second", "268435456"),
     ("minikafka.log.scrub.interval.ms", "1000"),
+    ("offsets.commit.timeout.ms", "1000"),
+    ("offsets.topic.num.partitions", "3"),
     ("replica.fetch.backoff.ms", "100"),
     ("replica.fetch.wait.max.ms", "250"),
     ("replica.high.watermark.checkpoint.interval.ms", "1000"),
@@ -97,7 +105,8 @@ fn spec(options: &Options, shape: Shape, ports: &PortRange) -> Spec {
         true => [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")],
         false => [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "false")],
     };
-    let defaults = NODE_SETTINGS.into_iter().chain(durability).map(|(key, value)| (key.into(), value.into()));
+    let defaults =
+        NODE_SETTINGS.iter().copied().chain(durability).map(|(key, value)| (key.into(), value.into()));
     let name = format!("minikafka-chaos-{}-{:08x}", options.seed, rand::random::<u32>());
     Spec {
         program: options.program.clone(),
@@ -126,6 +135,7 @@ async fn supervise(
     let phases = async {
         try_join_all(cluster.nodes().iter().map(|node| injector.start(node))).await?;
         monitor.serving().await?;
+        monitor.groups_started().await?;
         report(&Event::Ready {
             seed: options.seed,
             bootstrap: &cluster.bootstrap(),
@@ -186,7 +196,7 @@ async fn inject_faults(
 
 /// Adds the log of every replica to the histories. The nodes must have exited.
 fn read_final_logs(cluster: &Cluster, snapshot: &Snapshot, recorder: &mut Recorder) -> Result<(), Error> {
-    let Recorder { partitions, verdict } = recorder;
+    let Recorder { partitions, verdict, .. } = recorder;
     for partition in partitions.iter_mut().filter(|partition| !partition.deleted) {
         let name = format!("{}-{}", partition.topic, partition.index);
         for (id, replica) in snapshot.replicas(&partition.topic, partition.index) {

@@ -42,6 +42,10 @@ pub struct Verdict {
     pub verified: u64,
     /// Records that consumers received, including repeated reads.
     pub consumed: u64,
+    /// Acknowledged offset commits.
+    pub group_commits: u64,
+    /// Assignments that group members received.
+    pub group_assignments: u64,
     /// Records that retention deleted.
     pub expired: u64,
     /// Reassignments that the controller accepted.
@@ -91,6 +95,7 @@ impl fmt::Display for Verdict {
         let Self { seed, faults, acknowledged, verified, expired, reassignments, topics_deleted, .. } = self;
         writeln!(f, "seed {seed}: {faults} faults in {} s", self.elapsed_ms / 1000)?;
         writeln!(f, "writes: {acknowledged} acknowledged, {verified} verified, {expired} expired")?;
+        writeln!(f, "groups: {} commits, {} assignments", self.group_commits, self.group_assignments)?;
         write!(f, "reassignments: {reassignments}, topics deleted: {topics_deleted}, ")?;
         writeln!(f, "replicas checked on disk: {}", self.replicas_checked)?;
         for (name, findings) in self.findings() {

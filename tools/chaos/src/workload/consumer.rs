@@ -46,7 +46,7 @@ async fn consume(topic: &TopicContext, client: &Client, id: u32, starts: &[(i32,
     while let Some(item) = items.next().await {
         // A large fetch must not keep the other tasks of this thread waiting.
         tokio::task::coop::consume_budget().await;
-        let Recorder { partitions, verdict } = &mut *topic.recorder.lock();
+        let Recorder { partitions, verdict, .. } = &mut *topic.recorder.lock();
         let partitions = &mut partitions[topic.slots.clone()];
         match item {
             _ if partitions[0].deleted => {}

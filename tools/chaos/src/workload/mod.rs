@@ -2,6 +2,7 @@
 
 mod consumer;
 mod context;
+mod group;
 mod producer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -180,6 +181,15 @@ impl<'a> Workload<'a> {
         tasks.consumers.spawn(consumer::tail(topic.clone(), self.client(&[])?));
         if topic.spec.name == ARCHIVE {
             tasks.consumers.spawn(consumer::reread(topic.clone(), self.client(&[])?));
+        }
+        if topic.spec.name == ARCHIVE && self.options.groups {
+            for (name, protocol) in group::GROUPS {
+                let context = group::GroupContext::register(self.recorder.clone(), name);
+                let settings = [&group::SETTINGS[..], &[("group.id", name), protocol]].concat();
+                for _ in 0..group::MEMBERS {
+                    tasks.consumers.spawn(context.clone().run(self.client(&settings)?));
+                }
+            }
         }
         self.tasks.lock().insert(topic.spec.name, tasks);
         Ok(())

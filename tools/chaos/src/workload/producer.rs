@@ -70,7 +70,7 @@ pub(super) async fn run(topic: TopicContext, client: Client, id: u16, rate: f64)
 
 impl Stream {
     /// Records the deliveries that have completed.
-    fn collect(&mut self, slot: usize, Recorder { partitions, verdict }: &mut Recorder) {
+    fn collect(&mut self, slot: usize, Recorder { partitions, verdict, .. }: &mut Recorder) {
         let partition = &mut partitions[slot];
         while let Some((id, delivery)) = self.pending.front_mut()
             && let Some(result) = delivery.now_or_never()
