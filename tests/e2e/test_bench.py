@@ -59,6 +59,15 @@ def test_writes_stand_still_and_go_on_when_a_leader_stops():
     assert 0 < stop["without_writes_ms"]["median"] and 0 < controller["topic_created_ms"]["median"]
 
 
+def test_groups_are_measured_and_reported(tmp_path):
+    small = "--systems minikafka --repeat 1 --duration 200ms --committers 2 --members 3 --offsets 100"
+    found = bench("groups", *small.split())
+    assert [metric["minikafka"][0] > 0 for metric in found["metrics"]] == [True] * 5
+    (tmp_path / "groups.json").write_text(json.dumps(found))
+    page = subprocess.check_output([BINARY, "bench", "report", tmp_path / "groups.json"], text=True)
+    assert "| loading 100 offsets, ms |" in page
+
+
 def test_the_page_on_performance_is_made_of_its_json():
     found = sorted(map(str, (ROOT / "docs" / "performance").glob("*.json")))
     told = subprocess.run([BINARY, "bench", "report", *found], capture_output=True, text=True, check=True).stdout

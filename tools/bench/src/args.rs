@@ -19,6 +19,8 @@ pub enum Bench {
     Fetchers(Fetchers),
     /// Measure how long writes stall when nodes of a temporary cluster stop or crash
     Failover(Failover),
+    /// Measure offset commits, rebalances and coordinator loading beside Apache Kafka
+    Groups(Groups),
     /// Generate a Markdown report from JSON results
     Report(Report),
 }
@@ -32,6 +34,7 @@ impl Bench {
             Bench::Compare(args) => args.json,
             Bench::Fetchers(args) => args.json,
             Bench::Failover(args) => args.json,
+            Bench::Groups(args) => args.json,
             Bench::Report(_) => false,
         };
         if json { Output::Json } else { Output::Table }
@@ -436,7 +439,45 @@ pub struct Compare {
     pub(crate) json: bool,
 }
 
-/// Generate a Markdown report from the --json output of `compare`, `failover` and `fetchers`.
+/// Measure the group coordinator of each system, in alternating runs on equally configured clusters.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench groups --json > groups.json
+  minikafka bench groups --systems minikafka --repeat 3 --duration 2s")]
+pub struct Groups {
+    /// Systems to measure
+    #[arg(
+        long,
+        value_name = "SYSTEM,..",
+        value_enum,
+        value_delimiter = ',',
+        default_value = "kafka,minikafka"
+    )]
+    pub(crate) systems: Vec<System>,
+    /// Number of runs per system and workload
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) repeat: u16,
+    /// Duration of each run of commits
+    #[arg(long, value_name = "TIME", default_value = "6s", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// Duration of the commits that warm up Kafka's JVMs
+    #[arg(long, value_name = "TIME", default_value = "90s", value_parser = duration)]
+    pub(crate) warmup: Duration,
+    /// Number of clients that commit concurrently
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) committers: u16,
+    /// Number of members in a rebalance, and of partitions in the topic
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(2..))]
+    pub(crate) members: u16,
+    /// Number of offsets that a new coordinator loads
+    #[arg(long, value_name = "N", default_value = "1000000")]
+    pub(crate) offsets: std::num::NonZeroUsize,
+    /// Print results as one JSON object; progress goes to standard error
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Generate a Markdown report from the --json output of `compare`, `failover`, `fetchers` and `groups`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   minikafka bench report compare.json failover.json fetchers.json > docs/performance.md")]

@@ -2,23 +2,21 @@
 
 use std::time::{Duration, Instant};
 
-use minikafka_client::{Client, Record};
-use minikafka_command::{Failure, Kind, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, print_line};
 use serde_json::{Map, Value, json};
 
 use crate::args::{Compare, System, TopicShape};
 use crate::brokers::BrokerProcesses;
-use crate::cluster::{self, BenchCluster};
-use crate::kafka::{self, Kafka};
+use crate::cluster;
+use crate::kafka;
 use crate::load::{Amount, Load, Values};
 use crate::metrics::{format_metric, spread};
 use crate::produce::one_run;
+use crate::system::{Running, client, first_write};
 use crate::{machine, topic, warmup};
 
 /// The wait before idle memory is measured.
 const IDLE: Duration = Duration::from_secs(3);
-/// The time allowed from start-up to the first write.
-const TIMEOUT: Duration = Duration::from_secs(120);
 const TOPIC: &str = "load";
 
 struct Workload {
@@ -95,35 +93,6 @@ pub(crate) fn compare(args: &Compare) -> Outcome {
     })
 }
 
-/// A running cluster.
-enum Running {
-    Ours(BenchCluster),
-    Kafka(Kafka),
-}
-
-impl Running {
-    async fn start(system: System, set: &[(&str, String)]) -> Outcome<(Running, Instant)> {
-        Ok(match system {
-            System::Minikafka => {
-                let started = Instant::now();
-                (Running::Ours(BenchCluster::start(3, set).await?), started)
-            }
-            System::Kafka => {
-                let kafka = Kafka::start(set).await?;
-                let started = kafka.started;
-                (Running::Kafka(kafka), started)
-            }
-        })
-    }
-
-    fn bootstrap(&self) -> &str {
-        match self {
-            Running::Ours(cluster) => &cluster.bootstrap,
-            Running::Kafka(kafka) => &kafka.bootstrap,
-        }
-    }
-}
-
 /// Measures start-up `--repeat` times and runs the workloads on the last cluster.
 async fn measure(args: &Compare, system: System) -> Outcome<Value> {
     let (key, value) = warmup::BROKER_CONFIG;
@@ -194,28 +163,6 @@ async fn run_workloads(args: &Compare, system: System, running: &Running) -> Out
         rows.insert(row.name.to_owned(), spread);
     }
     Ok(rows.into())
-}
-
-fn client(bootstrap: &str, set: &[(&str, &str)]) -> Outcome<Client> {
-    let mut builder = Client::builder().bootstrap(bootstrap);
-    for (key, value) in set {
-        builder = builder.set(key, value).map_err(Failure::usage)?;
-    }
-    builder.build().map_err(Failure::usage)
-}
-
-/// Returns the time from process start to the first write acknowledged by three replicas.
-async fn first_write(client: &Client, started: Instant) -> Outcome<Duration> {
-    let producer = client.producer();
-    while started.elapsed() < TIMEOUT {
-        let three = client.admin().describe_cluster().await.is_ok_and(|cluster| cluster.nodes.len() == 3);
-        if three && topic::create_if_missing(client, "first", &TopicShape::default(), &[]).await.is_ok() {
-            producer.send(Record::to("first").value("first")).await?.await?;
-            return Ok(started.elapsed());
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    Err(Failure::of(Kind::TimedOut, "timed out waiting for the cluster to accept its first write"))
 }
 
 fn table(report: &Value) -> String {

@@ -1,4 +1,4 @@
-//! The benchmarks of `minikafka bench`: throughput, latency, failover and replica catch-up.
+//! The benchmarks of `minikafka bench`: throughput, latency, failover, groups and replica catch-up.
 
 mod args;
 mod brokers;
@@ -8,6 +8,7 @@ mod compare;
 mod consume;
 mod failover;
 mod fetchers;
+mod groups;
 mod kafka;
 mod latency;
 mod load;
@@ -15,6 +16,7 @@ mod machine;
 mod metrics;
 mod produce;
 mod report;
+mod system;
 mod topic;
 mod warmup;
 
@@ -30,6 +32,7 @@ pub fn run(args: &Bench) -> Outcome {
         Bench::Compare(args) => compare::compare(args),
         Bench::Fetchers(args) => fetchers::fetchers(args),
         Bench::Failover(args) => failover::failover(args),
+        Bench::Groups(args) => groups::groups(args),
         Bench::Report(args) => report::report(args),
     }
 }

@@ -3,9 +3,11 @@
 use std::fmt::Write;
 
 use minikafka_command::{Failure, Outcome, print_line, read_text};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::args::Report;
+use crate::groups;
 use crate::metrics::format_metric;
 
 const HEAD: &str = "# Performance
@@ -26,7 +28,7 @@ pub(crate) fn report(args: &Report) -> Outcome {
         let text = read_text(path).map_err(|error| named(error.to_string()))?;
         let one: Value = serde_json::from_str(&text).map_err(|error| named(error.to_string()))?;
         page.push_str(&section(&one).ok_or_else(|| {
-            named("expected the --json output of bench compare, failover or fetchers".to_owned())
+            named("expected the --json output of bench compare, failover, fetchers or groups".to_owned())
         })?);
     }
     print_line(page.trim_end())
@@ -37,6 +39,7 @@ fn section(found: &Value) -> Option<String> {
         "compare" => compare(found),
         "failover" => failover(found),
         "fetchers" => fetchers(found),
+        "groups" => groups::Results::deserialize(found).ok()?.markdown(),
         "stock-client" => stock_client(found),
         _ => return None,
     };

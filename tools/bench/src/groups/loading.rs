@@ -1,0 +1,62 @@
+//! The time from a leader election in the offsets topic until the new coordinator serves its groups.
+
+use std::time::{Duration, Instant};
+
+use futures::future::try_join_all;
+use minikafka_client::{ElectionType, PartitionIndex};
+use minikafka_command::{Failure, Outcome};
+
+use super::subject::{LOADED_PARTITION, OFFSETS_TOPIC, Subject, group_ids, in_time, offsets};
+use crate::topic;
+
+const WRITERS: usize = 8;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Divides `total` offsets among groups, and returns each group with its share.
+fn groups(subject: &Subject, total: usize) -> Vec<(String, usize)> {
+    let shares = (0..total).step_by(subject.partitions).map(|done| subject.partitions.min(total - done));
+    group_ids("loading", true).zip(shares).collect()
+}
+
+pub(super) async fn fill(subject: &Subject, total: usize) -> Outcome {
+    let groups = groups(subject, total);
+    let writers = groups.chunks(groups.len().div_ceil(WRITERS)).map(async |groups| {
+        let admin = subject.client(&[])?.admin();
+        for (group, share) in groups {
+            admin.alter_group_offsets(group, &offsets(*share, 1)).await?;
+        }
+        Ok(())
+    });
+    try_join_all(writers).await.map(drop)
+}
+
+pub(super) async fn millis(subject: &Subject, total: usize) -> Outcome<f64> {
+    let (group, share) = groups(subject, total).pop().expect("there is at least one offset");
+    let client = subject.client(&[])?;
+    let (admin, key) = (client.admin(), (OFFSETS_TOPIC.to_owned(), PartitionIndex(LOADED_PARTITION)));
+    topic::wait_until_in_sync(&client, OFFSETS_TOPIC).await?;
+    // Make the next broker the preferred leader.
+    let leader = admin.describe_group(&group).await?.coordinator.id;
+    let mut replicas: Vec<_> = admin.describe_cluster().await?.nodes.into_keys().collect();
+    replicas.sort_by_key(|id| *id <= leader);
+    let next = replicas[0];
+    for (_, result) in admin.alter_reassignments(&[(key.clone(), Some(replicas))]).await? {
+        result.map_err(Failure::error)?;
+    }
+
+    let started = Instant::now();
+    for (_, result) in admin.elect_leaders(ElectionType::Preferred, Some(&[key])).await? {
+        result.map_err(Failure::error)?;
+    }
+    in_time("loading", async {
+        while admin.describe_group(&group).await?.coordinator.id != next {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    })
+    .await?;
+    if admin.group_offsets(&group).await? != offsets(share, 1) {
+        return Err(Failure::error(format!("the new coordinator lacks offsets of group {group}")));
+    }
+    Ok(started.elapsed().as_secs_f64() * 1e3)
+}

@@ -1,0 +1,118 @@
+//! `minikafka bench groups`: measures the group coordinators of minikafka and Apache Kafka.
+
+mod commits;
+mod loading;
+mod rebalance;
+mod results;
+mod subject;
+
+use std::time::Duration;
+
+use minikafka_command::{Failure, Outcome, print_line};
+
+use crate::args::{Groups, System};
+use crate::{cluster, kafka, machine};
+use results::Metric;
+pub(crate) use results::Results;
+use subject::Subject;
+
+/// Unmeasured runs of the short workloads. Three leader moves warm up every broker.
+const WARMUP_RUNS: usize = 3;
+const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) fn groups(args: &Groups) -> Outcome {
+    let baseline = machine::CpuBaseline::begin();
+    let metrics = cluster::run(Box::pin(measure(args)))?;
+    let Groups { repeat, committers, members, offsets, .. } = args;
+    let results = Results {
+        schema: 1,
+        bench: "groups".to_owned(),
+        machine: machine::describe(baseline),
+        kafka_version: kafka::VERSION.to_owned(),
+        command: format!(
+            "minikafka bench groups --repeat {repeat} --duration {:?} --warmup {:?} \
+             --committers {committers} --members {members} --offsets {offsets}",
+            args.duration, args.warmup
+        ),
+        metrics,
+    };
+    print_line(&if args.json {
+        serde_json::to_string(&results).map_err(Failure::error)?
+    } else {
+        results.table()
+    })
+}
+
+async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {
+    let mut subjects: Vec<Subject> = Vec::new();
+    for system in
+        [System::Kafka, System::Minikafka].into_iter().filter(|system| args.systems.contains(system))
+    {
+        eprintln!("starting {}", system.to_text());
+        subjects.push(Subject::start(system, args.members).await?);
+    }
+    let mut runs = Runs { subjects: &subjects, repeat: args.repeat.into(), metrics: Vec::new() };
+
+    runs.alternate(Metric::cost("memory of an idle broker, MB"), 0, async |subject| {
+        tokio::time::sleep(IDLE_SAMPLE_INTERVAL).await;
+        subject.resident_mb().await
+    })
+    .await?;
+
+    for subject in &subjects {
+        let warmup = if subject.system == System::Kafka { args.warmup } else { args.duration };
+        eprintln!("warming up {} for {warmup:?}", subject.system.to_text());
+        commits::rate(subject, args.committers, warmup).await?;
+    }
+    runs.alternate(Metric::rate("offset commits per second"), 0, async |subject| {
+        commits::rate(subject, args.committers, args.duration).await
+    })
+    .await?;
+
+    for protocol in ["classic", "consumer"] {
+        let metric = Metric::cost(format!("rebalance of {} members, {protocol} protocol, ms", args.members));
+        runs.alternate(metric, WARMUP_RUNS, async |subject| rebalance::millis(subject, protocol).await)
+            .await?;
+    }
+
+    for subject in &subjects {
+        loading::fill(subject, args.offsets.get()).await?;
+    }
+    runs.alternate(
+        Metric::cost(format!("loading {} offsets, ms", args.offsets)),
+        WARMUP_RUNS,
+        async |subject| loading::millis(subject, args.offsets.get()).await,
+    )
+    .await?;
+    Ok(runs.metrics)
+}
+
+struct Runs<'a> {
+    subjects: &'a [Subject],
+    repeat: usize,
+    metrics: Vec<Metric>,
+}
+
+impl Runs<'_> {
+    /// Measures in pairs, and swaps the order within each pair so that drift favours neither system.
+    async fn alternate(
+        &mut self,
+        mut metric: Metric,
+        warmup: usize,
+        run: impl AsyncFn(&Subject) -> Outcome<f64>,
+    ) -> Outcome {
+        let mut order: Vec<&Subject> = self.subjects.iter().collect();
+        for round in 0..warmup + self.repeat {
+            for subject in &order {
+                let value = run(subject).await?;
+                if round >= warmup {
+                    metric.add(subject.system, value);
+                }
+            }
+            order.reverse();
+        }
+        eprintln!("{}", metric.row().join("  "));
+        self.metrics.push(metric);
+        Ok(())
+    }
+}

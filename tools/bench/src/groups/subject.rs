@@ -1,0 +1,90 @@
+//! A cluster under test, with its topic and its offsets topic.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_client::{Client, CommittedOffset, Offset, TopicPartition};
+use minikafka_command::{Failure, Kind, Outcome};
+
+use crate::args::{System, TopicShape};
+use crate::brokers::BrokerProcesses;
+use crate::system::{self, Running};
+use crate::topic;
+
+pub(super) const TOPIC: &str = "groups";
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The partition of the offsets topic that only the loading workload uses.
+pub(super) const LOADED_PARTITION: i32 = 0;
+pub(super) const HEARTBEAT_MS: &str = "50";
+/// The default of `offsets.topic.num.partitions`.
+const OFFSETS_PARTITIONS: i32 = 50;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Both systems get these. Deliberate delays are removed so that a rebalance measures work.
+const NODE_SETTINGS: [(&str, &str); 6] = [
+    ("auto.leader.rebalance.enable", "false"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.heartbeat.interval.ms", HEARTBEAT_MS),
+    ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT_MS),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("min.insync.replicas", "2"),
+];
+
+pub(super) struct Subject {
+    pub(super) system: System,
+    pub(super) partitions: usize,
+    running: Running,
+}
+
+impl Subject {
+    pub(super) async fn start(system: System, partitions: u16) -> Outcome<Subject> {
+        let (running, started) =
+            Running::start(system, &NODE_SETTINGS.map(|(key, value)| (key, value.to_owned()))).await?;
+        let client = system::client(running.bootstrap(), &[])?;
+        system::first_write(&client, started).await?;
+        let shape = TopicShape {
+            partitions: partitions.into(),
+            replication_factor: Some(1),
+            ..TopicShape::default()
+        };
+        topic::create_if_missing(&client, TOPIC, &shape, &[]).await?;
+        // The first request for a coordinator creates the offsets topic.
+        client.admin().group_offsets("first").await?;
+        topic::wait_until_in_sync(&client, OFFSETS_TOPIC).await?;
+        Ok(Subject { system, partitions: partitions.into(), running })
+    }
+
+    /// Returns a new client whose retries add little to a measured time.
+    pub(super) fn client(&self, settings: &[(&str, &str)]) -> Outcome<Client> {
+        system::client(
+            self.running.bootstrap(),
+            &[&[("retry.backoff.ms", "10"), ("retry.backoff.max.ms", "10")], settings].concat(),
+        )
+    }
+
+    pub(super) async fn resident_mb(&self) -> Outcome<f64> {
+        BrokerProcesses::of(&self.client(&[])?)
+            .await?
+            .resident_mb()
+            .ok_or_else(|| Failure::error("this platform does not report the brokers' memory"))
+    }
+}
+
+/// Yields group ids that are, or are not, stored in [`LOADED_PARTITION`].
+pub(super) fn group_ids(prefix: &str, loaded: bool) -> impl Iterator<Item = String> {
+    (0_u64..).map(move |number| format!("{prefix}-{number}")).filter(move |id| {
+        let java_hash = id.bytes().fold(0_i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        ((java_hash % OFFSETS_PARTITIONS).abs() == LOADED_PARTITION) == loaded
+    })
+}
+
+/// A commit of the same offset for the first partitions of the topic.
+pub(super) fn offsets(partitions: usize, offset: i64) -> BTreeMap<TopicPartition, CommittedOffset> {
+    (0..).take(partitions).map(|index| ((TOPIC.to_owned(), index), Offset(offset).into())).collect()
+}
+
+pub(super) async fn in_time<T>(what: &str, work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    tokio::time::timeout(TIMEOUT, work)
+        .await
+        .map_err(|_| Failure::of(Kind::TimedOut, format!("{what} took longer than {TIMEOUT:?}")))?
+}
