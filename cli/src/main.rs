@@ -87,6 +87,7 @@ fn run(command: &Command) -> Outcome {
         Command::Features(args) => commands::features(args),
         Command::Produce(args) => commands::produce(args),
         Command::Consume(args) => commands::consume(args),
+        Command::Group(args) => commands::group(args),
         Command::Cluster(Cluster::Info(args)) => commands::info(args),
         Command::ApiVersions(args) => commands::api_versions(args),
         Command::Log(Log::Dump(args)) => commands::log_dump(args),

@@ -187,10 +187,28 @@ def cluster_b(play, folder):
                             "key.separator=:", "--reader-property", "ignore.error=true"], input=b"no separator here\nb:2\n", timeout=60, check=True)
         play.turn(place, (503, 521))
         play.side(place, (530, 568), jobs=16)
+        groups(play, place, c)
         put(c, place, "auto-made", "1")
         put(c, place, "nosuch2", "2")
         failures(play, place, c, topics, configs)
         no_quorum(play, place, c)
+
+
+def groups(play, place, c):
+    """The groups of stage B5."""
+    from confluent_kafka import Consumer
+
+    # The length of a temporary group's id sets the width of the first column.
+    temporary = ["--group", "console-consumer-12345", "--command-property", "enable.auto.commit=false"]
+    tool(place, "kafka-console-consumer.sh", "--topic", "solo", "--from-beginning", "--max-messages", "1", *temporary)
+    tool(place, "kafka-consumer-groups.sh", "--reset-offsets", "--group", "live", "--topic", "payments:1", "--to-latest", "--execute")
+    play.side(place, (600, 619))
+    play.turn(place, (620, 625))
+    member = Consumer({"bootstrap.servers": c.bootstrap, "group.id": "live", "client.id": "app", "enable.auto.commit": False})
+    member.subscribe(["payments"])
+    eventually("the member has its partitions", lambda: member.poll(0.1) is None and member.assignment(), 30)
+    play.side(place, (626, 630))
+    member.close()
 
 
 def failures(play, place, c, topics, configs):
@@ -213,7 +231,7 @@ def failures(play, place, c, topics, configs):
     heard(c)
     play.begin(place, play.pick([418, 280], "b23-dead"))
     play.side(place, (128, 137), 139, state="b23-dead")
-    play.side(place, 526, 570, 140, state="b23-dead")
+    play.side(place, 526, 570, 140, 631, state="b23-dead")
     play.turn(place, 329, 330, 332, 281)
     time.sleep(1)
     play.turn(place, 141, 282)

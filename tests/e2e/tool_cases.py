@@ -7,7 +7,8 @@ from cluster import BINARY, ROOT
 CASES = ROOT / "tests" / "oracle" / "cli"
 # The tools that the binary is, by the number ranges of their cases.
 TOOLS = ["kafka-topics.sh", "kafka-configs.sh", "kafka-leader-election.sh", "kafka-metadata-quorum.sh", "kafka-get-offsets.sh", "kafka-log-dirs.sh",
-         "kafka-dump-log.sh", "kafka-console-producer.sh", "kafka-console-consumer.sh", "kafka-features.sh", "kafka-broker-api-versions.sh"]
+         "kafka-dump-log.sh", "kafka-console-producer.sh", "kafka-console-consumer.sh", "kafka-features.sh", "kafka-broker-api-versions.sh",
+         "kafka-consumer-groups.sh"]
 
 
 @dataclasses.dataclass
@@ -83,6 +84,8 @@ class Place:
         self.controllers = ",".join(controllers)
 
     def ours(self, word):
+        if word == "2026-11-30T20:36:41.000":  # one second after RECORDED_T0
+            return time.strftime("%Y-%m-%dT%H:%M:%S.000", time.gmtime(self.t0 // 1000 + 1))
         word = re.sub(r"17960710\d{5}", lambda time: str(int(time[0]) - RECORDED_T0 + self.t0), word)
         for recorded, address in self.names.items():
             word = word.replace(recorded, address)
@@ -202,6 +205,13 @@ ORDER = {"kafka-console-consumer.sh": by_topic, "kafka-configs.sh": configs_orde
          "kafka-leader-election.sh": listed_partitions}
 
 
+def without_generated_ids(case, text):
+    """Masks member ids, and drops the console consumer's temporary groups. A list has no fixed order."""
+    text = re.sub(r"app-[0-9a-f-]{36}", "app-UUID", text)
+    text = re.sub(r"(?m)^console-consumer-\d+.*\n|\nConsumer group 'console-consumer-.*\n", "", text)
+    return "".join(sorted(text.splitlines(keepends=True))) if "--list" in case.words else text
+
+
 def normal(case, stream, text):
     """A text without what Java adds below an exception and without what varies."""
     tool = case.tool
@@ -213,6 +223,8 @@ def normal(case, stream, text):
         text = re.sub(pattern, name, text)
     if stream == "stdout" and tool in ORDER:
         text = ORDER[tool](text)
+    if tool == "kafka-consumer-groups.sh":
+        text = without_generated_ids(case, text)
     if "Skip getting offsets" in text:
         text = "\n".join(sorted(text.split("\n")))
     return text if stream == "stdout" else text.rstrip("\n")

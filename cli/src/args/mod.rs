@@ -3,6 +3,7 @@
 mod admin;
 mod chaos;
 mod explain;
+mod group;
 mod lab;
 mod values;
 
@@ -20,6 +21,7 @@ pub(crate) use admin::{
 };
 pub(crate) use chaos::Chaos;
 pub(crate) use explain::{Explain, QueryTarget};
+pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{Down, Lab, LabCommand, Target, Ui};
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position};
@@ -66,6 +68,9 @@ pub(crate) enum Command {
     Produce(Produce),
     /// Read records from a topic
     Consume(Consume),
+    /// List, describe, reset and delete consumer groups
+    #[command(subcommand)]
+    Group(Group),
     /// Elect partition leaders and show their history
     #[command(subcommand)]
     Leader(Leader),
@@ -338,6 +343,7 @@ Escapes: \\n, \\t, \\r, \\0 and \\\\.
 
 Examples:
   minikafka consume orders --from beginning --exit-eof
+  minikafka consume orders --group billing --from beginning
   minikafka consume orders -p 0 --from 100 --to 200 -f '%p:%o %k=%s\\n'
   minikafka consume orders --from @1793612345000 -o json --max 10")]
 pub(crate) struct Consume {
@@ -346,6 +352,9 @@ pub(crate) struct Consume {
     /// Partition number; may be repeated [default: all]
     #[arg(short, long, value_name = "N")]
     pub(crate) partition: Vec<i32>,
+    /// Join this group and commit the printed records; --from applies to partitions without an offset
+    #[arg(short, long, value_name = "GROUP", conflicts_with_all = ["partition", "to"])]
+    pub(crate) group: Option<String>,
     /// Start position: beginning, end, an offset, -N (N records before the end) or @MS (a Unix time)
     #[arg(
         long,
@@ -459,6 +468,7 @@ impl Command {
             Command::Features(args) => &args.connection,
             Command::Produce(args) => &args.connection,
             Command::Consume(args) => &args.connection,
+            Command::Group(args) => args.connection(),
             Command::Cluster(Cluster::Info(args)) => &args.connection,
             Command::ApiVersions(args) => &args.connection,
         };

@@ -1,4 +1,4 @@
-//! `minikafka consume`: prints the records of manually assigned partitions.
+//! `minikafka consume`: prints the records of a topic, alone or as a member of a group.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -6,8 +6,10 @@ use std::io::{self, Write};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
-use minikafka_client::{Client, ConsumerRecord, Error, OffsetSpec, Start};
-use minikafka_command::{Failure, Kind, Outcome, Output, Written, connect, run, written};
+use minikafka_client::{Client, ConsumerRecord, Error, GroupConsumer, OffsetSpec, Start};
+use minikafka_command::{
+    Failure, Interrupts, Kind, Outcome, Output, Written, connect, run, run_member, written,
+};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
 
@@ -19,6 +21,10 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
     let template = Template::parse(&args.format).map_err(Failure::usage)?;
     if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_) | Position::Time(_))) {
         return Err(Failure::usage("--to takes end or an offset"));
+    }
+    if let Some(group) = &args.group {
+        return run_member(async |interrupts| join(args, group, &template, interrupts).await)
+            .map_err(Failure::error)?;
     }
     run(async {
         // Do not create topics, and report an out-of-range offset instead of resetting it.
@@ -56,7 +62,7 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
         };
         let record = match next {
             Some(Ok(record)) => record,
-            Some(Err(error @ Error::LogTruncation { .. })) => {
+            Some(Err(error)) if is_skipped(&error) => {
                 eprintln!("note: {error}; continuing from there");
                 continue;
             }
@@ -70,16 +76,75 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
         if ends.get(&record.partition.0).is_some_and(|end| record.offset >= *end) {
             continue;
         }
-        let line = match args.connection.output {
-            Output::Table => template.fill(&record),
-            Output::Json => object(&record),
-        };
-        if written(out.write_all(&line))? == Written::Closed {
+        if written(out.write_all(&line(args, template, &record)))? == Written::Closed {
             return Ok(());
         }
         left -= 1;
     }
     written(out.flush()).map(|_| ())
+}
+
+async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: Interrupts) -> Outcome {
+    let reset = match args.from {
+        Position::Beginning => "earliest",
+        Position::End => "latest",
+        _ => {
+            return Err(Failure::usage("with --group, --from takes beginning or end")
+                .hint("`minikafka group reset` moves a group to any position"));
+        }
+    };
+    let extra = [("allow.auto.create.topics", "false"), ("auto.offset.reset", reset), ("group.id", group)];
+    let client = connect(&args.connection, &extra).await?;
+    partitions(args, &client).await?;
+    let mut consumer = client.group_consumer().subscribe([args.topic.name()])?;
+    let outcome = tokio::select! {
+        biased;
+        () = interrupts.recv() => Err(Failure::of(Kind::Interrupted, "interrupted")),
+        outcome = read_as_member(args, &mut consumer, template) => outcome,
+    };
+    consumer.close().await?;
+    outcome
+}
+
+async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: &Template) -> Outcome {
+    let (group, mut out) = (consumer.group(), io::stdout());
+    let mut left = args.max.unwrap_or(u64::MAX);
+    while left > 0 {
+        let next = tokio::select! {
+            biased;
+            next = consumer.next() => next,
+            () = group.caught_up(), if args.exit_eof => None,
+        };
+        let record = match next {
+            Some(Ok(record)) => record,
+            Some(Err(error)) if is_skipped(&error) || (error.is_retriable() && !args.exit_eof) => {
+                eprintln!("note: {error}; continuing");
+                continue;
+            }
+            Some(Err(error)) => return Err(error.into()),
+            None => break,
+        };
+        // A record must be printed before it can be committed.
+        let printed = out.write_all(&line(args, template, &record)).and_then(|()| out.flush());
+        if printed.is_err() {
+            group.positions().seek(&record.topic, record.partition.0, Start::At(record.offset));
+            return written(printed).map(drop);
+        }
+        left -= 1;
+    }
+    Ok(())
+}
+
+/// Whether the consumer has moved past the problem.
+fn is_skipped(error: &Error) -> bool {
+    matches!(error, Error::LogTruncation { end_offset: 0.., .. } | Error::UnsupportedFormat { .. })
+}
+
+fn line(args: &Consume, template: &Template, record: &ConsumerRecord) -> Vec<u8> {
+    match args.connection.output {
+        Output::Table => template.fill(record),
+        Output::Json => object(record),
+    }
 }
 
 /// Converts an error, adding the valid range if an offset was out of range.

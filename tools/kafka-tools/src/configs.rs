@@ -3,7 +3,7 @@
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use minikafka_client::{Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+use minikafka_client::{Admin, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, Error};
 use minikafka_model::BrokerId;
 
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
@@ -277,8 +277,10 @@ async fn alter(
     changes: &[(String, ConfigChange)],
 ) -> Result<(), Exception> {
     let name = entity.name.unwrap_or_default();
-    let resource = entity.resource(name)?;
-    let altered = admin.alter_configs(&resource, changes, false).await;
+    let altered = match entity.kind {
+        "groups" => admin.alter_group_configs(name, changes, false).await,
+        _ => admin.alter_configs(&entity.resource(name)?, changes, false).await,
+    };
     altered.map_err(|error| Exception::of_call("incrementalAlterConfigs", &error).in_a_future())?;
     if name.is_empty() {
         out(format_args!("Completed updating default config for {} in the cluster.", entity.kind));
@@ -301,6 +303,17 @@ async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), E
             let cluster = cluster.map_err(|error| Exception::of_call("listNodes", &error).in_a_future())?;
             let live = cluster.nodes.into_iter().filter(|(_, node)| node.fenced != Some(true));
             live.map(|(id, _)| id.to_string()).collect()
+        }
+        "groups" => {
+            let failed = |error| Exception::of_call("listGroups", &error).in_a_future();
+            let mut groups = match admin.list_configured_groups().await {
+                Err(Error::Unsupported { .. }) => Vec::from_iter(entity.name.map(str::to_owned)),
+                result => result.map_err(failed)?,
+            };
+            groups.extend(admin.list_groups().await.map_err(failed)?.into_iter().map(|group| group.id));
+            groups.sort();
+            groups.dedup();
+            groups
         }
         // Quotas are not supported, so there is nothing to list.
         "users" | "clients" | "ips" => return Ok(()),
@@ -330,15 +343,19 @@ async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), E
 }
 
 async fn describe_one(admin: &Admin, entity: &Entity<'_>, name: &str, all: bool) -> Result<(), Exception> {
-    let resource = entity.resource(name)?;
-    let entries = admin.describe_configs(&resource, None).await;
-    let mut entries = entries.map_err(|error| Exception::of_call("describeConfigs", &error).in_a_future())?;
-    let own = match resource {
-        ConfigResource::Topic(_) => ConfigSource::Topic,
-        ConfigResource::Broker(_) => ConfigSource::DynamicBroker,
-        ConfigResource::ClusterDefault => ConfigSource::DynamicDefaultBroker,
-        ConfigResource::BrokerLogger(_) => ConfigSource::BrokerLogger,
+    let (entries, own) = if entity.kind == "groups" {
+        (admin.describe_group_configs(name).await, ConfigSource::GROUP)
+    } else {
+        let resource = entity.resource(name)?;
+        let own = match resource {
+            ConfigResource::Topic(_) => ConfigSource::Topic,
+            ConfigResource::Broker(_) => ConfigSource::DynamicBroker,
+            ConfigResource::ClusterDefault => ConfigSource::DynamicDefaultBroker,
+            ConfigResource::BrokerLogger(_) => ConfigSource::BrokerLogger,
+        };
+        (admin.describe_configs(&resource, None).await, own)
     };
+    let mut entries = entries.map_err(|error| Exception::of_call("describeConfigs", &error).in_a_future())?;
     if name.is_empty() {
         out(format_args!("Default configs for {} in the cluster are:", entity.kind));
     } else {
@@ -377,6 +394,7 @@ fn source(source: ConfigSource) -> &'static str {
         ConfigSource::StaticBroker => "STATIC_BROKER_CONFIG",
         ConfigSource::Default => "DEFAULT_CONFIG",
         ConfigSource::BrokerLogger => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        ConfigSource::GROUP => "DYNAMIC_GROUP_CONFIG",
         ConfigSource::Other(_) => "UNKNOWN",
     }
 }

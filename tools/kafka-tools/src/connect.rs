@@ -139,6 +139,7 @@ impl Settings {
 const CHOICES: &[(&str, &str)] = &[
     ("acks", "all, -1, 0, 1"),
     ("compression.type", "none, gzip, snappy, lz4, zstd"),
+    ("group.protocol", "CONSUMER, CLASSIC"),
     ("isolation.level", "read_committed, read_uncommitted"),
 ];
 

@@ -1,14 +1,15 @@
-//! `kafka-console-consumer.sh`. Partitions are always assigned manually, as consumer groups are not
-//! supported.
+//! `kafka-console-consumer.sh`. Without a group id it assigns the partitions itself, where Kafka's tool
+//! would create a temporary group.
 
 use std::io::{self, Write};
 use std::time::Duration;
 
-use futures::StreamExt;
-use minikafka_client::{Admin, Client, Consumer, ConsumerRecord, Error, Positions, Start};
+use futures::{Stream, StreamExt};
+use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
+use minikafka_command::{Interrupts, run_member};
 use minikafka_model::{ErrorCode, Offset};
 
-use crate::connect::{Settings, block_on, properties};
+use crate::connect::{Settings, properties};
 use crate::console_producer::pair;
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, flag, value};
@@ -35,7 +36,7 @@ const OPTIONS: &[Opt] = &[
          print.key, print.value, key.separator, line.separator, headers.separator, null.literal.",
     ),
     flag("from-beginning", "Start at the earliest offset."),
-    value("group", "String: consumer group id", "Ignored: groups are not supported."),
+    value("group", "String: consumer group id", "The group to join."),
     value("include", "String: Java regex (String)", "A regular expression for topics."),
     value("isolation-level", "String", "read_uncommitted or read_committed."),
     value("key-deserializer", "String: deserializer for keys", "Keys are printed as they are."),
@@ -128,13 +129,28 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     let mut file = files.first().map(|path| properties(path)).transpose()?.unwrap_or_default();
     file.extend(own.into_iter().map(pair));
     let start = start(args, &file)?;
-    let group = args
-        .value("group")?
-        .or_else(|| file.iter().rev().find(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
-    if let Some(group) = group {
-        err(format_args!("minikafka has no consumer groups yet: {group} is not joined and keeps no offsets"));
+    let mut settings = Vec::new();
+    let mut groups = args.values("group");
+    groups.extend(file.iter().filter(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
+    groups.dedup();
+    match groups[..] {
+        [] => {}
+        [group] => {
+            settings.push(("group.id".to_owned(), group.to_owned()));
+            if start == Start::Earliest {
+                settings.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
+            }
+        }
+        _ => {
+            return usage(format!(
+                "The group ids provided in different places do not match. Detected group ids: '{}'",
+                groups.join("', '")
+            ));
+        }
     }
-    let mut settings = vec![("client.id".to_owned(), "console-consumer".to_owned())];
+    // Defaults that the user's settings override.
+    file.insert(0, ("client.id".to_owned(), "console-consumer".to_owned()));
+    file.insert(0, ("metadata.max.age.ms".to_owned(), POLL_INTERVALS[1].as_millis().to_string()));
     if let Some(level) = args.value("isolation-level")? {
         settings.push(("isolation.level".to_owned(), level.to_owned()));
     }
@@ -153,7 +169,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     };
     let servers = args.value("bootstrap-server")?.unwrap_or_default().to_owned();
     let settings = Settings { own: settings, servers, file };
-    block_on(async {
+    run_member(async |interrupts| {
         let client = settings.client().map_err(|cause| {
             let text = "Failed to construct kafka consumer";
             Stop::Terse(match cause.message().starts_with("Invalid value") {
@@ -166,12 +182,23 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
                  group.protocol=consumer to try it out. See \
                  https://kafka.apache.org/documentation/#consumer_rebalance_protocol");
         }
-        let code = read(&client, &subscription, &formatter).await;
+        let mut printer = Printer { subscription: &subscription, formatter, interrupts, count: 0, code: 0 };
+        let result = if partition.is_some() || client.config().group_id.is_empty() {
+            read_assigned(&client, &mut printer).await
+        } else {
+            read_in_group(&client, &mut printer).await
+        };
+        if let Err(exception) = result {
+            err(exception);
+        }
+        let Printer { count, code, .. } = printer;
+        err(format_args!("Processed a total of {count} messages"));
         if args.has("enable-systest-events") {
             out("shutdown_complete");
         }
         if code == 0 { Ok(()) } else { Err(Stop::Exit(code)) }
     })
+    .map_err(|error| Stop::Terse(error.to_string()))?
 }
 
 fn start(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Start, Stop> {
@@ -232,8 +259,8 @@ async fn assign_partitions(
     Ok(known)
 }
 
-/// Consumes until a limit is reached and returns the exit code.
-async fn read(client: &Client, subscription: &Subscription, formatter: &Formatter) -> u8 {
+async fn read_assigned(client: &Client, printer: &mut Printer<'_>) -> Result<(), Exception> {
+    let subscription = printer.subscription;
     let admin = client.admin();
     let mut builder = client.consumer();
     if let Topics::One(topic) = &subscription.topics {
@@ -242,9 +269,6 @@ async fn read(client: &Client, subscription: &Subscription, formatter: &Formatte
     }
     let mut consumer = builder.start();
     let positions = consumer.positions();
-    let mut output = io::BufWriter::new(io::stdout());
-    let mut count = 0;
-    let mut code = 0;
     let discovery = async {
         let mut known = false;
         while subscription.partition.is_none() {
@@ -253,39 +277,77 @@ async fn read(client: &Client, subscription: &Subscription, formatter: &Formatte
         }
         std::future::pending::<Result<(), Exception>>().await
     };
-    tokio::pin!(discovery);
-    while subscription.max.is_none_or(|max| count < max) {
-        let next = tokio::select! {
-            next = next(&mut consumer, subscription.timeout, &mut output) => next,
-            failed = &mut discovery => failed.map(|()| None),
-            _ = tokio::signal::ctrl_c() => {
-                code = 130;
-                break;
-            }
-        };
-        match next {
-            Ok(Some(record)) => {
-                count += 1;
-                if output.write_all(&formatter.text(&record)).is_err() {
-                    break;
+    tokio::select! {
+        printed = printer.print(&mut consumer, false) => printed.map(drop),
+        failed = discovery => failed,
+    }
+}
+
+async fn read_in_group(client: &Client, printer: &mut Printer<'_>) -> Result<(), Exception> {
+    let subscribed = match &printer.subscription.topics {
+        Topics::One(topic) => client.group_consumer().subscribe([topic]),
+        Topics::Like(filter) => {
+            let filter = filter.clone();
+            client.group_consumer().subscribe_matching(move |name| filter.takes(name))
+        }
+    };
+    let mut consumer = subscribed
+        .map_err(|error| Exception::of_call("subscribe", &error))
+        .inspect_err(|_| printer.code = 1)?;
+    let printed = printer.print(&mut consumer, true).await;
+    if let Ok(Some(unprinted)) = &printed {
+        consumer.group().positions().seek(
+            &unprinted.topic,
+            unprinted.partition.0,
+            Start::At(unprinted.offset),
+        );
+    }
+    printed.and(consumer.close().await.map_err(|error| Exception::of_call("offsetCommit", &error)))
+}
+
+/// Prints and counts records.
+struct Printer<'a> {
+    subscription: &'a Subscription,
+    formatter: Formatter,
+    interrupts: Interrupts,
+    count: u64,
+    /// The exit code.
+    code: u8,
+}
+
+impl Printer<'_> {
+    /// Prints until a limit is reached, and returns the record that could not be printed, if any. A member
+    /// of a group flushes each record, because the next poll allows it to be committed.
+    async fn print(
+        &mut self,
+        records: &mut (impl Stream<Item = Result<ConsumerRecord, Error>> + Unpin),
+        flush_each: bool,
+    ) -> Result<Option<ConsumerRecord>, Exception> {
+        let mut output = io::BufWriter::new(io::stdout());
+        while self.subscription.max.is_none_or(|max| self.count < max) {
+            let next = tokio::select! {
+                next = next(records, self.subscription.timeout, &mut output) => next?,
+                () = self.interrupts.recv() => {
+                    self.code = 130;
+                    None
                 }
-            }
-            Ok(None) => break,
-            Err(exception) => {
-                let _ = output.flush();
-                err(exception);
-                break;
+            };
+            let Some(record) = next else { break };
+            self.count += 1;
+            if output.write_all(&self.formatter.text(&record)).is_err()
+                || (flush_each && output.flush().is_err())
+            {
+                return Ok(Some(record));
             }
         }
+        let _ = output.flush();
+        Ok(None)
     }
-    let _ = output.flush();
-    err(format_args!("Processed a total of {count} messages"));
-    code
 }
 
 /// Returns the next record, flushing the output before it waits.
 async fn next(
-    consumer: &mut Consumer,
+    consumer: &mut (impl Stream<Item = Result<ConsumerRecord, Error>> + Unpin),
     timeout: Option<Duration>,
     output: &mut impl Write,
 ) -> Result<Option<ConsumerRecord>, Exception> {
@@ -306,6 +368,7 @@ async fn next(
         match next {
             Some(Ok(record)) => return Ok(Some(record)),
             Some(Err(Error::LogTruncation { .. })) => {}
+            Some(Err(error @ Error::UnsupportedFormat { .. })) => err(error),
             // For example, a topic that is being created is briefly unknown.
             Some(Err(error)) if error.is_retriable() => {}
             Some(Err(error)) => return Err(Exception::of_call("fetch", &error)),

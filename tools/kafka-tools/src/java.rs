@@ -30,6 +30,7 @@ const CLASSES: &[(ErrorCode, &str)] = &[
     (ErrorCode::OutOfOrderSequenceNumber, "OutOfOrderSequenceException"),
     (ErrorCode::DuplicateSequenceNumber, "DuplicateSequenceException"),
     (ErrorCode::InvalidProducerIdMapping, "InvalidPidMappingException"),
+    (ErrorCode::NonEmptyGroup, "GroupNotEmptyException"),
     (ErrorCode::KafkaStorageError, "KafkaStorageException"),
     (ErrorCode::TopicAuthorizationFailed, "TopicAuthorizationException"),
     (ErrorCode::ClusterAuthorizationFailed, "ClusterAuthorizationException"),
@@ -54,6 +55,12 @@ const DEFAULT_MESSAGES: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::NotEnoughReplicasAfterAppend,
         "Messages are written to the log, but to fewer in-sync replicas than required.",
+    ),
+    (ErrorCode::NonEmptyGroup, "The group is not empty."),
+    (ErrorCode::GroupIdNotFound, "The group id does not exist."),
+    (
+        ErrorCode::GroupSubscribedToTopic,
+        "Deleting offsets of a topic is forbidden while the consumer group is actively subscribed to it.",
     ),
     (ErrorCode::UnsupportedVersion, "The version of API is not supported."),
     (ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available."),

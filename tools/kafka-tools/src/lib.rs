@@ -8,6 +8,7 @@ mod configs;
 mod connect;
 mod console_consumer;
 mod console_producer;
+mod consumer_groups;
 mod dump_log;
 mod dump_text;
 mod features;
@@ -40,6 +41,7 @@ const TOOLS: &[(&str, &str, Main)] = &[
     ("kafka-configs", "ConfigCommand", configs::main),
     ("kafka-console-consumer", "ConsoleConsumer", console_consumer::main),
     ("kafka-console-producer", "ConsoleProducer", console_producer::main),
+    ("kafka-consumer-groups", "ConsumerGroupCommand", consumer_groups::main),
     ("kafka-dump-log", "DumpLogSegments", dump_log::main),
     ("kafka-features", "FeatureCommand", features::main),
     ("kafka-get-offsets", "GetOffsetShell", get_offsets::main),

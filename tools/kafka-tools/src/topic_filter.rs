@@ -7,7 +7,7 @@ use crate::java::Exception;
 use crate::options::ParsedOptions;
 
 /// A topic filter. As in Kafka, commas separate alternatives, and spaces and outer quotes are ignored.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct TopicFilter(Regex);
 
 impl TopicFilter {

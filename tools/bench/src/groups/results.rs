@@ -83,10 +83,10 @@ impl Results {
              Both clusters run at once, each with three controllers, three brokers and\n\
              min.insync.replicas=2. After a warm-up, the minikafka client measures them alternately. The\n\
              ratio is taken per pair of runs, and above 1 it favours minikafka.\n\n\
-             - Memory is that of the largest broker, with the offsets topic and before any load. Kafka has\n  \
+             - Memory is that of the largest broker, with the offsets topic and no load yet. Kafka has\n  \
              its default heap of 1 GiB.\n\
              - Each committer has its own group and connection, and commits one offset at a time.\n\
-             - A rebalance lasts from the last member joining until all have their assignment. It includes\n  \
+             - A rebalance lasts from the last member joining until all are assigned. It includes\n  \
              waiting for heartbeats, which are {HEARTBEAT_MS} ms apart.\n\
              - Loading lasts from a leader election of the partition that holds all the offsets until the\n  \
              new coordinator returns them.\n\n\

@@ -86,7 +86,9 @@ impl GroupContext {
         while let Some(item) = consumer.next().await {
             match item {
                 Ok(record) => {
-                    self.recorder.lock().groups[self.slot].history.consumed(record.partition.0, record.offset)
+                    self.recorder.lock().groups[self.slot]
+                        .history
+                        .consumed(record.partition.0, record.offset);
                 }
                 Err(error) => self.failed(&error),
             }

@@ -1,0 +1,330 @@
+//! `minikafka group`: list, describe, reset and delete.
+
+use std::collections::BTreeSet;
+
+use comfy_table::{Table, presets};
+use futures::{StreamExt, stream};
+use minikafka_client::{Admin, Error, GroupListing, ResetTo, TopicPartition};
+use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
+use minikafka_model::{ErrorCode, Offset, WallMs};
+use serde::Serialize;
+
+use crate::args::{Group, GroupDelete, GroupReset, Position};
+
+/// How many groups `list` describes at a time.
+const CONCURRENCY: usize = 32;
+
+#[derive(Serialize)]
+struct Document<T> {
+    schema: u8,
+    #[serde(flatten)]
+    body: T,
+}
+
+#[derive(Serialize)]
+struct List {
+    groups: Vec<Summary>,
+}
+
+#[derive(Serialize)]
+struct Summary {
+    group: String,
+    protocol: String,
+    state: String,
+    coordinator: i32,
+    members: Option<usize>,
+    lag: Option<i64>,
+}
+
+#[derive(Serialize)]
+struct Description {
+    group: String,
+    protocol: String,
+    state: String,
+    coordinator: i32,
+    assignor: String,
+    epoch: Option<i32>,
+    /// The sum over the partitions with a commit. It is unknown if one of them is unavailable.
+    lag: Option<i64>,
+    members: Vec<Member>,
+    partitions: Vec<Progress>,
+}
+
+#[derive(Serialize)]
+struct Member {
+    id: String,
+    instance_id: Option<String>,
+    client_id: String,
+    host: String,
+    epoch: Option<i32>,
+    partitions: usize,
+}
+
+#[derive(Serialize)]
+struct Progress {
+    topic: String,
+    partition: i32,
+    committed_offset: Option<i64>,
+    end_offset: Option<i64>,
+    lag: Option<i64>,
+    member: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Reset<'a> {
+    group: &'a str,
+    committed: bool,
+    partitions: Vec<Move>,
+}
+
+#[derive(Serialize)]
+struct Move {
+    topic: String,
+    partition: i32,
+    previous_offset: Option<i64>,
+    offset: i64,
+}
+
+#[derive(Serialize)]
+struct Deletion<'a> {
+    deleted: Vec<&'a String>,
+    topics: &'a [String],
+}
+
+pub(crate) fn group(args: &Group) -> Outcome {
+    run(async {
+        let (admin, output) = (connect(args.connection(), &[]).await?.admin(), args.connection().output);
+        match args {
+            Group::List(_) => list(&admin, output).await,
+            Group::Describe(args) => describe(&admin, &args.group, output).await,
+            Group::Reset(args) => reset(&admin, args, output).await,
+            Group::Delete(args) => delete(&admin, args, output).await,
+        }
+    })
+}
+
+async fn list(admin: &Admin, output: Output) -> Outcome {
+    let summary = async |listing: GroupListing| {
+        // The group may have been deleted meanwhile, or be of a type that cannot be described.
+        let details = description(admin, &listing.id).await.ok();
+        Summary {
+            group: listing.id,
+            protocol: listing.group_type,
+            state: listing.state,
+            coordinator: listing.coordinator.0,
+            members: details.as_ref().map(|details| details.members.len()),
+            lag: details.and_then(|details| details.lag),
+        }
+    };
+    let groups: Vec<Summary> =
+        stream::iter(admin.list_groups().await?).map(summary).buffered(CONCURRENCY).collect().await;
+    let rows = groups.iter().map(|it| {
+        [
+            it.group.clone(),
+            it.protocol.clone(),
+            it.state.clone(),
+            it.coordinator.to_string(),
+            cell(it.members),
+            cell(it.lag),
+        ]
+    });
+    print(
+        output,
+        &table(["GROUP", "PROTOCOL", "STATE", "COORDINATOR", "MEMBERS", "LAG"], rows),
+        List { groups },
+    )
+}
+
+async fn description(admin: &Admin, id: &str) -> Result<Description, Error> {
+    let group = admin.describe_group(id).await?;
+    let lags = admin.group_lag(&group).await?;
+    let lag = lags
+        .iter()
+        .filter(|it| it.committed.is_some())
+        .map(|it| Some(it.lag()?.max(0)))
+        .reduce(|sum, lag| Some(sum?.saturating_add(lag?)))
+        .flatten();
+    let partitions = lags.into_iter().map(|it| Progress {
+        lag: it.lag(),
+        topic: it.topic,
+        partition: it.partition,
+        committed_offset: it.committed.map(|committed| committed.offset.0),
+        end_offset: it.end_offset.map(|offset| offset.0),
+        member: it.member_id,
+    });
+    let members = group.members.into_iter().map(|it| Member {
+        id: it.id,
+        instance_id: it.instance_id,
+        client_id: it.client_id,
+        host: it.host,
+        epoch: it.epoch,
+        partitions: it.assignment.len(),
+    });
+    Ok(Description {
+        group: group.id,
+        protocol: group.protocol.to_string(),
+        state: group.state,
+        coordinator: group.coordinator.id.0,
+        assignor: group.assignor,
+        epoch: group.epoch,
+        lag,
+        members: members.collect(),
+        partitions: partitions.collect(),
+    })
+}
+
+async fn describe(admin: &Admin, id: &str, output: Output) -> Outcome {
+    let group = description(admin, id).await.map_err(|error| failure(id, error))?;
+    let Description { state, protocol, coordinator, .. } = &group;
+    let mut parts = vec![format!(
+        "Group {id}: {state}, {protocol} protocol, coordinator {coordinator}, lag {}",
+        cell(group.lag)
+    )];
+    if !group.members.is_empty() {
+        let rows = group.members.iter().map(|it| {
+            [
+                it.id.clone(),
+                cell(it.instance_id.as_ref()),
+                it.client_id.clone(),
+                it.host.clone(),
+                it.partitions.to_string(),
+            ]
+        });
+        parts.push(table(["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"], rows));
+    }
+    let rows = group.partitions.iter().map(|it| {
+        [
+            it.topic.clone(),
+            it.partition.to_string(),
+            cell(it.committed_offset),
+            cell(it.end_offset),
+            cell(it.lag),
+            cell(it.member.as_ref()),
+        ]
+    });
+    parts.push(table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"], rows));
+    print(output, &parts.join("\n\n"), group)
+}
+
+async fn reset(admin: &Admin, args: &GroupReset, output: Output) -> Outcome {
+    let group = &args.group;
+    let failed = |error| failure(group, error);
+    let target = match args.to {
+        Some(Position::Beginning) => ResetTo::Earliest,
+        Some(Position::End) => ResetTo::BeforeEnd(0),
+        Some(Position::BeforeEnd(count)) => ResetTo::BeforeEnd(count),
+        Some(Position::Offset(offset)) => ResetTo::Offset(Offset(offset)),
+        Some(Position::Time(millis)) => ResetTo::Time(WallMs(millis)),
+        None => ResetTo::Shift(args.shift.unwrap_or(0)),
+    };
+    let previous = admin.group_offsets(group).await.map_err(failed)?;
+    let selected = if args.topic.is_empty() {
+        previous.keys().cloned().collect()
+    } else {
+        partitions(admin, &args.topic, &args.partition).await?
+    };
+    if selected.is_empty() {
+        return Err(Failure::of(Kind::NotFound, format!("group {group} has no committed offsets"))
+            .hint("name a topic with --topic"));
+    }
+    let targets = selected.into_iter().map(|key| (key, target)).collect();
+    let plan = admin.plan_offset_reset(group, &targets).await?;
+    if !args.dry_run {
+        admin.alter_group_offsets(group, &plan).await.map_err(failed)?;
+    }
+    let partitions: Vec<Move> = plan
+        .into_iter()
+        .map(|(key, new)| Move {
+            previous_offset: previous.get(&key).map(|old| old.offset.0),
+            topic: key.0,
+            partition: key.1,
+            offset: new.offset.0,
+        })
+        .collect();
+    let rows = partitions.iter().map(|it| {
+        [it.topic.clone(), it.partition.to_string(), cell(it.previous_offset), it.offset.to_string()]
+    });
+    let result = if args.dry_run { "Dry run: nothing was committed." } else { "Committed the new offsets." };
+    let text = format!("{}\n{result}", table(["TOPIC", "PARTITION", "PREVIOUS", "NEW"], rows));
+    print(output, &text, Reset { group, committed: !args.dry_run, partitions })
+}
+
+/// Returns the given partitions of each topic, or all of them if none is given.
+async fn partitions(admin: &Admin, topics: &[String], only: &[i32]) -> Outcome<BTreeSet<TopicPartition>> {
+    let mut selected = BTreeSet::new();
+    let distinct = Vec::from_iter(BTreeSet::from_iter(topics.iter().cloned()));
+    for topic in admin.describe_topics(&distinct).await? {
+        if let Some(code) = topic.error {
+            return Err(Failure::kafka(code, format!("topic {}: {code}", topic.name)));
+        }
+        let all = topic.partitions.keys().map(|index| index.0).filter(|_| only.is_empty());
+        selected.extend(all.chain(only.iter().copied()).map(|index| (topic.name.clone(), index)));
+    }
+    Ok(selected)
+}
+
+async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
+    let selected = partitions(admin, &args.topic, &[]).await?;
+    let delete_one = async |group: &str| {
+        if args.topic.is_empty() {
+            return admin.delete_group(group).await;
+        }
+        admin.delete_group_offsets(group, &selected).await?.into_iter().try_for_each(
+            |((topic, _), result)| {
+                result.map_err(|error| Error::Broker {
+                    subject: format!("group {group}, topic {topic}"),
+                    error,
+                })
+            },
+        )
+    };
+    let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
+    for group in &args.groups {
+        match delete_one(group).await {
+            Ok(()) => deleted.push(group),
+            Err(error) => outcome = outcome.and(Err(failure(group, error))),
+        }
+    }
+    let what = if args.topic.is_empty() {
+        String::new()
+    } else {
+        format!("the offsets of {} from ", args.topic.join(", "))
+    };
+    let text: String = deleted.iter().map(|group| format!("Deleted {what}group {group}.\n")).collect();
+    print(output, &text, Deletion { deleted, topics: &args.topic }).and(outcome)
+}
+
+fn failure(group: &str, error: Error) -> Failure {
+    match error.kafka_code() {
+        Some(code @ ErrorCode::GroupIdNotFound) => {
+            Failure::kafka(code, format!("group {group} does not exist"))
+                .hint("`minikafka group list` shows the groups")
+        }
+        Some(
+            code
+            @ (ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic),
+        ) => Failure::kafka(code, format!("group {group} has active members"))
+            .hint("stop them first; `minikafka group describe` lists them"),
+        _ => error.into(),
+    }
+}
+
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    // Other clients choose the ids, which must not control the terminal.
+    let rows = rows.map(|row| row.map(|text| text.replace(char::is_control, "\u{fffd}")));
+    Table::new().load_style(presets::NOTHING).set_header(header).add_rows(rows).trim_fmt()
+}
+
+fn print(output: Output, text: &str, body: impl Serialize) -> Outcome {
+    match output {
+        Output::Table if text.is_empty() => Ok(()),
+        Output::Table => print_line(text),
+        Output::Json => {
+            print_line(&serde_json::to_string(&Document { schema: 1, body }).map_err(Failure::error)?)
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! The group consumer against a real coordinator. Every test runs under each rebalance protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::join_all;
+use minikafka_client::RebalanceKind::{self, Assigned, Lost, Revoked};
+use minikafka_client::{
+    Client, ClientBuilder, Error, GroupConsumer, MorePartitions, NewTopic, Offset, Record, Start,
+};
+use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+const MANUAL: (&str, &str) = ("enable.auto.commit", "false");
+
+/// A group and a topic of the same name. The first of its two partitions has three records.
+struct Fixture {
+    name: &'static str,
+    builder: ClientBuilder,
+    client: Client,
+    /// The callbacks of all members that changed something, with the number of partitions.
+    events: Arc<Mutex<Vec<(RebalanceKind, usize)>>>,
+}
+
+async fn each_protocol(script: impl FnOnce(&TestCluster), test: impl AsyncFn(Fixture)) {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .set("offsets.topic.num.partitions", "1")
+        .set("group.initial.rebalance.delay.ms", "0")
+        .set("group.consumer.assignment.interval.ms", "0")
+        .set("group.consumer.min.heartbeat.interval.ms", "50")
+        .set("group.consumer.heartbeat.interval.ms", "50")
+        .start()
+        .await
+        .expect("started");
+    script(&cluster);
+    let protocols = [
+        ("range", "partition.assignment.strategy"),
+        ("cooperative-sticky", "partition.assignment.strategy"),
+        ("consumer", "group.protocol"),
+    ];
+    join_all(protocols.map(async |(name, key)| {
+        let builder = with(
+            cluster.client(),
+            &[
+                (key, name),
+                ("group.id", name),
+                ("auto.offset.reset", "earliest"),
+                ("heartbeat.interval.ms", "50"),
+                ("metadata.max.age.ms", "200"),
+            ],
+        );
+        let fixture = Fixture {
+            name,
+            client: builder.clone().build().expect("valid"),
+            builder,
+            events: Arc::default(),
+        };
+        fixture
+            .client
+            .admin()
+            .create_topics(&[NewTopic::new(name).partitions(2)], false)
+            .await
+            .expect("created");
+        for _ in 0..3 {
+            fixture.write(name, 0).await;
+        }
+        let events = fixture.events.clone();
+        // Shorter than the session timeout, so that no test passes by waiting for an expiry.
+        let finished = timeout(Duration::from_secs(40), Box::pin(test(fixture))).await;
+        assert!(finished.is_ok(), "{name} timed out after {:?}", events.lock());
+    }))
+    .await;
+}
+
+fn with(builder: ClientBuilder, settings: &[(&str, &str)]) -> ClientBuilder {
+    settings.iter().fold(builder, |builder, (key, value)| builder.set(key, value).expect("valid"))
+}
+
+impl Fixture {
+    fn join(&self, settings: &[(&str, &str)]) -> GroupConsumer {
+        let (client, events) =
+            (with(self.builder.clone(), settings).build().expect("valid"), self.events.clone());
+        let builder = client.group_consumer().on_rebalance(move |event, _| {
+            if !event.partitions.is_empty() {
+                events.lock().push((event.kind, event.partitions.len()));
+            }
+            async {}
+        });
+        builder.subscribe([self.name]).expect("subscribed")
+    }
+
+    async fn write(&self, topic: &str, partition: i32) {
+        let record = Record::to(topic).partition(partition).value("v");
+        self.client.producer().send(record).await.expect("queued").await.expect("stored");
+    }
+
+    async fn committed(&self) -> Option<i64> {
+        let offsets = self.client.admin().group_offsets(self.name).await.expect("fetched");
+        offsets.get(&(self.name.to_owned(), 0)).map(|committed| committed.offset.0)
+    }
+
+    async fn members(&self) -> usize {
+        self.client.admin().describe_group(self.name).await.expect("described").members.len()
+    }
+}
+
+async fn next(consumer: &mut GroupConsumer) -> i64 {
+    consumer.next().await.expect("not ended").expect("a record").offset.0
+}
+
+async fn until(condition: impl AsyncFn() -> bool) {
+    while !condition().await {
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn automatic_commits_exclude_the_record_being_processed() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut consumer = f.join(&[("auto.commit.interval.ms", "20")]);
+            assert_eq!([next(&mut consumer).await, next(&mut consumer).await], [0, 1]);
+            until(async || f.committed().await > Some(0)).await;
+            drop(consumer);
+            until(async || f.members().await == 0).await;
+            assert_eq!(f.committed().await, Some(1));
+            let mut consumer = f.join(&[]);
+            assert_eq!(next(&mut consumer).await, 1);
+            consumer.close().await.expect("closed");
+            assert_eq!((f.committed().await, f.members().await), (Some(2), 0));
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_rebalance_waits_for_the_current_record_and_repeats_none() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut first = f.join(&[]);
+            for offset in 0..3 {
+                assert_eq!(next(&mut first).await, offset);
+            }
+            let mut second = f.join(&[]);
+            until(async || f.members().await == 2).await;
+            assert!(timeout(Duration::from_millis(500), second.next()).await.is_err());
+            assert_eq!(*f.events.lock(), [(Assigned, 2)]);
+            let expected: &[_] = match f.name {
+                "range" => &[(Assigned, 2), (Revoked, 2), (Assigned, 1), (Assigned, 1)],
+                _ => &[(Assigned, 2), (Revoked, 1), (Assigned, 1)],
+            };
+            let write = async {
+                until(async || *f.events.lock() == expected).await;
+                f.write(f.name, 0).await;
+            };
+            let mut both = futures::stream::select(first, second);
+            let (record, ()) = tokio::join!(both.next(), write);
+            assert_eq!(record.expect("not ended").expect("a record").offset, Offset(3));
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_stalled_member_loses_its_partitions_and_an_idle_one_does_not() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut consumer = f.join(&[("max.poll.interval.ms", "1500"), MANUAL]);
+            assert_eq!(next(&mut consumer).await, 0);
+            until(async || f.members().await == 0).await;
+            let error = consumer.group().commit().await.expect_err("no longer a member");
+            assert_eq!(error.kafka_code(), Some(ErrorCode::UnknownMemberId));
+            for offset in 0..3 {
+                assert_eq!(next(&mut consumer).await, offset);
+            }
+            assert!(timeout(Duration::from_millis(2500), consumer.next()).await.is_err());
+            assert_eq!(*f.events.lock(), [(Assigned, 2), (Lost, 2), (Assigned, 2)]);
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn callbacks_can_seek_and_commit_although_responses_are_lost() {
+    let script = |cluster: &TestCluster| {
+        for api in
+            [ApiKey::SyncGroup, ApiKey::ConsumerGroupHeartbeat, ApiKey::OffsetFetch, ApiKey::OffsetCommit]
+        {
+            cluster.when(api).call(1).then(Then::LoseAnswer);
+        }
+    };
+    each_protocol(script, async |f| {
+        let (name, client) = (f.name, with(f.builder.clone(), &[MANUAL]).build().expect("valid"));
+        let builder = client.group_consumer().on_rebalance(move |event, group| async move {
+            if event.kind == Assigned {
+                group.positions().seek(name, 0, Start::At(Offset(1)));
+            } else {
+                group.commit().await.expect("committed");
+            }
+        });
+        let mut consumer = builder.subscribe([name]).expect("subscribed");
+        assert_eq!(next(&mut consumer).await, 1);
+        let offsets = |partition| [((name.to_owned(), partition), Offset(1).into())].into();
+        consumer.group().commit_offsets(&offsets(0)).await.expect("committed");
+        assert_eq!(f.committed().await, Some(1));
+        let error = consumer.group().commit_offsets(&offsets(2)).await.expect_err("not assigned");
+        assert_eq!(error.kafka_code(), Some(ErrorCode::IllegalGeneration));
+        consumer.close().await.expect("closed");
+        assert_eq!(f.committed().await, Some(2));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn new_topics_and_partitions_are_assigned() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let prefix = format!("{}-", f.name);
+            let topics = ["a", "b"].map(|suffix| format!("{prefix}{suffix}"));
+            let mut consumer = f
+                .client
+                .group_consumer()
+                .subscribe_matching(move |name| name.starts_with(&prefix))
+                .expect("subscribed");
+            for (topic, partition) in [(&topics[0], 0), (&topics[1], 0), (&topics[1], 1)] {
+                if partition > 0 {
+                    let more = MorePartitions { topic: topic.clone(), total: 2, assignment: None };
+                    f.client.admin().create_partitions(&[more], false).await.expect("added");
+                }
+                f.write(topic, partition).await;
+                let record = consumer.next().await.expect("not ended").expect("a record");
+                assert_eq!((&*record.topic, record.partition.0), (topic.as_str(), partition));
+            }
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_static_member_resumes_and_a_duplicate_ends_one_stream() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let join = || f.join(&[("group.instance.id", "one")]);
+            let mut consumer = join();
+            assert_eq!(next(&mut consumer).await, 0);
+            consumer.close().await.expect("closed");
+            assert_eq!(f.members().await, 1);
+            let mut old = join();
+            assert_eq!(next(&mut old).await, 1);
+            let mut new = join();
+            let (rejected, code) = match f.name {
+                "consumer" => (&mut new, ErrorCode::UnreleasedInstanceId),
+                _ => (&mut old, ErrorCode::FencedInstanceId),
+            };
+            let last = rejected.collect::<Vec<_>>().await.pop().expect("an item");
+            assert_eq!(last.expect_err("rejected").kafka_code(), Some(code));
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn without_a_reset_policy_a_new_partition_waits_for_a_seek() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut consumer = f.join(&[("auto.offset.reset", "none")]);
+            for _ in 0..2 {
+                assert!(matches!(consumer.next().await, Some(Err(Error::NoCommittedOffset { .. }))));
+            }
+            consumer.group().positions().seek(f.name, 0, Start::At(Offset(2)));
+            assert_eq!(next(&mut consumer).await, 2);
+        },
+    )
+    .await;
+}

@@ -1,0 +1,65 @@
+//! `--delete` and `--delete-offsets`.
+
+use minikafka_client::Admin;
+
+use super::output::{Table, print_error};
+use super::selection;
+use crate::java::Exception;
+use crate::options::ParsedOptions;
+use crate::tool::{Stop, out};
+
+pub(super) async fn groups(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
+    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+    for group in selection::groups(admin, args).await? {
+        match admin.delete_group(&group).await {
+            Ok(()) => deleted.push(format!("'{group}'")),
+            Err(error) => failures.push((group, Exception::of_call("deleteConsumerGroups", &error))),
+        }
+    }
+    let deleted = deleted.join(", ");
+    if failures.is_empty() {
+        out(format_args!("Deletion of requested consumer groups ({deleted}) was successful."));
+        return Ok(());
+    }
+    print_error("Deletion of some consumer groups failed:");
+    for (group, exception) in failures {
+        out(format_args!("* Group '{group}' could not be deleted due to: {exception}"));
+    }
+    if !deleted.is_empty() {
+        out(format_args!("\nThese consumer groups were deleted successfully: {deleted}"));
+    }
+    Ok(())
+}
+
+pub(super) async fn offsets(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
+    let group = args.value("group")?.unwrap_or_default();
+    let partitions = selection::partitions(admin, args).await?;
+    let mut rows: Vec<_> = match admin.delete_group_offsets(group, &partitions).await {
+        Ok(results) => {
+            if results.iter().all(|(_, result)| result.is_ok()) {
+                out(format_args!("Request succeeded for deleting offsets from group {group}."));
+            } else {
+                print_error("Encountered some partition-level error, see the follow-up details.");
+            }
+            results
+                .into_iter()
+                .map(|(key, result)| (key, result.err().as_ref().map(Exception::of_broker)))
+                .collect()
+        }
+        Err(error) => {
+            let exception = Exception::of_call("deleteConsumerGroupOffsets", &error);
+            print_error(exception.message());
+            partitions.into_iter().map(|key| (key, Some(exception.clone()))).collect()
+        }
+    };
+    rows.sort_by(|one, other| one.0.cmp(&other.0));
+    let mut table = Table::new(&rows);
+    table.column("TOPIC", 15, |((topic, _), _)| topic);
+    table.column("PARTITION", 10, |((_, index), _)| index);
+    table.column("STATUS         ", 0, |(_, error)| {
+        error.as_ref().map_or("Successful     ".to_owned(), |error| format!("Error: {error}"))
+    });
+    out("");
+    table.print();
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! `--reset-offsets`.
+
+use std::collections::BTreeMap;
+
+use jiff::{Span, SpanRelativeTo, Timestamp};
+use minikafka_client::{Admin, ErrorCode, Offset, ResetTo, TopicPartition, WallMs};
+use minikafka_command::read_text;
+
+use super::output::{Table, failed, print_error};
+use super::selection;
+use crate::java::Exception;
+use crate::options::ParsedOptions;
+use crate::tool::{Stop, check_conflicts, err, out};
+
+const SCENARIOS: [&str; 8] = [
+    "shift-by",
+    "to-offset",
+    "to-earliest",
+    "to-current",
+    "to-latest",
+    "by-duration",
+    "to-datetime",
+    "from-file",
+];
+const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute option is missing. In version \
+    5.0, this command will require either --dry-run or --execute to be specified. You should add the \
+    --dry-run option explicitly if you are scripting this command and want to keep the current default \
+    behavior without prompting.";
+
+type Targets = BTreeMap<TopicPartition, ResetTo>;
+
+pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
+    match (args.has("dry-run"), args.has("execute")) {
+        (true, true) => {
+            return Err(Stop::Usage(
+                "Option [reset-offsets] only accepts one of [execute] and [dry-run]".to_owned(),
+            ));
+        }
+        (false, false) => err(NO_EXECUTE),
+        _ => {}
+    }
+    let scenario = scenario(args)?;
+    let single = args.values("group").len() == 1;
+    let mut rows = Vec::new();
+    for group in selection::groups(admin, args).await? {
+        if !is_inactive(admin, &group).await? {
+            continue;
+        }
+        let selected = if args.has("all-topics") {
+            Some(
+                admin
+                    .group_offsets(&group)
+                    .await
+                    .map_err(failed("listConsumerGroupOffsets"))?
+                    .into_keys()
+                    .collect(),
+            )
+        } else if args.has("topic") {
+            Some(selection::partitions(admin, args).await?)
+        } else {
+            None
+        };
+        let targets = match (scenario, selected) {
+            (Some(target), Some(selected)) => selected.into_iter().map(|key| (key, target)).collect(),
+            (Some(_), None) => {
+                return Err(Stop::Usage(
+                    "One of the reset scopes should be defined: --all-topics, --topic.".to_owned(),
+                ));
+            }
+            (None, _) => read_plan(args.value("from-file")?.unwrap_or_default(), &group, single)?,
+        };
+        let plan = admin.plan_offset_reset(&group, &targets).await.map_err(failed("listOffsets"))?;
+        if args.has("execute") && !plan.is_empty() {
+            admin.alter_group_offsets(&group, &plan).await.map_err(failed("alterConsumerGroupOffsets"))?;
+        }
+        rows.extend(plan.into_iter().map(|((topic, index), new)| (group.clone(), topic, index, new.offset)));
+    }
+    if args.has("export") {
+        for (group, topic, index, offset) in rows {
+            let group = if single { String::new() } else { quote(&group) + "," };
+            out(format_args!("{group}{topic},{index},{offset}"));
+        }
+        out("");
+    } else {
+        let mut table = Table::new(&rows);
+        table.column("GROUP", 15, |row| &row.0);
+        table.column("TOPIC", 15, |row| &row.1);
+        table.column("PARTITION", 10, |row| row.2);
+        table.column("NEW-OFFSET", 0, |row| row.3);
+        out("");
+        table.print();
+    }
+    Ok(())
+}
+
+/// Returns the target of all partitions, or `None` for `--from-file`.
+fn scenario(args: &ParsedOptions) -> Result<Option<ResetTo>, Stop> {
+    let Some(index) = SCENARIOS.iter().position(|name| args.has(name)) else {
+        let all = SCENARIOS.join("], [");
+        return Err(Stop::Usage(format!(
+            "Option '[reset-offsets]' requires one of the following scenarios: [[{all}]]"
+        )));
+    };
+    let name = SCENARIOS[index];
+    check_conflicts(args, name, &SCENARIOS[index + 1..])?;
+    let text = args.value(name)?.unwrap_or_default();
+    let at = |time: Result<Timestamp, jiff::Error>| match time {
+        Ok(time) => Ok(ResetTo::Time(WallMs(time.as_millisecond()))),
+        Err(error) => Err(Stop::Usage(format!("Invalid --{name} '{text}': {error}"))),
+    };
+    let ago =
+        |span: Span| Timestamp::now().checked_sub(span.to_duration(SpanRelativeTo::days_are_24_hours())?);
+    Ok(Some(match name {
+        "shift-by" => ResetTo::Shift(args.number(name)?.unwrap_or(0)),
+        "to-offset" => ResetTo::Offset(Offset(args.number(name)?.unwrap_or(0))),
+        "to-earliest" => ResetTo::Earliest,
+        "to-current" => ResetTo::Current,
+        "to-latest" => ResetTo::BeforeEnd(0),
+        "by-duration" => at(text.parse().and_then(ago))?,
+        // A time without a zone is in UTC.
+        "to-datetime" => at(format!("{text}Z").parse().or_else(|_| text.parse()))?,
+        _ => return Ok(None),
+    }))
+}
+
+/// Prints an error for a group that has members.
+async fn is_inactive(admin: &Admin, id: &str) -> Result<bool, Exception> {
+    let state = match admin.describe_group(id).await {
+        Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => return Ok(true),
+        result => result.map_err(failed("describeConsumerGroups"))?.state,
+    };
+    if state != "Empty" {
+        print_error(format_args!(
+            "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
+        ));
+    }
+    Ok(state == "Empty")
+}
+
+/// Reads lines of `group,topic,partition,offset`. For a single group, the first field is optional.
+fn read_plan(path: &str, group: &str, single: bool) -> Result<Targets, Stop> {
+    let text = read_text(path).map_err(|error| Stop::Terse(format!("{path}: {error}")))?;
+    let mut targets = Targets::new();
+    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
+        // Only the group id can contain a comma.
+        let mut fields = line.rsplitn(4, ',').map(unquote);
+        let offset = fields.next().and_then(|text| text.parse().ok());
+        let index = fields.next().and_then(|text| text.parse().ok());
+        let (topic, owner) = (fields.next(), fields.next().or_else(|| single.then(|| group.to_owned())));
+        let (Some(offset), Some(index), Some(topic), Some(owner)) = (offset, index, topic, owner) else {
+            return Err(Stop::Terse(format!("{path}:{number}: expected [group,]topic,partition,offset")));
+        };
+        if owner == group {
+            targets.insert((topic, index), ResetTo::Offset(Offset(offset)));
+        }
+    }
+    if targets.is_empty() {
+        print_error(format_args!("No reset plan for group {group} found"));
+    }
+    Ok(targets)
+}
+
+fn quote(field: &str) -> String {
+    if field.contains([',', '"', ' ']) {
+        format!("\"{}\"", field.replace('"', "\"\""))
+    } else {
+        field.to_owned()
+    }
+}
+
+fn unquote(field: &str) -> String {
+    let field = field.trim();
+    field
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'))
+        .map_or(field.to_owned(), |inner| inner.replace("\"\"", "\""))
+}
