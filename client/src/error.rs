@@ -105,7 +105,7 @@ pub enum Error {
         last: Option<Box<Error>>,
     },
     /// The consumer's position is out of range and `auto.offset.reset` is `none`.
-    #[error("{topic}-{partition}: offset {offset} is out of range{}", begin_attempt(*log_start))]
+    #[error("{topic}-{partition}: offset {offset} is out of range{}", log_start_note(*log_start))]
     OffsetOutOfRange {
         /// The topic.
         topic: String,
@@ -119,8 +119,8 @@ pub enum Error {
     /// Records that were already consumed have been truncated by an unclean election. The consumer resumes at
     /// `end_offset`. If that is -1, the leader cannot tell where, and `auto.offset.reset` applies.
     #[error(
-        "{topic}-{partition}: the log was truncated: read up to offset {offset}, but epoch {epoch} ends at \
-         {end_offset}"
+        "{topic}-{partition}: the log was truncated: read up to offset {offset}, but {}",
+        divergence(*epoch, *end_offset)
     )]
     LogTruncation {
         /// The topic.
@@ -187,8 +187,15 @@ fn offered(theirs: Option<Versions>, ours: Versions) -> String {
     }
 }
 
-fn begin_attempt(log_start: Option<i64>) -> String {
+fn log_start_note(log_start: Option<i64>) -> String {
     log_start.map_or_else(String::new, |offset| format!(" (the log begins at {offset})"))
+}
+
+fn divergence(epoch: i32, end_offset: i64) -> String {
+    match end_offset {
+        0.. => format!("epoch {epoch} ends at {end_offset}"),
+        _ => "the leader does not know its epoch".to_owned(),
+    }
 }
 
 fn because(last: Option<&Error>) -> String {

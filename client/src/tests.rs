@@ -138,3 +138,20 @@ async fn variables_of_kubernetes_and_images_are_skipped() {
     assert_eq!(builder.expect("accepted").build().expect("valid").config().acks, crate::Acks::Leader);
     assert!(Client::builder().with_variables("KAFKA_", [("KAFKA_AKCS".into(), "1".into())]).is_err());
 }
+
+#[tokio::test]
+async fn a_broker_with_stale_metadata_is_not_the_only_one_asked() {
+    let brokers = two_brokers().await;
+    // Broker 2 appears only after the client has connected to broker 1.
+    let both = brokers[0].model().brokers.take();
+    let client = brokers[0].client(&[("metadata.max.age.ms", "5")]);
+    write(&client, 0).await;
+    eventually("several refreshes", || brokers[0].calls(ApiKey::Metadata) > 3).await;
+    brokers[1].model().leader = 2;
+    brokers[1].model().leader_epoch = 4;
+    brokers[0].model().brokers = both;
+    eventually("the new leader is known", || {
+        client.view().leader(TOPIC, PartitionIndex(0)).is_some_and(|leader| leader.id.0 == 2)
+    })
+    .await;
+}

@@ -95,6 +95,8 @@ impl Coordinator {
             && error.kafka_code() != Some(ErrorCode::CoordinatorLoadInProgress)
         {
             self.cache().remove(&self.group);
+            // Repeated refreshes bring in other brokers, in case the one that is asked has stale metadata.
+            self.shared.metadata_cache.refresh();
         }
         result
     }
@@ -151,6 +153,7 @@ impl Coordinator {
     async fn moved_from(&self, old: &Broker) -> Error {
         loop {
             sleep(RECHECK_INTERVAL).await;
+            self.shared.metadata_cache.refresh();
             if let Ok(new) = self.look_up().await
                 && new != *old
             {

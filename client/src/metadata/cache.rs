@@ -23,6 +23,9 @@ use crate::error::{BrokerError, Error};
 /// responds.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The number of brokers that refreshes are spread over once the metadata may be stale.
+const METADATA_SOURCES: usize = 3;
+
 /// Earlier Metadata versions report wrong leader epochs during a reassignment.
 const FIRST_WITH_RELIABLE_EPOCHS: i16 = 9;
 
@@ -188,6 +191,9 @@ impl MetadataCache {
                         let mut view = known.view.updated_by(newer);
                         // A topic may have been deleted while the request was in flight.
                         self.evict_untracked(&mut view);
+                        if view == *known.view {
+                            self.connect_to_others(&view);
+                        }
                         known.view = Arc::new(view);
                         known.error = None;
                     }
@@ -200,6 +206,17 @@ impl MetadataCache {
                 }
             });
             tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Connects to more brokers in the background, so that later requests are spread over them.
+    /// A refresh that changed nothing may have come from a broker that is cut off from the controllers.
+    fn connect_to_others(&self, view: &ClusterView) {
+        let others = view.brokers.values().filter(|broker| !self.pool.has_broker(broker.id));
+        let missing = METADATA_SOURCES.saturating_sub(view.brokers.len() - others.clone().count());
+        for Broker { id, address, .. } in shuffled(others.cloned().collect()).into_iter().take(missing) {
+            let pool = self.pool.clone();
+            tokio::spawn(async move { with_attempt_timeout(pool.broker(id, &address, Lane::Control)).await });
         }
     }
 
