@@ -148,3 +148,18 @@ def test_with_librdkafka(run, bootstrap, topic, protocol, leader):
         settle(2)
     assert sorted(printed + values) == list("01abcd")
     assert len(printed) == (5 if leader == "ours" else 1)
+
+
+def test_a_partition_without_a_leader_has_no_lag_and_no_end():
+    with Cluster("--brokers", "2", "--controllers", "1", config=CONFIG) as c:
+        c.create("t", [[2]])
+
+        def run(line):
+            words = [BINARY, *line.split(), "-b", c.brokers[1].kafka, "-o", "json"]
+            return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
+
+        assert run("group reset g --topic t --to end").returncode == 0
+        c.brokers[2].stop()
+        group = json.loads(run("group describe g").stdout)
+        assert (group["lag"], group["partitions"][0]["committed_offset"]) == (None, 0)
+        assert run("consume t --from beginning -e --timeout 2s").returncode == 5

@@ -59,6 +59,7 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
                 }
                 continue;
             }
+            failure = stalled(args, client) => return Err(failure),
         };
         let record = match next {
             Some(Ok(record)) => record,
@@ -133,6 +134,24 @@ async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: 
         left -= 1;
     }
     Ok(())
+}
+
+/// Fails a read that should reach the end of the log when nothing has arrived for `--timeout`.
+async fn stalled(args: &Consume, client: &Client) -> Failure {
+    let bounded = args.exit_eof || args.to == Some(Position::End);
+    let Some(limit) = args.connection.timeout.filter(|_| bounded) else {
+        return std::future::pending().await;
+    };
+    // An empty partition may wait for the fetch in flight and then for its own.
+    tokio::time::sleep(limit + 2 * client.config().fetch_max_wait).await;
+    Failure::of(
+        Kind::TimedOut,
+        format!(
+            "topic {} was not read to its end: no record arrived for {} ms",
+            args.topic.name(),
+            limit.as_millis()
+        ),
+    )
 }
 
 /// Whether the consumer has moved past the problem.
