@@ -110,6 +110,7 @@ impl Fetcher {
             }
             let Some(leader) = view.leader(&place.0, place.1) else {
                 self.without_leader(place, position, &view, now);
+                wake_at = wake_at.into_iter().chain(position.not_before).min();
                 refresh = true;
                 continue;
             };

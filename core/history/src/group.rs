@@ -115,8 +115,10 @@ mod tests {
 
     fn fetch(offset: Option<i64>) -> Vec<(Anomaly, u64)> {
         anomalies(|history| {
-            history
-                .fetched(&history.acknowledged(), &offset.iter().map(|offset| (0, Offset(*offset))).collect())
+            history.fetched(
+                &history.acknowledged(),
+                &offset.iter().map(|offset| (0, Offset(*offset))).collect(),
+            );
         })
     }
 

@@ -228,11 +228,7 @@ fn start(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Start, S
 }
 
 /// Assigns newly discovered partitions. Returns whether any matching topic exists.
-async fn assign_partitions(
-    admin: &Admin,
-    positions: &Positions,
-    subscription: &Subscription,
-) -> Result<bool, Exception> {
+async fn assign_partitions(admin: &Admin, positions: &Positions, subscription: &Subscription) -> bool {
     let found = match &subscription.topics {
         Topics::One(topic) => admin.describe_topics(std::slice::from_ref(topic)).await,
         Topics::Like(filter) => admin
@@ -241,14 +237,10 @@ async fn assign_partitions(
             .map(|cluster| cluster.topics.into_values().filter(|topic| filter.takes(&topic.name)).collect()),
     };
     // The next poll retries.
-    let Ok(found) = found else { return Ok(false) };
+    let Ok(found) = found else { return false };
     let assigned = positions.assigned();
     let mut known = false;
     for topic in &found {
-        if topic.error == Some(ErrorCode::InvalidTopicException) {
-            let text = format!("Invalid topics: [{}]", topic.name);
-            return Err(Exception::kafka("InvalidTopicException", text));
-        }
         for partition in topic.partitions.keys().map(|partition| partition.0) {
             known = true;
             if !assigned.contains(&(topic.name.clone(), partition)) {
@@ -256,7 +248,7 @@ async fn assign_partitions(
             }
         }
     }
-    Ok(known)
+    known
 }
 
 async fn read_assigned(client: &Client, printer: &mut Printer<'_>) -> Result<(), Exception> {
@@ -272,14 +264,14 @@ async fn read_assigned(client: &Client, printer: &mut Printer<'_>) -> Result<(),
     let discovery = async {
         let mut known = false;
         while subscription.partition.is_none() {
-            known |= assign_partitions(&admin, &positions, subscription).await?;
+            known |= assign_partitions(&admin, &positions, subscription).await;
             tokio::time::sleep(POLL_INTERVALS[usize::from(known)]).await;
         }
-        std::future::pending::<Result<(), Exception>>().await
+        std::future::pending().await
     };
     tokio::select! {
         printed = printer.print(&mut consumer, false) => printed.map(drop),
-        failed = discovery => failed,
+        never = discovery => never,
     }
 }
 
@@ -371,6 +363,10 @@ async fn next(
             Some(Err(error @ Error::UnsupportedFormat { .. })) => err(error),
             // For example, a topic that is being created is briefly unknown.
             Some(Err(error)) if error.is_retriable() => {}
+            Some(Err(Error::Broker { subject, error })) if error.code == ErrorCode::InvalidTopicException => {
+                let topic = subject.strip_prefix("topic ").unwrap_or(&subject);
+                return Err(Exception::kafka("InvalidTopicException", format!("Invalid topics: [{topic}]")));
+            }
             Some(Err(error)) => return Err(Exception::of_call("fetch", &error)),
             None => return Ok(None),
         }
