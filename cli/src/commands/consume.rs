@@ -103,8 +103,7 @@ async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: 
         () = interrupts.recv() => Err(Failure::of(Kind::Interrupted, "interrupted")),
         outcome = read_as_member(args, &mut consumer, template) => outcome,
     };
-    consumer.close().await?;
-    outcome
+    consumer.close().await.map_err(Failure::from).and(outcome).map_err(|failure| failure.about_group(group))
 }
 
 async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: &Template) -> Outcome {

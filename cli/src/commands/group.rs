@@ -305,7 +305,7 @@ fn failure(group: &str, error: Error) -> Failure {
             @ (ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic),
         ) => Failure::kafka(code, format!("group {group} has active members"))
             .hint("stop them first; `minikafka group describe` lists them"),
-        _ => error.into(),
+        _ => Failure::from(error).about_group(group),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use minikafka_client::{ElectionType, PartitionIndex};
+use minikafka_client::{ElectionType, ErrorCode, PartitionIndex};
 use minikafka_command::{Failure, Outcome};
 
 use super::subject::{LOADED_PARTITION, OFFSETS_TOPIC, Subject, group_ids, in_time, offsets};
@@ -49,14 +49,20 @@ pub(super) async fn millis(subject: &Subject, total: usize) -> Outcome<f64> {
         result.map_err(Failure::error)?;
     }
     in_time("loading", async {
-        while admin.describe_group(&group).await?.coordinator.id != next {
+        loop {
+            let moved = match admin.describe_group(&group).await {
+                // A new coordinator may hide the last commits until its high watermark has caught up.
+                Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
+                    eprintln!("note: {}: {error}", subject.system.to_text());
+                    false
+                }
+                result => result?.coordinator.id == next,
+            };
+            if moved && admin.group_offsets(&group).await? == offsets(share, 1) {
+                return Ok(started.elapsed().as_secs_f64() * 1e3);
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Ok(())
     })
-    .await?;
-    if admin.group_offsets(&group).await? != offsets(share, 1) {
-        return Err(Failure::error(format!("the new coordinator lacks offsets of group {group}")));
-    }
-    Ok(started.elapsed().as_secs_f64() * 1e3)
+    .await
 }
