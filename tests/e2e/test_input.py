@@ -223,5 +223,5 @@ def test_the_client_file_supplies_the_brokers_unless_a_flag_does(node, tmp_path)
     path.write_text(f"bootstrap.servers={node.kafka}\n")
     assert b"orders" in run("topic", "list", "--command-config", path, "--timeout", "30 s").stdout
     with Standalone(tmp_path) as cluster:
-        other = cluster.add("other")
+        other = cluster.add("node")
         assert b"orders" not in run("topic", "list", "--command-config", path, "-b", other.kafka).stdout
