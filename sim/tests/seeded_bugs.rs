@@ -8,7 +8,9 @@ fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut missed = Vec::new();
     for bug in bugs {
         let run = |seed| World::new(&Setup::of_seed(seed)).with_bug(bug).simulate().0;
-        let Some((seed, violation)) = (1..=MAX_SEEDS).find_map(|seed| Some((seed, run(seed).broken?))) else {
+        // Only every fifth seed runs groups.
+        let mut seeds = (1..=MAX_SEEDS).filter(|seed| seed % 5 == 0 || !matches!(bug, Bug::Coordinator(_)));
+        let Some((seed, violation)) = seeds.find_map(|seed| Some((seed, run(seed).broken?))) else {
             missed.push(bug);
             continue;
         };

@@ -115,7 +115,8 @@ impl InternalTopic {
         let brokers = image.brokers().len();
         if brokers < factor {
             return tracing::warn!(
-                "Cannot create {name} yet: it needs {factor} brokers and has {brokers}; start more, or set {key}"
+                "Cannot create {name} yet: it needs {factor} brokers and has {brokers}; start more, or \
+                 set {key}"
             );
         }
         let segment_bytes = self.config.int(&self.key("segment.bytes")).max(MIN_SEGMENT_BYTES).to_string();

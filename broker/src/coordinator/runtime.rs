@@ -1,8 +1,8 @@
 //! Drives one shard for each partition of an internal topic that this broker leads.
 //!
 //! A request runs on its connection's task, under the shard's lock. The shard's own task appends the records.
-//! It is scheduled behind the other ready connections, so batches grow with the load and no timer delays them.
-//! A shard's lock is taken before its replica's lock, never after it.
+//! It is scheduled behind the other ready connections, so batches grow with the load and no timer delays
+//! them. A shard's lock is taken before its replica's lock, never after it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -127,8 +127,8 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
     }
 
-    /// Follows the replica's role, loads one step, runs timers, appends batches and releases responses. Call it
-    /// at [`Shard::next_wake`], and when the role, the high watermark or the metadata changes.
+    /// Follows the replica's role, loads one step, runs timers, appends batches and releases responses. Call
+    /// it at [`Shard::next_wake`], and when the role, the high watermark or the metadata changes.
     pub fn poll(&mut self, now: Now, image: &Image, log: &mut impl PartitionLog) {
         let Some(leader) = log.leader() else { return self.resign() };
         let reload = match self.phase {

@@ -178,8 +178,8 @@ fn fetch_all<'a>(op: &Operation, offsets: &'a Offsets, older: View<'a>) -> Vec<F
     topics.collect()
 }
 
-/// An offset outlives its topic if no coordinator was active at the deletion. It must not apply to a new topic
-/// of the same name.
+/// An offset outlives its topic if no coordinator was active at the deletion. It must not apply to a new
+/// topic of the same name.
 fn topic_exists(value: &OffsetCommit, image: &Image) -> bool {
     value.topic_id == Uuid::ZERO || image.topic(TopicId(value.topic_id)).is_some()
 }
@@ -237,7 +237,8 @@ pub(crate) fn delete_group(op: &mut Operation, group: &mut Group, offsets: &mut 
     Ok(Outcome::AfterCommit(Response::Done(())))
 }
 
-/// Deletes old offsets of topics that no member subscribes to, and then the group if nothing is left (KIP-211).
+/// Deletes old offsets of topics that no member subscribes to, and then the group if nothing is left
+/// (KIP-211).
 pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offsets) -> usize {
     let empty_since = match &*group {
         Group::Classic(it) if it.state == GroupState::Empty && it.pending.is_empty() => it.state_since,

@@ -193,9 +193,9 @@ pub struct Rebalance {
 pub enum RebalanceCause {
     /// A new member joined.
     Joined,
-    /// The leader or a restarted static member joined again.
+    /// A member joined again with the same topics, as it does after a cooperative revocation.
     Rejoined,
-    /// A member changed its subscription, assignor or owned partitions.
+    /// A member changed its topics or its server-side assignor.
     SubscriptionChanged,
     /// A member left, or an administrator removed it.
     Left,

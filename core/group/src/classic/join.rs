@@ -6,9 +6,10 @@ use bytes::Bytes;
 use minikafka_coordinator::Outcome;
 use minikafka_model::group::{GroupState, RebalanceCause};
 use minikafka_model::{ErrorCode, Ticket};
-use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse};
+use minikafka_wire::consumer_protocol::PROTOCOL_TYPE;
+use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse, Protocol};
 
-use super::state::{ClassicGroup, ClassicMember, shares_protocol};
+use super::state::{ClassicGroup, ClassicMember, shares_protocol, subscription_topics};
 use crate::config::millis;
 use crate::limits::{MAX_NAME_BYTES, MAX_PENDING_MEMBERS, MAX_PROTOCOLS, MAX_STRING_BYTES};
 use crate::message::{Caller, Response};
@@ -109,6 +110,10 @@ impl ClassicGroup {
         let is_leader = self.is_leader(&request.member_id);
         let member = identify(&mut self.members, &request.member_id, request.group_instance_id.as_deref())?;
         let unchanged = member.protocols == request.protocols;
+        // Metadata also changes with the owned partitions, and a failover keeps only the chosen protocol.
+        let topics = |list: &[Protocol]| list.first().and_then(|it| subscription_topics(&it.metadata));
+        let resubscribed =
+            self.protocol_type == PROTOCOL_TYPE && topics(&member.protocols) != topics(&request.protocols);
         member.update(caller, &request);
         member.renew(op);
         // An unchanged member has merely lost its response, but a leader rejoins to assign new partitions.
@@ -117,7 +122,7 @@ impl ClassicGroup {
         if unchanged && repeated {
             return Ok(Outcome::Now(Response::Join(self.join_response(&request.member_id))));
         }
-        let cause = if unchanged { RebalanceCause::Rejoined } else { RebalanceCause::SubscriptionChanged };
+        let cause = if resubscribed { RebalanceCause::SubscriptionChanged } else { RebalanceCause::Rejoined };
         self.park_join(op, ticket, &request, cause)
     }
 

@@ -92,6 +92,11 @@ pub(crate) struct ClassicGroup {
     pub(crate) initial_delay: Option<InitialDelay>,
 }
 
+/// Reads only the topics, with which every version of a consumer's subscription starts.
+pub(super) fn subscription_topics(metadata: &Bytes) -> Option<BTreeSet<String>> {
+    embedded::decode::<Vec<String>>(metadata, false).ok().map(BTreeSet::from_iter)
+}
+
 /// Whether one of the `offered` protocols is in every list of `others`.
 pub(crate) fn shares_protocol<'a>(
     offered: &[Protocol],
@@ -213,10 +218,7 @@ impl ClassicGroup {
         }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            // Every version of a subscription starts with the topics.
-            topics.extend(
-                embedded::decode::<Vec<String>>(&member.metadata(self.protocol.as_deref()), false).ok()?,
-            );
+            topics.extend(subscription_topics(&member.metadata(self.protocol.as_deref()))?);
         }
         Some(topics)
     }

@@ -60,8 +60,8 @@ impl ConsumerGroup {
         op.note_assignment(GroupType::Consumer, self.epoch, self.members.len());
     }
 
-    /// Advances a member that has reported the partitions it owns, or has reported nothing. Returns whether its
-    /// assigned partitions changed.
+    /// Advances a member that has reported the partitions it owns, or has reported nothing. Returns whether
+    /// its assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         op: &mut Operation,

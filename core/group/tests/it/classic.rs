@@ -141,3 +141,14 @@ fn oversized_input_fails_only_its_request() {
     assert_eq!(f.commit(commit("", -1, 0, 0)), ErrorCode::InvalidGroupId);
     assert_eq!(f.groups().list().count(), 1);
 }
+
+#[test]
+fn only_different_topics_count_as_a_changed_subscription() {
+    let mut f = Fixture::new(&[]);
+    let mut request = join(&f.stable_member(), ALL);
+    f.join(request.clone()).unwrap();
+    assert_eq!(f.last_cause(), RebalanceCause::Rejoined);
+    request.protocols[0].metadata = vec![0; 10].into();
+    f.join(request).unwrap();
+    assert_eq!(f.last_cause(), RebalanceCause::SubscriptionChanged);
+}
