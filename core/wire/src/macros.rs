@@ -181,7 +181,7 @@ macro_rules! wire_structs {
             fn write_option(value: Option<&Self>, to: &mut $crate::Writer, nullable: bool) {
                 use $crate::codec::Codec;
                 if nullable {
-                    to.int8(if value.is_some() { 1 } else { -1 });
+                    to.present(value.is_some());
                 }
                 match value {
                     Some(value) => value.write(to, false),

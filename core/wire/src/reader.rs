@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
 
     /// Reads what comes before the fields of a structure that may be null; false for null.
     pub(crate) fn present(&mut self) -> Result<bool, WireError> {
-        Ok(self.int8()? >= 0)
+        Ok(self.int8()? > 0)
     }
 
     /// Reads the tagged fields after a struct. `known` gets each tag and a reader limited to that field.

@@ -23,6 +23,8 @@ pub struct Writer {
     flexible: bool,
     /// Byte strings up to this length are copied into `head`.
     inline: usize,
+    /// Whether a tagged field is being written.
+    in_tag: bool,
     /// The first thing that could not be written; reported by `finish`.
     failure: Option<WireError>,
 }
@@ -39,6 +41,7 @@ impl Writer {
             version,
             flexible,
             inline: INLINE_RECORDS,
+            in_tag: false,
             failure: None,
         }
     }
@@ -146,6 +149,11 @@ impl Writer {
         self.head.put_slice(text.unwrap_or_default().as_bytes());
     }
 
+    /// The byte before a nullable structure. Null is 0 in a tagged field, and -1 elsewhere.
+    pub(crate) fn present(&mut self, present: bool) {
+        self.int8(if present || self.in_tag { present.into() } else { -1 });
+    }
+
     /// The length before bytes.
     pub(crate) fn bytes_length(&mut self, length: Option<usize>) {
         self.length(length, "bytes", i32::MAX as usize - 1);
@@ -158,7 +166,7 @@ impl Writer {
 
     /// Bytes as they are: a slice of their own in the frame if they are many.
     pub fn raw(&mut self, bytes: &Bytes) {
-        if bytes.len() <= self.inline {
+        if self.in_tag || bytes.len() <= self.inline {
             self.head.put_slice(bytes);
         } else {
             self.slices_len += bytes.len();
@@ -166,11 +174,13 @@ impl Writer {
         }
     }
 
-    /// A tagged field: number, size, then what `write` writes. Record sets cannot appear in a tagged field.
+    /// A tagged field: number, size, then what `write` writes.
     pub(crate) fn tagged(&mut self, tag: u32, write: impl FnOnce(&mut Writer)) {
         self.uvarint(tag);
         let start = self.head.len();
+        let outer = std::mem::replace(&mut self.in_tag, true);
         write(self);
+        self.in_tag = outer;
         let size = self.head.len() - start;
         self.uvarint(size as u32);
         self.head[start..].rotate_left(size);

@@ -1,5 +1,7 @@
 //! Read-only views of a consumer group.
 
+use std::collections::BTreeSet;
+
 use minikafka_metadata::Image;
 use minikafka_model::Mono;
 use minikafka_model::group::{GroupStatus, GroupType, MemberStatus, Rebalance, WaitKind};
@@ -31,7 +33,7 @@ impl ConsumerGroup {
             client_host: it.metadata.client_host.clone(),
             subscribed_topic_names: it.metadata.subscribed_topic_names.clone(),
             subscribed_topic_regex: it.metadata.subscribed_topic_regex.clone(),
-            assignment: assignment(by_id(it.progress.assigned.keys())),
+            assignment: assignment(by_id(it.progress.held().collect::<BTreeSet<_>>())),
             target_assignment: assignment(by_id(&it.target)),
             member_type: i8::from(!it.is_classic()),
         };

@@ -80,12 +80,11 @@ impl ConsumerGroup {
             member.target.iter().copied().filter(|it| topics.contains_key(&it.0)).collect();
         let (assigned, revoking): (Held, Held) =
             current.assigned.iter().partition(|(it, _)| target.contains(*it));
-        let mut next = Progress { assigned, revoking, incomplete: false, ..*current };
+        let epoch = current.epoch;
+        let mut next = Progress { epoch, previous_epoch: epoch, assigned, revoking, incomplete: false };
         if !still_owns(&next.revoking) {
             next.revoking.clear();
-            if next.epoch != self.assignment_epoch {
-                (next.previous_epoch, next.epoch) = (next.epoch, self.assignment_epoch);
-            }
+            next.epoch = self.assignment_epoch;
             for partition in &target {
                 let free = !self.held.contains(partition) || current.revoking.contains_key(partition);
                 if free || SeededBug::AssignBeforeRevocation.is(op.cx.seeded) {

@@ -91,6 +91,9 @@ impl ConsumerGroup {
     /// FNV-1a, because the value is stored and must not change between releases.
     fn hash_topics(&mut self, op: &Operation) -> i64 {
         self.hashed_version = Some(op.topics_version);
+        if self.members.is_empty() {
+            return 0;
+        }
         let topics = self.subscribed_topics().into_iter().filter_map(|name| op.cx.image.topic_by_name(name));
         let bytes = topics
             .flat_map(|it| it.id.0.to_bytes().into_iter().chain((it.partitions.len() as u32).to_be_bytes()));
@@ -112,8 +115,10 @@ impl ConsumerGroup {
     /// Records that the targets are those of the current group epoch.
     pub(super) fn store_assignment_epoch(&mut self, op: &mut Operation) {
         self.assignment_epoch = self.epoch;
-        let record =
-            TargetAssignmentMetadata { assignment_epoch: self.epoch, assignment_timestamp: op.cx.now.wall.0 };
+        let record = TargetAssignmentMetadata {
+            assignment_epoch: self.epoch,
+            assignment_timestamp: if self.members.is_empty() { 0 } else { op.cx.now.wall.0 },
+        };
         op.write(Key::Group(TARGET_EPOCH), &record);
     }
 

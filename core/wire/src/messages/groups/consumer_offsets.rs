@@ -75,7 +75,8 @@ wire_structs! {
         subscribed_topic_regex: Option<String> = SubscribedTopicRegex(0+) null(0+),
         rebalance_timeout_ms: i32 = RebalanceTimeoutMs(0+) default(-1),
         server_assignor: Option<String> = ServerAssignor(0+) null(0+),
-        classic: Option<ClassicMemberMetadata> = ClassicMemberMetadata(0+) null(0+) tag(0),
+        classic: Option<ClassicMemberMetadata> = ClassicMemberMetadata(0+) null(0+) tag(0)
+            default(Some(ClassicMemberMetadata::default())),
     }
 
     /// Present if a member of a consumer group uses the classic protocol.
