@@ -282,3 +282,22 @@ async fn without_a_reset_policy_a_new_partition_waits_for_a_seek() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn a_callback_does_not_commit_the_record_on_which_the_consumer_was_dropped() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let client = with(f.builder.clone(), &[MANUAL]).build().expect("valid");
+            let builder = client.group_consumer().on_rebalance(|_, group| async move {
+                group.commit().await.expect("committed");
+            });
+            let mut consumer = builder.subscribe([f.name]).expect("subscribed");
+            assert_eq!([next(&mut consumer).await, next(&mut consumer).await], [0, 1]);
+            drop(consumer);
+            until(async || f.members().await == 0).await;
+            assert_eq!(f.committed().await, Some(1));
+        },
+    )
+    .await;
+}

@@ -163,3 +163,18 @@ def test_a_partition_without_a_leader_has_no_lag_and_no_end():
         group = json.loads(run("group describe g").stdout)
         assert (group["lag"], group["partitions"][0]["committed_offset"]) == (None, 0)
         assert run("consume t --from beginning -e --timeout 2s").returncode == 5
+
+
+@pytest.mark.parametrize(
+    "setting", ["group.protocol=consumer", "partition.assignment.strategy=cooperative-sticky"]
+)
+def test_exit_eof_ends_a_member_that_is_given_no_partition(run, bootstrap, topic, setting):
+    run("topic create NAME-one --partitions 1")
+    run("produce NAME-one", stdin="a")
+    line = f"consume {topic}-one -g {topic} --from beginning -X {setting} -X heartbeat.interval.ms=100"
+    with subprocess.Popen([BINARY, *line.split(), "-b", bootstrap], stdout=subprocess.PIPE) as owner:
+        try:
+            assert owner.stdout.readline() == b"a\n"
+            assert run(f"{line} -e") == ""
+        finally:
+            owner.kill()

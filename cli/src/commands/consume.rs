@@ -6,9 +6,9 @@ use std::io::{self, Write};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
-use minikafka_client::{Client, ConsumerRecord, Error, GroupConsumer, OffsetSpec, Start};
+use minikafka_client::{Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Start};
 use minikafka_command::{
-    Failure, Interrupts, Kind, Outcome, Output, Written, connect, run, run_member, written,
+    Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect, run, run_member, written,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
         return Err(Failure::usage("--to takes end or an offset"));
     }
     if let Some(group) = &args.group {
-        return run_member(async |interrupts| join(args, group, &template, interrupts).await)
+        return run_member(LEAVE_GRACE, async |interrupts| join(args, group, &template, interrupts).await)
             .map_err(Failure::error)?;
     }
     run(async {
@@ -95,15 +95,47 @@ async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: 
         }
     };
     let extra = [("allow.auto.create.topics", "false"), ("auto.offset.reset", reset), ("group.id", group)];
-    let client = connect(&args.connection, &extra).await?;
-    partitions(args, &client).await?;
+    let interrupted = || Err(Failure::of(Kind::Interrupted, "interrupted"));
+    let setup = async {
+        let client = connect(&args.connection, &extra).await?;
+        Outcome::Ok((partitions(args, &client).await?.len(), client))
+    };
+    let (count, client) = tokio::select! {
+        _ = interrupts.recv() => return interrupted(),
+        ready = setup => ready?,
+    };
     let mut consumer = client.group_consumer().subscribe([args.topic.name()])?;
+    let member = consumer.group();
     let outcome = tokio::select! {
         biased;
-        () = interrupts.recv() => Err(Failure::of(Kind::Interrupted, "interrupted")),
+        _ = interrupts.recv() => interrupted(),
         outcome = read_as_member(args, &mut consumer, template) => outcome,
+        () = owned_by_others(&client, &member, args.topic.name(), count), if args.exit_eof => Ok(()),
     };
-    consumer.close().await.map_err(Failure::from).and(outcome).map_err(|failure| failure.about_group(group))
+    let closed = consumer.close().await.map_err(Failure::from);
+    let outcome = match outcome {
+        Err(failure) if failure.kind() != Kind::Interrupted => Err(failure),
+        outcome => closed.and(outcome),
+    };
+    outcome.map_err(|failure| failure.about_group(group))
+}
+
+/// Returns when the group has settled with all `count` partitions on other members. An empty assignment
+/// alone proves nothing, because incremental rebalances start with one.
+async fn owned_by_others(client: &Client, member: &Group, topic: &str, count: usize) {
+    loop {
+        tokio::time::sleep(client.config().fetch_max_wait.max(client.config().retry_backoff)).await;
+        let Some(id) = member.member_id().filter(|_| member.positions().assigned().is_empty()) else {
+            continue;
+        };
+        let Ok(group) = client.admin().describe_group(&client.config().group_id).await else { continue };
+        let (ours, others): (Vec<_>, Vec<_>) = group.members.iter().partition(|other| other.id == id);
+        let owned =
+            others.iter().flat_map(|other| &other.assignment).filter(|(name, _)| name == topic).count();
+        if group.state == "Stable" && !ours.is_empty() && owned >= count {
+            return;
+        }
+    }
 }
 
 async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: &Template) -> Outcome {

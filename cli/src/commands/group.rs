@@ -282,7 +282,10 @@ async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
     for group in &args.groups {
         match delete_one(group).await {
             Ok(()) => deleted.push(group),
-            Err(error) => outcome = outcome.and(Err(failure(group, error))),
+            Err(error) if outcome.is_ok() => outcome = Err(failure(group, error)),
+            Err(error) => {
+                failure(group, error).report(output);
+            }
         }
     }
     let what = if args.topic.is_empty() {

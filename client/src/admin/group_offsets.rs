@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::try_join_all;
 use minikafka_model::{ErrorCode, Offset, PartitionIndex, WallMs};
 use minikafka_wire::offset_delete::{OffsetDeleteRequest, RequestPartition, RequestTopic};
 
@@ -104,8 +105,8 @@ impl Admin {
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let view = self.view_of(&targets.keys().cloned().collect()).await?;
         let current = self.group_offsets(group).await?;
-        let mut plan = BTreeMap::new();
-        for (key @ (topic, index), target) in targets {
+        let (view, current) = (&view, &current);
+        let plan = targets.iter().map(|(key @ (topic, index), target)| async move {
             let invalid = |code, text| Error::local(format!("partition {topic}-{index}"), code, text);
             if view.partition(topic, PartitionIndex(*index)).is_none() {
                 return Err(invalid(ErrorCode::UnknownTopicOrPartition, "it does not exist"));
@@ -126,9 +127,9 @@ impl Admin {
                     self.offset_of(key, OffsetSpec::Time(WallMs(time.0.max(0)))).await?.unwrap_or(end)
                 }
             };
-            plan.insert(key.clone(), offset.min(end).max(start).into());
-        }
-        Ok(plan)
+            Ok((key.clone(), offset.min(end).max(start).into()))
+        });
+        Ok(try_join_all(plan).await?.into_iter().collect())
     }
 
     /// Commits offsets for a group without members, and creates the group if it is missing.

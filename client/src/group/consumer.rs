@@ -130,7 +130,8 @@ fn classic(config: &ClientConfig) -> Result<Classic, ConfigError> {
 /// A stream of records from the partitions that a group assigns to this member.
 ///
 /// A record counts as processed when the stream is polled again. Automatic commits cover only processed
-/// records, so delivery is at least once. `next()` is cancel safe.
+/// records, so delivery is at least once. `next()` is cancel safe. Adapters that read ahead, such as `buffered`
+/// and `chunks`, need manual commits with [`Group::commit_offsets`].
 ///
 /// Most errors do not end the stream, as with [`Consumer`]. It ends after an error that rules out membership,
 /// such as `FENCED_INSTANCE_ID`. Dropping the consumer leaves the group in the background.

@@ -83,6 +83,13 @@ impl Gate {
         self.application.wake();
     }
 
+    /// Returns the positions after all delivered records. If the stream was dropped, the application may have
+    /// failed on the last record, so that one is left out.
+    pub(super) fn delivered(&self, positions: &Positions) -> Offsets {
+        let dropped = self.state().dropped;
+        if dropped { self.processed(positions) } else { positions.to_offsets() }
+    }
+
     /// Returns the positions, without the record that is being processed.
     pub(super) fn processed(&self, positions: &Positions) -> Offsets {
         let state = self.state();

@@ -62,13 +62,14 @@ impl Group {
     }
 
     /// Commits the positions after all records that the stream has returned, and returns those offsets.
+    /// That includes a record that is still being processed, unless the consumer has been dropped.
     ///
     /// # Errors
     /// The commit times out or is rejected. `UNKNOWN_MEMBER_ID` and `ILLEGAL_GENERATION` mean that the
     /// partitions were lost, and that their next owner repeats the records.
     pub async fn commit(&self) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let _lock = self.0.commit_lock.lock().await;
-        let offsets = self.0.positions.to_offsets();
+        let offsets = self.0.gate.delivered(&self.0.positions);
         self.send_commit(&offsets).await.map(|()| offsets)
     }
 

@@ -13,5 +13,5 @@ pub use diagnostics::query_brokers;
 pub use failure::{Failure, Kind, Outcome};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};
-pub use member::{Interrupts, run_member};
+pub use member::{Interrupts, LEAVE_GRACE, run_member};
 pub use output::{Written, print_line, written};

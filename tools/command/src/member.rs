@@ -1,29 +1,31 @@
 //! Runs a command that is a member of a consumer group.
 
 use std::io;
+use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::Kind;
+/// How long a member may take to commit and leave after a signal.
+pub const LEAVE_GRACE: Duration = Duration::from_secs(10);
 
 /// SIGINT and SIGTERM, which a member handles so that it can commit and leave.
 #[derive(Debug)]
 pub struct Interrupts([Signal; 2]);
 
 impl Interrupts {
-    /// Waits for the next signal.
-    pub async fn recv(&mut self) {
+    /// Waits for the next signal and returns its conventional exit code.
+    pub async fn recv(&mut self) -> u8 {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
+            _ = interrupt.recv() => 130,
+            _ = terminate.recv() => 143,
         }
     }
 }
 
 /// Runs `work` on this thread and its tasks on another, so that a blocked output does not stop heartbeats.
-/// A second signal exits the process.
-pub fn run_member<T>(work: impl AsyncFnOnce(Interrupts) -> T) -> io::Result<T> {
+/// The process exits `grace` after a signal, or at the second one.
+pub fn run_member<T>(grace: Duration, work: impl AsyncFnOnce(Interrupts) -> T) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let result = runtime.block_on(async {
         let listen = || {
@@ -31,9 +33,9 @@ pub fn run_member<T>(work: impl AsyncFnOnce(Interrupts) -> T) -> io::Result<T> {
         };
         let mut signals = listen()?;
         tokio::spawn(async move {
-            signals.recv().await;
-            signals.recv().await;
-            std::process::exit(Kind::Interrupted as i32);
+            let code = signals.recv().await;
+            let _ = tokio::time::timeout(grace, signals.recv()).await;
+            std::process::exit(code.into());
         });
         Ok(work(listen()?).await)
     });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
-use minikafka_command::{Interrupts, run_member};
+use minikafka_command::{Interrupts, LEAVE_GRACE, run_member};
 use minikafka_model::{ErrorCode, Offset};
 
 use crate::connect::{Settings, properties};
@@ -133,6 +133,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     let mut groups = args.values("group");
     groups.extend(file.iter().filter(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
     groups.dedup();
+    let grace = if groups.is_empty() { Duration::from_secs(1) } else { LEAVE_GRACE };
     match groups[..] {
         [] => {}
         [group] => {
@@ -169,7 +170,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     };
     let servers = args.value("bootstrap-server")?.unwrap_or_default().to_owned();
     let settings = Settings { own: settings, servers, file };
-    run_member(async |interrupts| {
+    run_member(grace, async |interrupts| {
         let client = settings.client().map_err(|cause| {
             let text = "Failed to construct kafka consumer";
             Stop::Terse(match cause.message().starts_with("Invalid value") {
@@ -319,8 +320,8 @@ impl Printer<'_> {
         while self.subscription.max.is_none_or(|max| self.count < max) {
             let next = tokio::select! {
                 next = next(records, self.subscription.timeout, &mut output) => next?,
-                () = self.interrupts.recv() => {
-                    self.code = 130;
+                code = self.interrupts.recv() => {
+                    self.code = code;
                     None
                 }
             };
