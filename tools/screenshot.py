@@ -71,7 +71,7 @@ def main() -> None:
             executable_path=chromium, args=["--disable-gpu", "--disable-quic"]
         )
         page = browser.new_page(
-            viewport={"width": 1440, "height": 900}, device_scale_factor=1.5, color_scheme="dark", locale="en"
+            viewport={"width": 1440, "height": 860}, device_scale_factor=1.5, color_scheme="dark", locale="en"
         )
         page.goto(address)
         stage(page)

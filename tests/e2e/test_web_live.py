@@ -85,6 +85,15 @@ def test_the_page_shows_what_the_brokers_report(page, c, topic):
     assert "key" not in page.url
 
 
+def test_a_hidden_tab_records_only_on_request(page):
+    expect(page.locator("#connection")).to_have_text("Live")
+    page.evaluate("void Object.defineProperty(document, 'hidden', {value: true})")
+    page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+    expect(page.locator("#connection")).to_have_text("Connecting")
+    page.get_by_label("Record in background").check()
+    expect(page.locator("#connection")).to_have_text("Live")
+
+
 def test_group_lag_is_shown_under_a_name_with_markup(page, c, topic):
     c.create(topic, [[1, 2, 3]])
     clients.produce_all(c.bootstrap, topic, [b"x"] * 20)
@@ -143,7 +152,10 @@ def test_pause_a_follower_then_save_and_replay(page, c, topic):
 
 
 def reproduce_both_errors(page, cluster):
-    for error, cause in [("NOT_ENOUGH_REPLICAS", "min.insync.replicas"), ("REQUEST_TIMED_OUT", "follower")]:
+    for error, cause in [
+        ("NOT_ENOUGH_REPLICAS", "min.insync.replicas"),
+        ("REQUEST_TIMED_OUT", "broker 3.*follower"),
+    ]:
         button(page, f"Reproduce {error}").click()
         expect(page.locator("#writes")).to_contain_text(re.compile(f"Writes fail: {error}.*{cause}"))
         expect(page.locator("#scenario [data-status]")).to_have_attribute("data-status", "passed")
@@ -191,6 +203,10 @@ def test_without_the_right_key_the_page_is_read_only(browser, c):
         button(page, "Heal all").click()
         expect(page.get_by_role("alert")).to_contain_text("The lab key was rejected")
         page.goto(address(c))
+        page.route("**/predictions", lambda route: route.abort())
+        button(page, "Break Broker 1").click()
+        expect(page.locator("dialog")).to_contain_text("The predictions could not be loaded")
+        page.keyboard.press("Escape")
         page.fill("[name=topic]", "not a topic")
         page.keyboard.press("Enter")
         expect(page.get_by_role("alert")).to_contain_text(

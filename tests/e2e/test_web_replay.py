@@ -130,7 +130,7 @@ def test_a_follower_sampled_before_its_leader_is_not_drawn_below_the_high_waterm
 BAD_FILES = {
     "it contains no records": "\n",
     "on line 1, the text is not valid JSON": "\x89PNG\x00",
-    "on line 17, the text is not valid JSON": rec.lines(rec.incident())[:-20],
+    "on line 17, the text is not valid JSON": rec.lines(rec.incident())[:-20] + "\n",
     "the field type is missing": "null",
     "an update comes before the first snapshot": rec.lines([rec.update(0)]),
     "the format version is 2": rec.lines([rec.snapshot() | {"version": 2}]),
@@ -151,6 +151,31 @@ def test_a_bad_file_is_explained_and_changes_nothing(page, tmp_path):
     page.set_input_files("#file", huge.name)
     expect(page.get_by_role("alert")).to_contain_text("larger than 64 MiB")
     assert page.inner_text(".dashboard") == before
+
+
+def test_a_cut_off_file_opens_with_a_warning(page):
+    choose(page, "cut", rec.lines(rec.incident())[:-20])
+    expect(page.get_by_role("alert")).to_contain_text("cut off in line 17")
+    expect(page.get_by_role("slider")).to_have_attribute("max", "15")
+
+
+def test_the_stream_explains_a_rejection_and_follows_a_new_cluster(visit):
+    def serve(record):
+        response.update(status=200, content_type="text/event-stream", body=f"data: {rec.lines([record])}\n")
+
+    response = {"status": 429, "body": '{"error": "too many viewers"}'}
+    with visit(tolerate="429") as page:
+        page.route("**/v1/live", lambda route: route.fulfill(**response))
+        expect(page.locator("#health")).to_contain_text("too many viewers")
+        serve(rec.snapshot())
+        expect(page.locator("#nodes")).to_be_visible()
+        expect(page.locator("#health")).not_to_contain_text("too many viewers")
+        serve(rec.snapshot(8))
+        expect(page.get_by_role("slider")).to_have_attribute("max", "8")
+        fresh = rec.snapshot(16)
+        fresh["tables"]["meta"]["cluster"]["id"] = "another"
+        serve(fresh)
+        expect(page.get_by_role("slider")).to_have_attribute("max", "0")
 
 
 def test_user_text_stays_text(page):

@@ -69,7 +69,7 @@ export function actionsFor(state, target) {
 export async function previewAction(draft) {
   update({ dialog: "action", draft, preview: null, guess: null, error: null });
   const result = await request("POST", "predictions", draft);
-  if (ui.draft === draft) update({ preview: result?.predictions ?? [] });
+  if (ui.draft === draft) update({ preview: result?.predictions ?? "failed" });
 }
 
 /** @param {ActionRequest} action @param {string | null} guess The write outcome that the user expects. */

@@ -72,8 +72,9 @@ export async function openFile(file) {
   const { name } = file;
   try {
     if (file.size > FILE_BYTES) throw new Error(t("file.size", { limit: FILE_BYTES >> 20 }));
-    const loaded = Recording.parse(await file.text());
-    update({ file: { name, recording: loaded }, error: null, dialog: null });
+    const loaded = await Recording.parse(await file.text());
+    const warning = loaded.cutLine ? t("file.cut", { name, line: loaded.cutLine }) : null;
+    update({ file: { name, recording: loaded }, error: warning, dialog: null });
     seek(loaded.start);
     watch({ selected: null, pinned: [] });
   } catch (error) {

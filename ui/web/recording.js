@@ -3,9 +3,11 @@
 /** @import { State } from "./schema.js" */
 /** @import { StreamRecord } from "./records.js" */
 import { t } from "./i18n.js";
-import { apply, EMPTY, parse, snapshotOf } from "./records.js";
+import { apply, EMPTY, parse, rowCount, snapshotOf } from "./records.js";
 
 const CHECKPOINT_INTERVAL = 200;
+/** Parsing yields to the browser after this long. */
+const SLICE_MS = 30;
 const LIVE_BYTES = 32 << 20;
 export const FILE_BYTES = 64 << 20;
 /** Records further apart than this have an unrecorded period between them. */
@@ -14,26 +16,44 @@ export const GAP_MS = 2000;
 export class Recording {
   /** @type {{record: StreamRecord, bytes: number, health: string, checkpoint: State | null}[]} */
   entries = [];
-  latest = EMPTY;
+  /** @type {number | null} The number of the file's last line, if it was cut off and skipped. */
+  cutLine = null;
   #bytes = 0;
+  #untilCheckpoint = 0;
+  #state = EMPTY;
+  /** @type {StreamRecord[]} Records that `#state` lacks. Applying them together copies each table once. */
+  #unapplied = [];
 
   /**
    * Reads JSON lines. The error names the first bad line.
    * @param {string} text
    */
-  static parse(text) {
+  static async parse(text) {
     const recording = new Recording();
-    for (const [index, line] of text.split("\n").entries()) {
+    const lines = text.split("\n");
+    let resumed = performance.now();
+    for (const [index, line] of lines.entries()) {
+      if (performance.now() - resumed > SLICE_MS) {
+        await new Promise((resolve) => setTimeout(resolve));
+        resumed = performance.now();
+      }
       try {
         const record = line.trim() ? parse(line) : null;
         if (record) recording.append(record, line.length);
       } catch (cause) {
-        const problem = /** @type {Error} */ (cause).message;
-        throw new Error(t("file.line", { line: index + 1, problem }), { cause });
+        const error = /** @type {Error} */ (cause);
+        const cut = error.cause instanceof SyntaxError && index === lines.length - 1;
+        if (cut && recording.entries.length) recording.cutLine = index + 1;
+        else throw new Error(t("file.line", { line: index + 1, problem: error.message }), { cause });
       }
     }
     if (!recording.entries.length) throw new Error(t("file.empty"));
     return recording;
+  }
+
+  get latest() {
+    if (this.#unapplied.length) this.#state = apply(this.#state, this.#unapplied.splice(0));
+    return this.#state;
   }
 
   get start() {
@@ -47,16 +67,21 @@ export class Recording {
   /** @param {StreamRecord} record @param {number} bytes */
   append(record, bytes) {
     if (!this.entries.length && record.type !== "snapshot") throw new Error(t("file.snapshot"));
-    this.latest = apply(this.latest, [record]);
-    const checkpoint = this.entries.length % CHECKPOINT_INTERVAL === 0 ? this.latest : null;
-    this.entries.push({ record, bytes, health: this.latest.meta.health?.status ?? "", checkpoint });
+    this.#unapplied.push(record);
+    const checkpoint = --this.#untilCheckpoint <= 0 ? this.latest : null;
+    // Large states get fewer checkpoints, which keeps memory proportional to the input.
+    if (checkpoint) this.#untilCheckpoint = Math.max(CHECKPOINT_INTERVAL, rowCount(checkpoint) / 10);
+    const health = record.tables.meta?.health?.status ?? this.entries.at(-1)?.health ?? "";
+    this.entries.push({ record, bytes, health, checkpoint });
     this.#bytes += bytes;
   }
 
   /** Drops the oldest records, a checkpoint at a time, until the rest fit the limit. */
   trim(limit = LIVE_BYTES) {
-    while (this.#bytes > limit && this.entries.length > CHECKPOINT_INTERVAL) {
-      for (const entry of this.entries.splice(0, CHECKPOINT_INTERVAL)) this.#bytes -= entry.bytes;
+    while (this.#bytes > limit) {
+      const next = this.entries.findIndex((entry, index) => index > 0 && entry.checkpoint);
+      if (next < 0) return;
+      for (const entry of this.entries.splice(0, next)) this.#bytes -= entry.bytes;
     }
   }
 
@@ -82,7 +107,7 @@ export class Recording {
   /** @param {number} time */
   stateAt(time) {
     const index = this.#indexAt(time);
-    const first = index - (index % CHECKPOINT_INTERVAL);
+    const first = this.entries.findLastIndex((entry, at) => at <= index && entry.checkpoint);
     const records = this.entries.slice(first + 1, index + 1).map((entry) => entry.record);
     return apply(this.entries[first]?.checkpoint ?? EMPTY, records);
   }

@@ -82,3 +82,6 @@ export function snapshotOf(state) {
   const tables = Object.fromEntries(NAMES.map((name) => [name, Object.fromEntries(state[name])]));
   return { type: "snapshot", version: VERSION, time_ms: state.time, tables: { meta: state.meta, ...tables } };
 }
+
+/** @param {State} state */
+export const rowCount = (state) => NAMES.reduce((sum, name) => sum + state[name].size, 0);

@@ -8,6 +8,10 @@ export const ui = {
   key: takeKey(),
   /** @type {"connecting" | "live" | "lost"} */
   connection: "connecting",
+  /** @type {string | null} Why the connection is lost, if that is known. */
+  streamError: null,
+  /** Whether the stream stays open while the tab is hidden or shows a file. */
+  keepRecording: false,
   live: new Recording(),
   /** @type {{name: string, recording: Recording} | null} */
   file: null,
@@ -27,7 +31,7 @@ export const ui = {
   explained: "",
   /** @type {ActionRequest} The choice in the action dialog. */
   draft: { action: "kill" },
-  /** @type {Prediction[] | null} */
+  /** @type {Prediction[] | "failed" | null} */
   preview: null,
   /** Whether predictions are hidden until the user has guessed. */
   quiz: false,

@@ -5,7 +5,7 @@
 import { healthSentence, nodeName, partitionName, statusTone } from "../describe.js";
 import { h } from "../dom.js";
 import { clock, duration, seconds, t, term } from "../i18n.js";
-import { keyOf, outdated, shownPartitions, update } from "../store.js";
+import { keyOf, outdated, shownPartitions, ui, update } from "../store.js";
 import { button, icon } from "./widgets.js";
 
 /** @typedef {{tone: Tone, title: string, detail: string}} Headline */
@@ -17,7 +17,11 @@ const WAITING_MS = 700;
 function clusterHeadline(state) {
   if (outdated()) {
     const detail = state.time ? t("health.lost_since", { time: clock(state.time) }) : t("health.retrying");
-    return { tone: "bad", title: t("health.lost"), detail };
+    return {
+      tone: "bad",
+      title: t("health.lost"),
+      detail: ui.streamError ? `${detail} ${ui.streamError}` : detail,
+    };
   }
   const { health } = state.meta;
   if (!health) return { tone: "idle", title: t("health.connecting"), detail: "" };
@@ -43,7 +47,11 @@ function writesHeadline(state) {
   if (!partition) return { tone: "idle", title: t("writes.none"), detail: t("writes.no_topic") };
   const target = `${partitionName(partition)} · acks=${producer && keyOf(producer) === key ? producer.acks : "all"}`;
   /** @param {string | null | undefined} cause */
-  const because = (cause) => (cause && cause !== "nothing" ? term("cause", cause) : target);
+  const because = (cause) => {
+    if (!cause || cause === "nothing") return target;
+    const holders = partition.status === "waiting" && partition.waiting_for.length > 0;
+    return holders ? t("writes.held", { ...partition, cause: term("cause", cause) }) : term("cause", cause);
+  };
 
   const writes = producer?.running ? [...state.writes.values()] : [];
   const last = writes.findLast((write) => write.outcome !== "pending");
@@ -52,7 +60,10 @@ function writesHeadline(state) {
   if (last && last.outcome !== "ok") {
     return {
       tone: "bad",
-      title: t("writes.fail", { error: term("outcome", last.outcome) }),
+      title:
+        last.outcome === "not_sent" || last.outcome === "no_response"
+          ? t(`writes.${last.outcome}`)
+          : t("writes.fail", { error: last.outcome }),
       detail: because(last.cause),
     };
   }

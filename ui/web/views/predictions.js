@@ -94,6 +94,7 @@ export function predictionsView(state) {
 
 function preview() {
   if (!ui.preview) return empty(t("loading"));
+  if (ui.preview === "failed") return empty(t("predictions.failed"));
   if (!ui.preview.length) return empty(t("predictions.none"));
   const list = h(
     "ul",

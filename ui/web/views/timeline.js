@@ -8,7 +8,8 @@ import { clock, t } from "../i18n.js";
 import { goLive, save, seek, togglePlayback } from "../playback.js";
 import { GAP_MS } from "../recording.js";
 import { recording, ui } from "../store.js";
-import { button, icon, iconButton, onValue, percent } from "./widgets.js";
+import { watch } from "../stream.js";
+import { button, checkbox, icon, iconButton, onValue, percent } from "./widgets.js";
 
 const SLOTS = 400;
 const STEP_MS = 250;
@@ -80,7 +81,7 @@ function fileButton(name, onclick, disabled = false) {
 /** @param {State} state */
 export function timelineView(state) {
   const { start, end, entries } = recording();
-  const markerSlots = innerWidth < 700 ? 16 : innerWidth < 1100 ? 20 : 40;
+  const markerSlots = innerWidth < 1100 ? 14 : 32;
   const { health, writes, markers } = summarize(recording(), markerSlots);
   const marks = [...markers].map(([slot, { time, tone, letter, title }]) =>
     h(
@@ -139,6 +140,7 @@ export function timelineView(state) {
       "div.transport",
       {},
       button(t("connection.live"), goLive, { "aria-pressed": ui.cursor === null }),
+      checkbox(t("timeline.keep"), ui.keepRecording, (keepRecording) => watch({ keepRecording })),
       fileButton("save", save, disabled),
       fileButton("open", () => byId("file").click()),
     ),
