@@ -53,7 +53,7 @@ def test_a_broker_goes_and_returns(c, way, back):
 
 
 def test_the_web_ui_stops_and_starts_a_node(c):
-    c.healthy(["lab"])
+    c.inside("lab", "minikafka", "health", "--wait", "60s")
     status = c.inside("lab", "minikafka", "lab", "status", "-o", "json")
     ui = Lab(json.loads(status[status.index("{"):].splitlines()[0])["ui"])
     assert ui.url in c("logs", "lab")
