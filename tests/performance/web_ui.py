@@ -61,7 +61,7 @@ def viewer(url: str) -> Iterator[None]:
 
 def throughput(bootstrap: str, seconds: int) -> float:
     time.sleep(IDLE_SECONDS)
-    flags = ["--warmup", "--duration", f"{seconds}s", "--record-size", "100", "--json"]
+    flags = ["--warmup", "--duration", f"{seconds}s", "--record-size", "1024", "--json"]
     [run] = json.loads(minikafka("bench", "produce", "-b", bootstrap, *flags))["runs"]
     return float(run["records"] / run["seconds"])
 
