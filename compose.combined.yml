@@ -5,6 +5,7 @@
 #   docker compose -f compose.combined.yml down                 keeps the data; `down -v` removes it
 #
 # Web UI: http://127.0.0.1:9442. Its buttons need the address with the key, which `logs lab` prints.
+# A node that the UI stopped leaves its container running: start it there, or with `restart kafka1`.
 #
 # To simulate failures, use `stop kafka1` (a controlled shutdown), `kill kafka1` (a crash) or `pause kafka1`
 # (a hang with open connections). Undo them with `start` or `unpause`.
@@ -49,7 +50,8 @@ x-cluster: &cluster
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE: ${MINIKAFKA_FAULTS:-true}
   # The entry point connects to the lab service, and stops or starts its node on request.
-  MINIKAFKA_LAB: lab:19442
+  # The name is reserved and absolute, so it resolves to nothing while that service is down.
+  MINIKAFKA_LAB: lab.minikafka.invalid.:19442
   # Controllers need this too: the first one stores it as the cluster default, which overrides a broker's
   # static value.
   KAFKA_MIN_INSYNC_REPLICAS: 2
@@ -124,6 +126,9 @@ services:
     <<: *node
     container_name: ${MINIKAFKA_PREFIX:-}lab
     hostname: lab
+    networks:
+      default:
+        aliases: [lab.minikafka.invalid]
     entrypoint: ["/usr/bin/minikafka"]
     command: ["ui", "--lab", "--listen", ":${MINIKAFKA_UI_PORT:-9442}", "--agents", ":19442"]
     environment:

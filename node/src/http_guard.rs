@@ -20,18 +20,26 @@ pub fn request_host(headers: &HeaderMap) -> Option<String> {
     Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
+/// Whether a name is out of a web site's control.
+fn is_local(host: &str) -> bool {
+    !host.contains('.')
+        || host.parse::<IpAddr>().is_ok()
+        || [".localhost", ".localdomain", ".internal"].iter().any(|suffix| host.ends_with(suffix))
+        || host.eq_ignore_ascii_case(&crate::platform::host_name())
+}
+
 /// Middleware for a server that listens on `bound`. Beyond loopback, clients may use any name for it.
 pub(crate) async fn reject_browsers(
     State(bound): State<SocketAddr>,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_domain = |host: String| host.contains('.') && host.parse::<IpAddr>().is_err();
     let error = if request.method().is_safe() {
         return next.run(request).await;
     } else if request.headers().contains_key(header::ORIGIN) {
         "requests from web pages (with an Origin header) are not allowed; use curl or `minikafka up --lab`"
-    } else if bound.ip().is_loopback() && request_host(request.headers()).is_some_and(is_domain) {
+    } else if bound.ip().is_loopback() && request_host(request.headers()).is_some_and(|host| !is_local(&host))
+    {
         "the Host header names a domain, but this node listens on loopback; use localhost or an IP address"
     } else {
         return next.run(request).await;

@@ -128,7 +128,7 @@ def session(first):
 
 def named(text, addresses):
     """The text with each service's address for its name, where a port follows."""
-    return re.sub(r"\b(" + "|".join(addresses) + r")(?=:\d)", lambda match: addresses[match[1]], text)
+    return re.sub(r"\b(" + "|".join(addresses) + r")(?:\.minikafka\.invalid\.)?(?=:\d)", lambda match: addresses[match[1]], text)
 
 
 def executed(words, services, addresses, beside):

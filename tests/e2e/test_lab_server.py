@@ -1,6 +1,7 @@
 """The UI server, its guards, and the commands `lab`, `ui`, `up --detach` and `down`."""
 
 import contextlib
+import fcntl
 import json
 import os
 import socket
@@ -60,7 +61,7 @@ def test_web_pages_cannot_inject_faults(c, headers):
 
 
 def test_curl_can_inject_faults(c):
-    for host in ("localhost:1", "kafka1:9644", "[::1]:1"):
+    for host in ("localhost:1", "kafka1:9644", "localhost.localdomain", "[::1]:1"):
         headers = {"Host": host, "Content-Type": "application/x-www-form-urlencoded"}
         assert request(c.brokers[1].http, "POST", "/v1/faults", {**FAULT, "for_ms": 1}, headers).status == 200
 
@@ -192,6 +193,16 @@ def test_detach_and_down_with_a_paused_node_and_the_ui_port_taken(tmp_path):
     assert (tmp_path / "node-1" / ".kafka_cleanshutdown").exists()
     assert "not running" in run("down", *data)
     assert "no cluster is running" in run("lab", "status", *data, code=4)
+    assert '"stopped"' in (tmp_path / "config" / "up.log").read_text()
+    # The id that a supervisor in another pid namespace wrote may belong to an unrelated process here.
+    with (
+        process("ui", "--listen", "127.0.0.1:0", "--agents", "127.0.0.1:0") as other,
+        open(tmp_path / "minikafka-up.lock", "w") as lock,
+    ):
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        print(other.pid, file=lock, flush=True)
+        assert "another user, container" in run("down", *data, code=1)
+        assert other.poll() is None
 
 
 def test_a_container_outlives_only_the_exits_that_the_lab_causes(tmp_path):

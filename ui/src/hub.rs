@@ -1,8 +1,9 @@
 //! The state that the collector, the lab and the HTTP handlers share.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use minikafka_client::{Admin, Client, ClientBuilder};
 use minikafka_explain::Question;
@@ -95,7 +96,9 @@ pub(crate) struct Hub {
     polling: watch::Sender<bool>,
     lab: bool,
     launcher: Launcher,
-    started: (Instant, u64),
+    clock: Clock,
+    /// The Unix time in milliseconds at which the monotonic clock was zero.
+    origin: AtomicU64,
 }
 
 impl Hub {
@@ -109,7 +112,8 @@ impl Hub {
             polling: watch::Sender::new(false),
             lab,
             launcher,
-            started: (Instant::now(), Clock::new().wall().0.unsigned_abs()),
+            clock: Clock::new(),
+            origin: AtomicU64::new(0),
         });
         hub.spawn(Arc::clone(&hub).publish_periodically());
         hub
@@ -119,9 +123,11 @@ impl Hub {
         self.state.lock()
     }
 
-    /// Unix time in milliseconds, which never goes back.
+    /// Unix time in milliseconds, which follows the wall clock after a suspend but never goes back.
     pub(crate) fn now(&self) -> u64 {
-        self.started.1 + self.started.0.elapsed().as_millis() as u64
+        let (wall, elapsed) = (self.clock.wall().0.unsigned_abs(), self.clock.mono().0 / 1000);
+        let origin = wall.saturating_sub(elapsed);
+        self.origin.fetch_max(origin, Ordering::Relaxed).max(origin) + elapsed
     }
 
     /// Runs a task until it completes or the server shuts down.

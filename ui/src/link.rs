@@ -24,7 +24,8 @@ use crate::agent::{Agent, POLL_TIMEOUT, Reply};
 const MAX_HELLO_BYTES: usize = 256;
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 const ACTION_TIMEOUT: Duration = Duration::from_secs(8);
-const RECONNECT_BACKOFF: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
 type Connection = Framed<TcpStream, LinesCodec>;
 type Slot = Arc<Mutex<Option<Connection>>>;
@@ -106,17 +107,21 @@ async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result
 pub async fn serve_agent(agent: Arc<Agent>, id: i32, role: Role, address: String) {
     let (agent, address) = (&agent, &address);
     let reconnect = |for_actions| async move {
+        let mut backoff = MIN_BACKOFF;
         loop {
             // The server is optional, and it shows a missing agent as a silent node.
-            let _ = serve_connection(agent, Hello { id, role, for_actions }, address).await;
-            sleep(RECONNECT_BACKOFF).await;
+            if let Ok(Ok(stream)) = timeout(ACTION_TIMEOUT, TcpStream::connect(address)).await {
+                let _ = serve_connection(agent, Hello { id, role, for_actions }, stream).await;
+                backoff = MIN_BACKOFF;
+            }
+            sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(2 * backoff);
         }
     };
     tokio::join!(reconnect(false), reconnect(true));
 }
 
-async fn serve_connection(agent: &Arc<Agent>, hello: Hello, address: &str) -> io::Result<()> {
-    let stream = timeout(ACTION_TIMEOUT, TcpStream::connect(address)).await??;
+async fn serve_connection(agent: &Arc<Agent>, hello: Hello, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let connection = &mut Framed::new(stream, LinesCodec::new_with_max_length(MAX_MESSAGE_BYTES));
     send(connection, &hello).await?;

@@ -114,7 +114,7 @@ pub(crate) enum Command {
 /// Controllers (ids from 101) and brokers (ids from 1) run as separate processes on 127.0.0.1. With base port
 /// P, brokers listen on P, P+2, P+4 and so on, and controllers from P+100. HTTP ports start at P+200 for
 /// brokers and at P+300 for controllers. A restart in the same directory keeps all data. Ctrl-C stops the
-/// brokers and then the controllers; a second Ctrl-C kills them. The web UI is on P+350.
+/// brokers and then the controllers; a second Ctrl-C kills them.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka up
@@ -158,6 +158,9 @@ pub(crate) struct Up {
     /// Run as the background process of --detach
     #[arg(long, hide = true)]
     pub(crate) background: bool,
+    /// Port of the web UI [default: P+350 with --lab or the default base port, otherwise any free port]
+    #[arg(long, value_name = "PORT")]
+    pub(crate) ui_port: Option<u16>,
     /// Serve the web UI's files from this directory, for development
     #[arg(long, value_name = "DIR")]
     pub(crate) ui_dir: Option<PathBuf>,

@@ -10,6 +10,9 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process};
 
 use super::settings::Settings;
 
+const STOPPED_BY_LAB: &str =
+    "INFO The lab stopped this node. Start it from the lab, or restart the container.";
+
 pub(super) struct NodeProcess {
     settings: Settings,
     state: Mutex<State>,
@@ -31,7 +34,10 @@ impl NodeProcess {
 
     /// Passes on a signal that the container received.
     pub(super) fn forward(&self, signal: Signal) {
-        self.signal(signal);
+        // A second SIGTERM would abort the controlled shutdown that the lab began.
+        if signal != Signal::TERM || !self.state.lock().stopped_by_lab {
+            self.signal(signal);
+        }
         self.state.lock().stopped_by_lab = false;
     }
 
@@ -42,6 +48,9 @@ impl NodeProcess {
             match rustix::process::wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if Some(pid) == state.pid => {
                     (state.pid, state.exit) = (None, Some(ExitStatus::from_raw(status.as_raw())));
+                    if state.stopped_by_lab {
+                        let _ = writeln!(io::stderr(), "{STOPPED_BY_LAB}");
+                    }
                 }
                 Ok(Some(_)) | Err(rustix::io::Errno::INTR) => {}
                 Ok(None) | Err(rustix::io::Errno::CHILD) => return Ok(()),

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use minikafka_cluster::{recorded_shape, supervisor_pid};
+use minikafka_cluster::{has_lock_open, recorded_shape, supervisor_pid};
 use minikafka_command::{Failure, Kind, Outcome, print_line};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -51,6 +51,10 @@ pub(crate) fn down(args: &Down) -> Outcome {
     let Some(pid) = supervisor_pid(&args.data_dir)? else {
         return print_line(&format!("the cluster in {directory} is not running"));
     };
+    if !has_lock_open(&args.data_dir, pid) {
+        let message = format!("the cluster in {directory} belongs to another user, container or machine");
+        return Err(Failure::error(message).hint("run `minikafka down` where it was started"));
+    }
     let failed = |error| Failure::error(format!("cannot stop `minikafka up` (pid {pid}): {error}"));
     Pid::from_raw(pid).map_or(Ok(()), |pid| kill_process(pid, Signal::TERM)).map_err(failed)?;
     let started = Instant::now();

@@ -1,11 +1,16 @@
 //! The output of `up`: text, or one JSON object per line.
 
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use minikafka_cluster::{HOST, Node, Shape};
+use minikafka_cluster::{Error, HOST, Node, Shape};
 use serde::Serialize;
+
+/// Replaces standard output once the supervisor has detached.
+static LOG: OnceLock<File> = OnceLock::new();
 
 /// One process as `--json` lists it.
 #[derive(Debug, Clone, Serialize)]
@@ -70,6 +75,13 @@ pub(crate) enum Event<'a> {
 }
 
 impl Event<'_> {
+    /// Sends all later events to a file.
+    pub(crate) fn redirect(path: &Path) -> Result<(), Error> {
+        let file = File::create(path).map_err(Error::at(path))?;
+        LOG.get_or_init(|| file);
+        Ok(())
+    }
+
     /// Prints the event. A closed standard output does not stop the cluster.
     pub(crate) fn print(&self, json: bool) {
         let text = if json {
@@ -78,7 +90,10 @@ impl Event<'_> {
         } else {
             to_text(self)
         };
-        let mut out = io::stdout().lock();
+        let mut out: Box<dyn Write> = match LOG.get() {
+            Some(file) => Box::new(file),
+            None => Box::new(io::stdout().lock()),
+        };
         let _ = writeln!(out, "{text}").and_then(|()| out.flush());
     }
 }
@@ -95,11 +110,8 @@ fn to_text(event: &Event<'_>) -> String {
         }
         Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
         Event::Ready { ready_ms, bootstrap, ui, detached, data, .. } => {
-            let stop = if *detached {
-                format!("`minikafka down --data-dir {}`", data.display())
-            } else {
-                "Ctrl-C".to_owned()
-            };
+            let stop =
+                if *detached { format!("`minikafka down --data-dir {data:?}`") } else { "Ctrl-C".to_owned() };
             let first = bootstrap.split(',').next().unwrap_or(bootstrap);
             let seconds = Duration::from_millis(*ready_ms).as_secs_f64();
             let copies = bootstrap.split(',').count().min(3);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
-use minikafka_cluster::{Cluster, Health, Http, Node, Role, Signal, StopSignals};
+use minikafka_cluster::{Cluster, Health, Http, Node, Role, Signal, StopSignals, supervisor_log_file};
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
@@ -25,7 +25,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> Outcome {
     let mut signals = StopSignals::install()?;
     let ui = web::start(cluster, args)?;
-    let supervisor = Supervisor { cluster, json: args.json };
+    let supervisor = Supervisor { cluster, json: args.json, background: args.background };
     tokio::select! {
         () = signals.recv() => {
             ui.stop().await;
@@ -43,11 +43,12 @@ pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> 
 struct Supervisor<'a> {
     cluster: &'a Cluster,
     json: bool,
+    background: bool,
 }
 
 impl Supervisor<'_> {
     async fn serve(&self, args: &Up, ui: &str, started: Instant) -> Outcome {
-        let Self { cluster, json } = *self;
+        let Self { cluster, json, .. } = *self;
         let mut processes = Vec::new();
         for node in cluster.nodes() {
             cluster.start(node, &[])?;
@@ -75,6 +76,7 @@ impl Supervisor<'_> {
         }
         .print(json);
         if args.background {
+            Event::redirect(&supervisor_log_file(data))?;
             detach::release_parent()?;
         }
         self.report_exits(args.lab).await
@@ -110,7 +112,7 @@ impl Supervisor<'_> {
             let exit = self.cluster.wait_for_exit(is_new).await?;
             let (role, id) = (exit.node.role.name(), exit.node.id);
             let restart = &if lab {
-                format!("{program} lab start {id} --data-dir {}", self.cluster.data_dir().display())
+                format!("{program} lab start {id} --data-dir {:?}", self.cluster.data_dir())
             } else {
                 format!("{program} {role} --config {}", exit.node.config.display())
             };
@@ -147,7 +149,10 @@ impl Supervisor<'_> {
         let outcome = tokio::select! {
             exits = try_join_all(exits) => return exits.map(drop).map_err(Failure::from),
             () = tokio::time::sleep(STOP_TIMEOUT) => Ok(()),
-            () = signals.recv() => Err(Failure::of(Kind::Interrupted, "killed before the shutdown finished")),
+            // In the background, another signal is only a repeated `down`.
+            () = signals.recv(), if !self.background => {
+                Err(Failure::of(Kind::Interrupted, "killed before the shutdown finished"))
+            }
         };
         for node in self.running() {
             Event::Killed { role: node.role.name(), id: node.id }.print(self.json);

@@ -12,6 +12,7 @@ use minikafka_ui::{Agent, Launcher, Options, Server, Supervisor};
 use crate::args::Up;
 use crate::ui::{listen, write_address};
 
+const DEFAULT_PORT: u16 = 9442;
 const PORT_OFFSET: u16 = 350;
 
 struct Child {
@@ -35,9 +36,13 @@ impl Supervisor for Child {
 
 /// Must run in a single-threaded runtime on the main thread, because the lab calls [`Cluster::start`].
 pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
-    // The cluster does not need the UI's usual port, so any free one will do.
-    let port = args.base_port.checked_add(PORT_OFFSET).unwrap_or(0);
-    let listener = listen(&format!("{HOST}:{port}")).or_else(|_| listen(&format!("{HOST}:0")))?;
+    let on = |port: u16| listen(&format!("{HOST}:{port}"));
+    // With another base port there are probably several clusters, and a fixed port could belong to the next.
+    let usual = args.base_port.checked_add(PORT_OFFSET).filter(|port| args.lab || *port == DEFAULT_PORT);
+    let listener = match args.ui_port {
+        Some(port) => on(port)?,
+        None => on(usual.unwrap_or(0)).or_else(|_| on(0))?,
+    };
     let options = Options {
         lab: args.lab,
         launcher: Launcher::Up,

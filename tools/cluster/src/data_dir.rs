@@ -5,6 +5,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use minikafka_model::{ClusterId, Uuid};
@@ -46,6 +47,22 @@ pub fn supervisor_pid(directory: &Path) -> Result<Option<i32>, Error> {
         return Ok(None);
     }
     Ok(io::read_to_string(lock).map_err(Error::at(&path))?.trim().parse().ok().filter(|pid| *pid > 0))
+}
+
+/// Whether `pid` has the directory's lock file open. It has not if the id stems from another pid namespace.
+pub fn has_lock_open(directory: &Path, pid: i32) -> bool {
+    let identity = |path: PathBuf| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    let lock = identity(directory.join(LOCK));
+    match fs::read_dir(format!("/proc/{pid}/fd")) {
+        Ok(open) => lock.is_some() && open.flatten().any(|file| identity(file.path()) == lock),
+        // Without /proc there is no way to check.
+        Err(_) => !Path::new("/proc/self/fd").exists(),
+    }
+}
+
+/// The file in a data directory that receives the output of a background supervisor.
+pub fn supervisor_log_file(directory: &Path) -> PathBuf {
+    directory.join(CONFIG).join("up.log")
 }
 
 /// The file in a data directory that holds the address of the web UI.

@@ -14,7 +14,7 @@ mod process;
 mod signals;
 
 pub use cluster::{Cluster, Spec};
-pub use data_dir::{recorded_shape, supervisor_pid, ui_address_file};
+pub use data_dir::{has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid, ui_address_file};
 pub use environment::Environment;
 pub use error::Error;
 pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};

@@ -18,7 +18,10 @@ const TAIL_LINES: usize = 8;
 
 /// A child process that is killed and reaped when dropped.
 #[derive(Debug)]
-pub(crate) struct Process(Child);
+pub(crate) struct Process {
+    child: Child,
+    terminating: bool,
+}
 
 impl Process {
     /// Starts a node in its own process group, so that Ctrl-C reaches only the supervisor.
@@ -38,38 +41,44 @@ impl Process {
         for (key, value) in overrides {
             command.arg("-X").arg(format!("{key}={value}"));
         }
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn().map(Self)
+        let child =
+            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()?;
+        Ok(Self { child, terminating: false })
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.0.id()
+        self.child.id()
     }
 
     pub(crate) fn status(&mut self) -> Option<ExitStatus> {
-        self.0.try_wait().ok()?
+        self.child.try_wait().ok()?
     }
 
     pub(crate) fn running_pid(&mut self) -> Option<u32> {
-        matches!(self.0.try_wait(), Ok(None)).then(|| self.0.id())
+        matches!(self.child.try_wait(), Ok(None)).then(|| self.child.id())
     }
 
     pub(crate) fn signal(&mut self, signal: Signal) {
+        // A second SIGTERM would abort the controlled shutdown.
+        if signal == Signal::TERM && std::mem::replace(&mut self.terminating, true) {
+            return;
+        }
         // Until the child is reaped its pid cannot be reused, and signalling it cannot fail.
         if self.running_pid().is_some() {
-            let _ = kill_process(Pid::from_child(&self.0), signal);
+            let _ = kill_process(Pid::from_child(&self.child), signal);
         }
     }
 
     pub(crate) fn exit(&mut self, node: &Node) -> Option<Exit> {
         let status = self.status()?;
-        Some(Exit { node: node.clone(), pid: self.0.id(), status, last_lines: last_lines(&node.log()) })
+        Some(Exit { node: node.clone(), pid: self.child.id(), status, last_lines: last_lines(&node.log()) })
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
-        let _ = self.0.wait();
+        let _ = self.child.wait();
     }
 }
 

@@ -28,10 +28,14 @@ pub(super) async fn compare(hub: Arc<Hub>, topic: String, broker: i32) -> Result
     };
     let before = latency(&hub, &topic).await?;
     // A change may at most double or halve the count.
-    set(Some(2 * threads)).await?;
-    set(Some(4 * threads)).await?;
-    let after = latency(&hub, &topic).await;
-    set(Some(2 * threads)).await?;
+    let measure = async {
+        set(Some(2 * threads)).await?;
+        set(Some(4 * threads)).await?;
+        latency(&hub, &topic).await
+    };
+    let after = measure.await;
+    // Only the result of the last step matters.
+    let _ = set(Some(2 * threads)).await;
     set(current.is_some_and(|it| it.source == ConfigSource::DynamicBroker).then_some(threads)).await?;
     Ok([(threads, before), (4 * threads, after?)])
 }
