@@ -155,8 +155,9 @@ impl LabProducer {
                         (None, Persisted::No) => Write::NOT_SENT,
                         (None, Persisted::Maybe) => Write::NO_RESPONSE,
                     };
-                    let (cause, verdict) = self.verdict(config).unzip();
-                    (write.code, write.cause) = (response.map(|it| it.number), cause);
+                    let code = response.map(|it| it.number);
+                    let (cause, verdict) = self.verdict(config, code).unzip();
+                    (write.code, write.cause) = (code, cause);
                     let reason = response.and_then(|it| it.message.clone()).or(verdict);
                     write.reason = Some(reason.unwrap_or_else(|| error.to_string()));
                 }
@@ -166,11 +167,12 @@ impl LabProducer {
         self.finish(config, write);
     }
 
-    /// The problem that the nodes report for the partition at this moment, if any.
-    fn verdict(&self, config: &ProducerConfig) -> Option<(Cause, String)> {
+    /// The problem that the nodes report for the partition now, unless it explains another error code.
+    fn verdict(&self, config: &ProducerConfig, code: Option<i16>) -> Option<(Cause, String)> {
         let hub = self.hub.lock();
         let verdict = hub.view.details.get(&config.key())?.verdict.as_ref()?;
-        (self.hub.is_polling() && verdict.cause != Cause::Nothing)
+        let contradicts = code.zip(verdict.code).is_some_and(|(actual, expected)| actual != expected);
+        (self.hub.is_polling() && verdict.cause != Cause::Nothing && !contradicts)
             .then(|| (verdict.cause, verdict.text.clone()))
     }
 
