@@ -428,6 +428,7 @@ fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, proxy: 
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("controller.quorum.voters", quorum.join(",")),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
+        ("offsets.topic.replication.factor", replicas.to_string()),
         ("default.replication.factor", replicas.to_string()),
         ("min.insync.replicas", replicas.div_ceil(2).to_string()),
     ] {

@@ -123,6 +123,11 @@ def test_group_configs(c):
     wait("the default applies again", lambda: configs(node, GROUP, group.name)[interval] == "123")
 
 
+def test_a_request_with_too_many_items_is_rejected(c):
+    with pytest.raises(AssertionError, match="closed"):
+        ask(c.brokers[1], "FindCoordinator", 4, {"CoordinatorKeys": ["g"] * 200_001})
+
+
 @covers("offset.metadata.max.bytes", "offsets.retention.check.interval.ms")
 def test_offset_limits(c):
     group = Group(c)

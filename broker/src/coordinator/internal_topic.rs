@@ -59,9 +59,7 @@ impl InternalTopic {
             .len()
             .max(config.list("controller.quorum.bootstrap.servers").len());
         let combined_nodes = if config.roles().controller { voters } else { 0 };
-        let size_is_known = combined_nodes > 0
-            || config.is_given("default.replication.factor")
-            || self.state.lock().joined.is_some_and(|at| at.elapsed() >= STARTUP_GRACE);
+        let size_is_known = self.state.lock().joined.is_some_and(|at| at.elapsed() >= STARTUP_GRACE);
         if config.is_given(&key) || !size_is_known {
             return config.size(&key);
         }

@@ -24,8 +24,8 @@ use crate::replica_manager::{CoordinatorLog, ReplicaManager};
 /// How often a shard checks a replica that the metadata names as the leader but that cannot lead yet.
 const LEADER_CHECK: Duration = Duration::from_millis(100);
 
-type Answer<S> = Result<<S as StateMachine>::Response, ErrorCode>;
-type LocalShard<S> = Shard<S, oneshot::Sender<Answer<S>>>;
+type Completion<S> = Result<<S as StateMachine>::Response, ErrorCode>;
+type LocalShard<S> = Shard<S, oneshot::Sender<Completion<S>>>;
 
 pub(super) struct Slot<S: StateMachine> {
     shard: Mutex<LocalShard<S>>,
@@ -86,7 +86,7 @@ where
         &self,
         at: TopicPartition,
         request: S::Request,
-    ) -> Result<oneshot::Receiver<Answer<S>>, ErrorCode> {
+    ) -> Result<oneshot::Receiver<Completion<S>>, ErrorCode> {
         let slot = self.slot(at)?;
         let (sender, receiver) = oneshot::channel();
         let mut shard = slot.shard.lock();
@@ -163,7 +163,7 @@ where
         for output in shard.outputs() {
             match output {
                 // The client may have disconnected.
-                Output::Respond(sender, answer) => drop(sender.send(answer)),
+                Output::Respond(sender, result) => drop(sender.send(result)),
                 Output::Event(event) => (self.on_event)(event),
                 Output::Loaded(took) => {
                     self.longest_load_ms.fetch_max(took.as_millis() as u64, Ordering::Relaxed);

@@ -18,6 +18,7 @@ use super::handlers::{
     init_producer_id, list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce,
     reassignments, unregister_broker, update_features,
 };
+use super::item_limit::limited;
 use super::reply::{CloseReason, Reply, Responder};
 use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::GroupCoordinator;
@@ -121,7 +122,7 @@ impl KafkaApis {
             ApiKey::FindCoordinator => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
                 responder.now(&find_coordinator::handle(
-                    read(frame)?,
+                    limited(read(frame)?)?,
                     version,
                     &view,
                     &self.groups,
@@ -181,7 +182,9 @@ impl KafkaApis {
             ApiKey::Heartbeat => {
                 responder.when_ready(group_membership::heartbeat(read(frame)?, caller, groups))
             }
-            ApiKey::LeaveGroup => responder.when_ready(group_membership::leave(read(frame)?, caller, groups)),
+            ApiKey::LeaveGroup => {
+                responder.when_ready(group_membership::leave(limited(read(frame)?)?, caller, groups))
+            }
             ApiKey::ConsumerGroupHeartbeat => {
                 responder.when_ready(group_membership::consumer_heartbeat(read(frame)?, caller, groups))
             }
@@ -189,16 +192,20 @@ impl KafkaApis {
                 let view = ClusterView { image: &image, listener: &client.listener };
                 Ok(responder.later(group_offsets::commit(read(frame)?, caller, &view, groups)))
             }
-            ApiKey::OffsetFetch => responder.when_ready(group_offsets::fetch(read(frame)?, &caller, groups)),
+            ApiKey::OffsetFetch => {
+                responder.when_ready(group_offsets::fetch(limited(read(frame)?)?, &caller, groups))
+            }
             ApiKey::OffsetDelete => responder.when_ready(group_offsets::delete(read(frame)?, caller, groups)),
             ApiKey::ListGroups => responder.now(&group_admin::list(&read(frame)?, groups)),
             ApiKey::DescribeGroups => {
-                responder.now(&group_admin::describe_classic(read(frame)?, version, groups))
+                responder.now(&group_admin::describe_classic(limited(read(frame)?)?, version, groups))
             }
             ApiKey::ConsumerGroupDescribe => {
-                responder.now(&group_admin::describe_consumer(read(frame)?, groups))
+                responder.now(&group_admin::describe_consumer(limited(read(frame)?)?, groups))
             }
-            ApiKey::DeleteGroups => responder.when_ready(group_admin::delete(read(frame)?, &caller, groups)),
+            ApiKey::DeleteGroups => {
+                responder.when_ready(group_admin::delete(limited(read(frame)?)?, &caller, groups))
+            }
             key => self.begin_command(key, frame, responder, image),
         }
     }

@@ -7,6 +7,7 @@ mod dispatch;
 mod fetch_sessions;
 mod frame_reader;
 mod handlers;
+mod item_limit;
 mod listener;
 mod payload;
 mod preface;

@@ -52,6 +52,9 @@ pub trait StateMachine: Sized {
     /// Reacts to expired timers and new metadata. It is called often, and must be cheap if there are none.
     fn tick(&mut self, cx: &mut Context<'_, Self::Response, Self::Event>);
 
+    /// The approximate size of a response that can be far larger than its request, and otherwise zero.
+    fn response_bytes(response: &Self::Response) -> usize;
+
     /// When the next timer expires.
     fn next_wake(&self) -> Mono;
 

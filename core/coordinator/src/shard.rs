@@ -15,8 +15,12 @@ use crate::log::{Append, LeaderLog, PartitionLog, ShardError};
 use crate::machine::StateMachine;
 use crate::seeded::SeededBug;
 
-/// The delay before a failed shard loads again.
-const RELOAD_BACKOFF: Duration = Duration::from_secs(1);
+/// The delay before a failed shard loads again. It doubles until an append succeeds or the epoch changes.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+
+/// The size of the held responses above which further ones fail at once.
+const MAX_HELD_BYTES: usize = 16 << 20;
 
 /// The settings of a shard.
 #[derive(Debug, Clone)]
@@ -72,6 +76,8 @@ pub struct Shard<S: StateMachine, W> {
     parked: BTreeMap<Ticket, W>,
     /// Ordered by both offset and deadline.
     held: VecDeque<Held<S::Response, W>>,
+    held_bytes: usize,
+    backoff: Duration,
     outputs: Vec<Output<S, W>>,
 }
 
@@ -93,6 +99,8 @@ impl<S: StateMachine, W> Shard<S, W> {
             next_ticket: 0,
             parked: BTreeMap::new(),
             held: VecDeque::new(),
+            held_bytes: 0,
+            backoff: MIN_BACKOFF,
             outputs: Vec::new(),
         }
     }
@@ -136,6 +144,9 @@ impl<S: StateMachine, W> Shard<S, W> {
             Phase::Failed { retry, .. } => retry <= now.mono,
             Phase::Loading { .. } | Phase::Active(_) => false,
         };
+        if leader.epoch != self.log.epoch {
+            self.backoff = MIN_BACKOFF;
+        }
         if reload || leader.epoch != self.log.epoch {
             self.resign();
             self.log = leader;
@@ -234,6 +245,12 @@ impl<S: StateMachine, W> Shard<S, W> {
             match result {
                 Ok(Outcome::Parked) => {}
                 Ok(Outcome::AfterCommit(response)) if !committed => {
+                    let bytes = S::response_bytes(&response);
+                    if bytes > 0 && self.held_bytes >= MAX_HELD_BYTES {
+                        self.outputs.push(Output::Respond(waiter(), Err(ErrorCode::CoordinatorNotAvailable)));
+                        continue;
+                    }
+                    self.held_bytes += bytes;
                     let deadline = cx.now.mono.after(self.config.write_timeout);
                     self.held.push_back(Held { offset: self.log.end, deadline, waiter: waiter(), response });
                 }
@@ -295,9 +312,11 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
         self.log = leader;
         while let Some(held) = self.held.pop_front_if(|held| held.offset <= leader.high_watermark) {
+            self.held_bytes -= S::response_bytes(&held.response);
             self.outputs.push(Output::Respond(held.waiter, Ok(held.response)));
         }
         while let Some(held) = self.held.pop_front_if(|held| held.deadline <= now.mono) {
+            self.held_bytes -= S::response_bytes(&held.response);
             self.outputs.push(Output::Respond(held.waiter, Err(ErrorCode::CoordinatorNotAvailable)));
         }
         Ok(())
@@ -311,17 +330,20 @@ impl<S: StateMachine, W> Shard<S, W> {
             let batch =
                 batch.finish(CompressionType::None, None).map_err(|it| ShardError::Encode(it.into()))?;
             log.append(Append { epoch: self.log.epoch, offset, batch })?;
+            self.backoff = MIN_BACKOFF;
         }
         Ok(())
     }
 
     fn fail(&mut self, now: Mono, error: ShardError) {
-        self.unload(Phase::Failed { reason: error.to_string(), retry: now.after(RELOAD_BACKOFF) }, error);
+        self.unload(Phase::Failed { reason: error.to_string(), retry: now.after(self.backoff) }, error);
+        self.backoff = MAX_BACKOFF.min(self.backoff * 2);
     }
 
     fn unload(&mut self, next: Phase<S>, error: ShardError) {
         self.phase = next;
         self.batches.clear();
+        self.held_bytes = 0;
         let held = self.held.drain(..).map(|held| held.waiter);
         for waiter in held.chain(mem::take(&mut self.parked).into_values()) {
             self.outputs.push(Output::Respond(waiter, Err(ErrorCode::NotCoordinator)));

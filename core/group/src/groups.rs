@@ -13,6 +13,7 @@ use minikafka_wire::{consumer_group_describe, describe_groups};
 
 use crate::config::GroupConfig;
 use crate::group::{Group, not_found};
+use crate::limits::EXPIRY_STEP;
 use crate::loader::{Loader, ReplayError};
 use crate::message::{Body, GroupEvent, Rejection, Request, Response};
 use crate::offset_requests::{commit, delete_group, delete_offsets, expire, fetch};
@@ -35,6 +36,8 @@ pub struct Groups {
     offsets: Offsets,
     timers: BTreeSet<(Mono, Arc<str>)>,
     next_expiry: Mono,
+    /// The groups that the running expiry pass has yet to visit.
+    expiring: Vec<Arc<str>>,
     /// The metadata that was last examined for topic changes.
     image: Image,
     topics_version: u64,
@@ -131,6 +134,23 @@ impl Groups {
         ids.iter().map(|id| self.with_group(cx, id, &run)).sum()
     }
 
+    /// Continues the expiry pass until it has deleted about [`EXPIRY_STEP`] offsets.
+    fn expire_some(&mut self, cx: &mut GroupContext) {
+        if self.expiring.is_empty() {
+            self.expiring = self.entries.keys().cloned().collect();
+        }
+        let mut count = 0;
+        while count < EXPIRY_STEP
+            && let Some(id) = self.expiring.pop()
+        {
+            count += self.with_group(cx, &id, expire);
+        }
+        cx.emit(GroupEvent::OffsetsExpired(count));
+        if self.expiring.is_empty() {
+            self.next_expiry = cx.now.mono.after(self.config.retention_check_interval);
+        }
+    }
+
     /// Notices changed topics, and deletes the offsets of deleted ones.
     fn follow_metadata(&mut self, cx: &mut GroupContext) {
         let new = cx.image;
@@ -168,6 +188,7 @@ impl StateMachine for Groups {
 
     fn replay(loader: &mut Loader, batch: &BatchHeader, record: Record) -> Result<(), ReplayError> {
         match record.key {
+            _ if batch.is_transactional() => Err(ReplayError::Transactional),
             Some(key) if !batch.is_control() => loader.replay(&key, record.value),
             _ => Ok(()),
         }
@@ -183,6 +204,7 @@ impl StateMachine for Groups {
             next_expiry: cx.now.mono.after(config.retention_check_interval),
             image: cx.image.clone(),
             topics_version: 0,
+            expiring: Vec::new(),
             rng: fastrand::Rng::with_seed(seed),
         };
         for (id, loaded) in loaded {
@@ -223,10 +245,14 @@ impl StateMachine for Groups {
                 group.tick(op);
             });
         } else if self.next_expiry <= now {
-            self.next_expiry = now.after(self.config.retention_check_interval);
-            let count = self.sum_over_groups(cx, expire);
-            cx.emit(GroupEvent::OffsetsExpired(count));
+            self.expire_some(cx);
         }
+    }
+
+    fn response_bytes(response: &Response) -> usize {
+        let Response::Offsets(topics) = response else { return 0 };
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|it| size_of_val(it) + it.metadata.as_ref().map_or(0, String::len)).sum()
     }
 
     fn next_wake(&self) -> Mono {

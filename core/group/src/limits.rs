@@ -26,3 +26,6 @@ pub(crate) const MAX_STALLED_OFFSETS: usize = 10_000;
 
 /// The rebalance causes that a group remembers.
 pub(crate) const REBALANCE_HISTORY: usize = 16;
+
+/// The expired offsets after which other work may run.
+pub(crate) const EXPIRY_STEP: usize = 1000;

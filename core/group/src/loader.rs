@@ -30,6 +30,9 @@ pub enum ReplayError {
     /// The key or the value is malformed.
     #[error(transparent)]
     Malformed(#[from] WireError),
+    /// The log was written by a broker that supports transactions.
+    #[error("transactional offset commits are not supported")]
+    Transactional,
     /// The value was written by a newer release.
     #[error("record type {kind} has the unknown version {version}; upgrade this broker")]
     UnknownVersion {

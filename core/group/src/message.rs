@@ -117,6 +117,8 @@ pub enum Response {
     Codes(Vec<ErrorCode>),
     /// For [`Body::Heartbeat`] and [`Body::Delete`].
     Done(()),
+    /// An error that holds only once the preceding records are committed.
+    Failed(ErrorCode),
 }
 
 macro_rules! contents {
@@ -127,6 +129,7 @@ macro_rules! contents {
             fn try_from(response: Response) -> Result<Self, ErrorCode> {
                 match response {
                     Response::$variant(content) => Ok(content),
+                    Response::Failed(code) => Err(code),
                     _ => Err(ErrorCode::UnknownServerError),
                 }
             }

@@ -1,5 +1,7 @@
 //! Converts a group between the classic and the consumer protocol while its members keep their partitions.
 
+use std::collections::BTreeMap;
+
 use minikafka_metadata::Image;
 use minikafka_model::ErrorCode;
 use minikafka_model::group::GroupState;
@@ -39,8 +41,12 @@ pub(crate) fn upgrade(
     let convert = |(id, member): (&String, _)| {
         Some((id.clone(), upgrade_member(member, group.generation, op.cx.image)?))
     };
-    let members = group.members.iter().map(convert).collect::<Option<_>>();
+    let members = group.members.iter().map(convert).collect::<Option<BTreeMap<_, _>>>();
     let members = members.ok_or_else(|| reject("its members use a custom assignor or malformed metadata"))?;
+    let values: Option<usize> = members.values().map(Member::stored_bytes).sum();
+    if !values.is_some_and(|bytes| is_atomic(op, &members, bytes)) {
+        return Err(reject("its records would exceed max.message.bytes of the offsets topic"));
+    }
     group.members.values_mut().for_each(|member| member.fail_parked(op, ErrorCode::RebalanceInProgress));
     op.tombstone(Key::Group(CLASSIC_GROUP));
     let mut upgraded = ConsumerGroup::create(op, group.generation, members);
@@ -48,6 +54,15 @@ pub(crate) fn upgrade(
         upgraded.raise_epoch(op);
     }
     Ok(upgraded)
+}
+
+/// Whether a conversion fits in one batch. If only a part of it were committed, members would be forgotten.
+fn is_atomic(op: &Operation, members: &BTreeMap<String, Member>, value_bytes: usize) -> bool {
+    const RECORD_OVERHEAD: usize = 42;
+    // The group and each member have three records.
+    let ids = members.keys().map(String::len).chain([0]);
+    let keys: usize = ids.map(|id| 3 * (RECORD_OVERHEAD + op.group_id.len() + id)).sum();
+    op.check_size(keys + value_bytes).is_ok()
 }
 
 fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Option<Member> {
@@ -80,9 +95,12 @@ fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Option<M
 }
 
 /// Converts a consumer group in which only classic members remain, if the policy and the limits allow it.
-pub(crate) fn downgrade(op: &mut Operation, group: &ConsumerGroup) -> Option<ClassicGroup> {
+pub(crate) fn downgrade(op: &mut Operation, group: &mut ConsumerGroup) -> Option<ClassicGroup> {
     let fits = (1..=op.config.classic_max_size).contains(&group.members.len());
     if !op.config.may_downgrade || !fits || !group.members.values().all(Member::is_classic) {
+        return None;
+    }
+    if group.downgrade_epoch.replace(group.epoch) == Some(group.epoch) {
         return None;
     }
     let convert = |(id, member): (&String, _)| Some((id.clone(), downgrade_member(member, op.cx.image)?));
@@ -96,7 +114,7 @@ pub(crate) fn downgrade(op: &mut Operation, group: &ConsumerGroup) -> Option<Cla
         ..ClassicGroup::default()
     };
     classic.protocol = classic.elect_protocol();
-    let record = classic.encode(op).ok()?;
+    let record = classic.encode(op).ok().filter(|record| is_atomic(op, &group.members, record.len()))?;
     group.erase(op);
     op.write_encoded(Key::Group(CLASSIC_GROUP), Ok(Some(record)));
     classic.activate(op);
@@ -113,7 +131,8 @@ fn downgrade_member(member: &Member, image: &Image) -> Option<ClassicMember> {
         session_timeout_ms: classic.session_timeout_ms,
         rebalance_timeout_ms: metadata.rebalance_timeout_ms,
         protocols: classic.supported_protocols,
-        assignment: member.classic_assignment(image)?,
+        // Partitions that await revocation are still in use, and another upgrade must know that.
+        assignment: member.classic_assignment(member.progress.held(), image)?,
         ..ClassicMember::default()
     })
 }

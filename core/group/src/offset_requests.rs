@@ -1,6 +1,6 @@
 //! Commits, fetches, deletes and expires a group's offsets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minikafka_coordinator::Outcome;
@@ -157,10 +157,10 @@ pub(crate) fn fetch(
 
 /// Without this, a small request could repeat an offset's metadata until memory runs out.
 fn remove_duplicates(topics: &mut [RequestGroupTopic]) {
-    let mut seen = BTreeSet::new();
+    let mut seen = BTreeMap::<_, BTreeSet<i32>>::new();
     for RequestGroupTopic { name, topic_id, partition_indexes } in topics {
-        let topic = (&*name, *topic_id);
-        partition_indexes.retain(|index| seen.insert((*index, topic)));
+        let indexes = seen.entry((&*name, *topic_id)).or_default();
+        partition_indexes.retain(|index| indexes.insert(*index));
     }
 }
 
@@ -226,7 +226,8 @@ pub(crate) fn delete_offsets(
 
 pub(crate) fn delete_group(op: &mut Operation, group: &mut Group, offsets: &mut Offsets) -> Reply {
     if matches!(group, Group::Absent) {
-        return Err(ErrorCode::GroupIdNotFound);
+        // The tombstones of an earlier attempt may not be committed yet.
+        return Ok(Outcome::AfterCommit(Response::Failed(ErrorCode::GroupIdNotFound)));
     }
     if group.has_members() {
         return Err(ErrorCode::NonEmptyGroup);

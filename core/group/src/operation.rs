@@ -87,7 +87,7 @@ impl Operation<'_, '_> {
     }
 
     /// Records why the group rebalances.
-    pub(crate) fn note(
+    pub(crate) fn record_rebalance(
         &mut self,
         epoch: i32,
         cause: RebalanceCause,
@@ -108,7 +108,7 @@ impl Operation<'_, '_> {
         self.cx.emit(GroupEvent::Rebalancing(self.group_id.to_string(), rebalance));
     }
 
-    pub(crate) fn note_assignment(&mut self, group_type: GroupType, epoch: i32, members: usize) {
+    pub(crate) fn record_assignment(&mut self, group_type: GroupType, epoch: i32, members: usize) {
         self.cx.emit(GroupEvent::Assigned { group: self.group_id.to_string(), group_type, epoch, members });
     }
 }

@@ -93,7 +93,8 @@ impl ClassicGroup {
         self.admit(op, replaced.as_ref().unwrap_or(&request.member_id), &request)?;
         if anonymous && let Some(response) = issue_member_id(op, caller, &mut request) {
             if self.pending.len() == MAX_PENDING_MEMBERS {
-                self.pending.pop_first();
+                let earliest = self.pending.values().min().copied();
+                self.pending.retain(|_, expiry| Some(*expiry) != earliest);
             }
             self.pending.insert(request.member_id, op.deadline(millis(request.session_timeout_ms)));
             return Ok(Outcome::Now(response));
@@ -211,7 +212,7 @@ impl ClassicGroup {
         member.fail_parked(op, ErrorCode::RebalanceInProgress);
         member.joining = Some(ticket);
         if self.state != GroupState::PreparingRebalance || cause == RebalanceCause::Joined {
-            op.note(self.generation, cause, Some(&request.member_id), request.reason.as_deref());
+            op.record_rebalance(self.generation, cause, Some(&request.member_id), request.reason.as_deref());
         }
         self.rebalance(op);
         Ok(Outcome::Parked)

@@ -23,7 +23,7 @@ impl ClassicGroup {
             1.. if self.leader.is_none() => RebalanceCause::Downgraded,
             _ => return,
         };
-        op.note(self.generation, cause, None, None);
+        op.record_rebalance(self.generation, cause, None, None);
         self.rebalance(op);
     }
 
@@ -120,7 +120,7 @@ impl ClassicGroup {
             if self.is_leader(id) {
                 self.leader = self.members.keys().next().cloned();
             }
-            op.note(self.generation, cause, Some(id), reason);
+            op.record_rebalance(self.generation, cause, Some(id), reason);
         }
     }
 

@@ -87,10 +87,10 @@ impl ClassicGroup {
         {
             self.members.values_mut().zip(previous).for_each(|(member, old)| member.assignment = old);
             self.fail_syncs(op, code);
-            op.note(self.generation, RebalanceCause::TooLarge, None, None);
+            op.record_rebalance(self.generation, RebalanceCause::TooLarge, None, None);
             return self.rebalance(op);
         }
-        op.note_assignment(GroupType::Classic, self.generation, self.members.len());
+        op.record_assignment(GroupType::Classic, self.generation, self.members.len());
         let mut waiting = Vec::new();
         for member in self.members.values_mut() {
             if let Some(ticket) = member.syncing.take() {

@@ -116,7 +116,9 @@ impl ConsumerGroup {
         Ok(Outcome::AfterCommit(Response::Sync(SyncGroupResponse {
             protocol_type: request.protocol_type,
             protocol_name: request.protocol_name,
-            assignment: member.classic_assignment(op.cx.image).ok_or(ErrorCode::InconsistentGroupProtocol)?,
+            assignment: member
+                .classic_assignment(member.progress.assigned.keys(), op.cx.image)
+                .ok_or(ErrorCode::InconsistentGroupProtocol)?,
             ..SyncGroupResponse::default()
         })))
     }

@@ -130,25 +130,26 @@ impl ConsumerGroup {
         }
         let id = request.member_id.clone();
         let result = match request.member_epoch {
-            LEAVE | STATIC_LEAVE => self.depart(op, &request),
-            _ => self.stay(op, &id, caller, request),
+            LEAVE | STATIC_LEAVE => self.leave_by_heartbeat(op, &request),
+            _ => self.update_member(op, &id, caller, request),
         };
         let response = result.map_err(|code| (code, error_message(op, &id, code)))?;
         Ok(Response { member_id: Some(id), ..response })
     }
 
-    fn depart(&mut self, op: &mut Operation, request: &Request) -> Result<Response, ErrorCode> {
+    fn leave_by_heartbeat(&mut self, op: &mut Operation, request: &Request) -> Result<Response, ErrorCode> {
         let member = identify(&mut self.members, &request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch == STATIC_LEAVE {
             let kept = Progress::stable(JOIN, &member.progress.assigned.keys().copied().collect());
             self.set_progress(op, &request.member_id, Progress { epoch: STATIC_LEAVE, ..kept });
         } else {
             self.remove(op, &request.member_id, RebalanceCause::Left, None);
+            self.finish_removals(op);
         }
         Ok(Response { member_epoch: request.member_epoch, ..Response::default() })
     }
 
-    fn stay(
+    fn update_member(
         &mut self,
         op: &mut Operation,
         id: &str,

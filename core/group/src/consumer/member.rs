@@ -52,7 +52,7 @@ impl Progress {
         self.epoch == epoch && self.revoking.is_empty() && !self.incomplete
     }
 
-    pub(super) fn held(&self) -> impl Iterator<Item = &Partition> {
+    pub(crate) fn held(&self) -> impl Iterator<Item = &Partition> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
@@ -145,6 +145,12 @@ impl Member {
         op.write(Key::Item(CURRENT, id), &self.progress.to_record());
     }
 
+    /// An upper bound on the size of the values that [`Member::store`] writes for a stable member.
+    pub(crate) fn stored_bytes(&self) -> Option<usize> {
+        let metadata = embedded::encode(&self.metadata, 0, true).ok()?;
+        Some(metadata.len() + 2 * embedded::encode(&self.progress.to_record(), 0, true).ok()?.len())
+    }
+
     pub(super) fn store_target(&self, op: &mut Operation, id: &str) {
         op.write(Key::Item(TARGET, id), &TargetAssignment { topic_partitions: by_id(&self.target) });
     }
@@ -155,11 +161,15 @@ impl Member {
         }
     }
 
-    /// Encodes a classic member's assignment in the version of its subscription.
-    pub(crate) fn classic_assignment(&self, image: &Image) -> Option<Bytes> {
+    /// Encodes partitions as an assignment, in the version of a classic member's subscription.
+    pub(crate) fn classic_assignment<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a Partition>,
+        image: &Image,
+    ) -> Option<Bytes> {
         let subscription = &self.metadata.classic.as_ref()?.supported_protocols.first()?.metadata;
         let version = embedded::version(subscription).ok()?.clamp(0, consumer_protocol::LATEST_VERSION);
-        let assigned_partitions = named(by_id(self.progress.assigned.keys()), image)
+        let assigned_partitions = named(by_id(&partitions.copied().collect::<Partitions>()), image)
             .map(|(topic, it)| consumer_protocol::TopicPartitions { topic, partitions: it.partitions })
             .collect();
         embedded::encode(

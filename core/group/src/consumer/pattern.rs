@@ -1,4 +1,4 @@
-//! Matches a subscription's regular expression against the topics, in steps of bounded cost.
+//! Matches a subscription's regular expression against the topics, a few new topics at a time.
 
 use std::collections::BTreeSet;
 

@@ -21,8 +21,8 @@ use crate::session::Instance;
 impl ConsumerGroup {
     /// The assignor that most members ask for. The configured order breaks ties.
     pub(super) fn assignor(&self, config: &GroupConfig) -> Assignor {
-        let wishes = || self.members.values().filter_map(|it| it.metadata.server_assignor.as_deref());
-        let votes = |assignor: &Assignor| wishes().filter(|name| *name == assignor.name()).count();
+        let requested = || self.members.values().filter_map(|it| it.metadata.server_assignor.as_deref());
+        let votes = |assignor: &Assignor| requested().filter(|name| *name == assignor.name()).count();
         config.assignors.iter().copied().rev().max_by_key(votes).unwrap_or(Assignor::Uniform)
     }
 
@@ -57,7 +57,7 @@ impl ConsumerGroup {
         }
         self.store_assignment_epoch(op);
         self.next_assignment = op.cx.now.mono.after(op.setting(&GroupKey::ASSIGNMENT_INTERVAL));
-        op.note_assignment(GroupType::Consumer, self.epoch, self.members.len());
+        op.record_assignment(GroupType::Consumer, self.epoch, self.members.len());
     }
 
     /// Advances a member that has reported the partitions it owns, or has reported nothing. Returns whether

@@ -31,6 +31,8 @@ pub(crate) struct ConsumerGroup {
     pub(crate) hashed_version: Option<u64>,
     /// The earliest time for the next target assignment.
     pub(crate) next_assignment: Mono,
+    /// The group epoch at which a downgrade was last attempted.
+    pub(crate) downgrade_epoch: Option<i32>,
 }
 
 impl ConsumerGroup {
@@ -122,14 +124,8 @@ impl ConsumerGroup {
         op.write(Key::Group(TARGET_EPOCH), &record);
     }
 
-    fn rebalance(
-        &mut self,
-        op: &mut Operation,
-        cause: RebalanceCause,
-        member: Option<&str>,
-        reason: Option<&str>,
-    ) {
-        op.note(self.epoch, cause, member, reason);
+    fn rebalance(&mut self, op: &mut Operation, cause: RebalanceCause, member: Option<&str>) {
+        op.record_rebalance(self.epoch, cause, member, None);
         self.raise_epoch(op);
     }
 
@@ -162,7 +158,7 @@ impl ConsumerGroup {
     pub(super) fn follow_topics(&mut self, op: &mut Operation) {
         let unchecked = self.hashed_version != Some(op.topics_version) && !self.members.is_empty();
         if self.match_patterns(op) || (unchecked && self.hash_topics(op) != self.metadata_hash) {
-            self.rebalance(op, RebalanceCause::TopicsChanged, None, None);
+            self.rebalance(op, RebalanceCause::TopicsChanged, None);
         }
     }
 
@@ -204,11 +200,12 @@ impl ConsumerGroup {
         if let Some(cause) = cause {
             self.sync_patterns(op);
             self.match_patterns(op);
-            self.rebalance(op, cause, Some(id), None);
+            self.rebalance(op, cause, Some(id));
         }
         Ok(cause.is_some())
     }
 
+    /// Removes a member. The caller must then call [`Self::finish_removals`].
     pub(super) fn remove(
         &mut self,
         op: &mut Operation,
@@ -221,8 +218,13 @@ impl ConsumerGroup {
             self.held.remove(partition);
         }
         Member::erase(op, id);
+        op.record_rebalance(self.epoch, cause, Some(id), reason);
+    }
+
+    /// Raises the epoch once for any number of removals, because that visits every subscription.
+    pub(super) fn finish_removals(&mut self, op: &mut Operation) {
         self.sync_patterns(op);
-        self.rebalance(op, cause, Some(id), reason);
+        self.raise_epoch(op);
         if self.members.is_empty() {
             self.store_assignment_epoch(op);
             self.next_assignment = Mono(0);
@@ -238,7 +240,11 @@ impl ConsumerGroup {
             }
             Err(code) => code,
         };
-        leavers.iter().map(leave).collect()
+        let codes: Vec<_> = leavers.iter().map(leave).collect();
+        if codes.contains(&ErrorCode::None) {
+            self.finish_removals(op);
+        }
+        codes
     }
 
     pub(crate) fn tick(&mut self, op: &mut Operation) {
@@ -250,8 +256,9 @@ impl ConsumerGroup {
                 expired.push((id.clone(), RebalanceCause::RebalanceTimeout));
             }
         }
-        for (id, cause) in expired {
-            self.remove(op, &id, cause, None);
+        expired.iter().for_each(|(id, cause)| self.remove(op, id, *cause, None));
+        if !expired.is_empty() {
+            self.finish_removals(op);
         }
         self.follow_topics(op);
     }

@@ -147,3 +147,13 @@ fn kafka_17306_and_19862_any_partly_compacted_log_loads_the_same_state() {
         assert_eq!((f.groups().describe_consumer("g"), f.offset()), (Ok(before), 7), "seed {seed}");
     }
 }
+
+#[test]
+fn members_that_expire_together_raise_the_epoch_once() {
+    let mut f = Fixture::new(&[]);
+    for id in ["a", "b", "c"] {
+        f.beat(first_beat(id)).unwrap();
+    }
+    f.advance(45);
+    assert_eq!((f.status().state, f.status().epoch), (GroupState::Empty, 5));
+}

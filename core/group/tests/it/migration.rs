@@ -81,3 +81,23 @@ fn large_classic_metadata_is_stored_in_a_consumer_group() {
     f.fail_over();
     assert!(f.sync("old", epoch, &[]).is_ok());
 }
+
+#[test]
+fn a_partition_under_revocation_stays_held_through_a_downgrade_and_an_upgrade() {
+    let mut f = Fixture::new(&[]);
+    let old = f.stable_member();
+    f.beat(first_beat("new")).unwrap();
+    f.join(join(&old, ALL)).unwrap();
+    f.beat(beat("new", -1)).unwrap();
+    assert_eq!(f.beat(first_beat("new")).unwrap().1, Some(vec![]));
+}
+
+#[test]
+fn an_upgrade_that_does_not_fit_in_a_batch_is_rejected() {
+    let mut f = Fixture::new(&[]);
+    f.version = 3;
+    for _ in 0..2 {
+        f.send(Body::Join(join("", &vec![0; 150_000])));
+    }
+    assert_eq!(f.beat(first_beat("new")), Err(ErrorCode::GroupIdNotFound));
+}

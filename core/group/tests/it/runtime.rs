@@ -97,3 +97,42 @@ fn loading_skips_gaps_and_unknown_types_but_not_unknown_versions() {
         matches!(f.shard.state(Mono(0)), CoordinatorState::Failed { reason } if reason.contains("offset 12"))
     );
 }
+
+#[test]
+fn held_responses_are_bounded() {
+    let mut f = Fixture::new(&[]);
+    f.log.frozen_at = Some(0);
+    let mut large = commit("", -1, 0, 5);
+    large.topics[0].partitions[0].committed_metadata = Some("x".repeat(4096));
+    f.send(Body::Commit(large));
+    let calls: Vec<_> = (0..5000).map(|_| f.send(fetch(true))).collect();
+    assert_eq!(f.result(calls[4999]), Err(ErrorCode::CoordinatorNotAvailable));
+    f.advance(5);
+    let later = f.send(fetch(true));
+    assert!(f.is_waiting(later));
+}
+
+#[test]
+fn a_repeated_deletion_waits_for_the_first() {
+    let mut f = Fixture::new(&[]);
+    f.commit(commit("", -1, 0, 5));
+    f.log.frozen_at = Some(1);
+    f.send(Body::Delete);
+    let again = f.send(Body::Delete);
+    assert!(f.is_waiting(again));
+    f.log.frozen_at = None;
+    assert_eq!(f.call::<()>(Body::Delete), Err(ErrorCode::GroupIdNotFound));
+}
+
+#[test]
+fn repeated_failures_delay_the_reload() {
+    let mut f = Fixture::new(&[]);
+    f.log.broken = true;
+    for seconds in [1, 2, 4, 8, 8] {
+        f.commit(commit("", -1, 0, 5));
+        f.advance(seconds - 1);
+        assert!(f.shard.machine().is_err());
+        f.advance(1);
+        assert_eq!(f.offset(), -1);
+    }
+}

@@ -1,0 +1,67 @@
+//! Limits the group requests in which each small item causes much more work or memory.
+
+use minikafka_wire::Request;
+use minikafka_wire::consumer_group_describe::ConsumerGroupDescribeRequest;
+use minikafka_wire::delete_groups::DeleteGroupsRequest;
+use minikafka_wire::describe_groups::DescribeGroupsRequest;
+use minikafka_wire::find_coordinator::FindCoordinatorRequest;
+use minikafka_wire::leave_group::LeaveGroupRequest;
+use minikafka_wire::offset_fetch::OffsetFetchRequest;
+
+use super::reply::CloseReason;
+
+const MAX_ITEMS: usize = 200_000;
+
+pub(super) trait Items: Request {
+    /// The number of groups, members and partitions that the request names.
+    fn items(&self) -> usize;
+}
+
+pub(super) fn limited<R: Items>(request: R) -> Result<R, CloseReason> {
+    match request.items() {
+        ..=MAX_ITEMS => Ok(request),
+        items => Err(CloseReason::NotServed(format!(
+            "{} names {items} items; split it into requests of at most {MAX_ITEMS}",
+            R::KEY
+        ))),
+    }
+}
+
+impl Items for ConsumerGroupDescribeRequest {
+    fn items(&self) -> usize {
+        self.group_ids.len()
+    }
+}
+
+impl Items for DeleteGroupsRequest {
+    fn items(&self) -> usize {
+        self.groups_names.len()
+    }
+}
+
+impl Items for DescribeGroupsRequest {
+    fn items(&self) -> usize {
+        self.groups.len()
+    }
+}
+
+impl Items for FindCoordinatorRequest {
+    fn items(&self) -> usize {
+        self.coordinator_keys.len()
+    }
+}
+
+impl Items for LeaveGroupRequest {
+    fn items(&self) -> usize {
+        self.members.len()
+    }
+}
+
+impl Items for OffsetFetchRequest {
+    fn items(&self) -> usize {
+        let single = self.topics.iter().flatten().map(|it| &it.partition_indexes);
+        let batched =
+            self.groups.iter().flat_map(|it| it.topics.iter().flatten()).map(|it| &it.partition_indexes);
+        self.groups.len() + single.chain(batched).map(|indexes| indexes.len().max(1)).sum::<usize>()
+    }
+}
