@@ -152,12 +152,14 @@ impl ControllerHttpHandler {
                 "session_left_ms": picture.sessions.get(&it.id).copied().flatten().map(ms),
             })
         };
+        let listeners = image.brokers().values().flat_map(|it| &it.listeners);
         json!({
             "active": picture.active,
             "cluster_id": self.shared.cluster.0,
             "directory": picture.directory.to_string(),
             "metadata_offset": image.offset().map(|at| at.0),
             "brokers": image.brokers().values().map(|it| broker(it)).collect::<Vec<_>>(),
+            "broker_addresses": listeners.map(|it| (&it.host, it.port)).collect::<Vec<_>>(),
             "topics": image.topics().len(),
             "partitions": image.partitions().count(),
             "waiting_commands": picture.stats.waiting_commands,

@@ -25,6 +25,8 @@ pub(super) struct StateResponse {
 struct BrokerState {
     id: i32,
     cluster_id: String,
+    /// The advertised hosts and ports of all registered brokers.
+    broker_addresses: Vec<(String, u16)>,
     broker_epoch: Option<i64>,
     fenced: bool,
     metadata_offset: Option<i64>,
@@ -103,9 +105,11 @@ impl StateReader {
             partitions: it.partitions,
         });
         let image = self.metadata.load();
+        let listeners = image.brokers().values().flat_map(|it| &it.listeners);
         let broker = BrokerState {
             id: self.id.0,
             cluster_id: image.cluster().0.clone(),
+            broker_addresses: listeners.map(|it| (it.host.clone(), it.port)).collect(),
             broker_epoch: epoch.map(|epoch| epoch.0),
             fenced,
             metadata_offset: image.offset().map(|offset| offset.0),

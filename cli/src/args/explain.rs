@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use minikafka_command::{BOOTSTRAP, Output, duration};
+use minikafka_command::{Output, duration};
 
 /// Explain why a write fails or waits, or why a consumer group is rebalancing
 ///
@@ -76,14 +76,13 @@ pub(crate) struct QueryTarget {
     /// Query the HTTP address of a local node instead of a broker's Kafka address
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) at: Option<String>,
-    /// Comma-separated Kafka addresses; one live broker is enough
+    /// Comma-separated Kafka addresses; one live broker is enough [default: the brokers of `minikafka up`]
     #[arg(
         short,
         long = "bootstrap-server",
         visible_alias = "bootstrap-servers",
         value_name = "HOST:PORT,..",
-        env = "MINIKAFKA_BOOTSTRAP",
-        default_value = BOOTSTRAP
+        env = "MINIKAFKA_BOOTSTRAP"
     )]
-    pub(crate) bootstrap: String,
+    pub(crate) bootstrap: Option<String>,
 }

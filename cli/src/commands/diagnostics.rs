@@ -1,11 +1,13 @@
-//! Sends a diagnostic query to the bootstrap servers, or to the HTTP address given with `--at`.
+//! Sends a diagnostic query to the bootstrap servers, or to the HTTP address of a local node.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Once;
 
 use minikafka_cluster::{Http, HttpError};
 use minikafka_command::{BOOTSTRAP, Failure, Kind, Outcome, bare_address, query_brokers, run};
 use serde_json::Value;
 
+use super::local_node;
 use crate::args::QueryTarget;
 
 /// Configures the HTTP address of a node that shares this environment, as in a container.
@@ -13,14 +15,35 @@ const HTTP_LISTEN: &str = "KAFKA_MINIKAFKA_HTTP_LISTEN";
 
 /// Returns the JSON of `/v1/ROUTE?PARAMS`.
 pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
-    let own_node =
-        std::env::var(HTTP_LISTEN).ok().filter(|at| !at.is_empty() && target.bootstrap == BOOTSTRAP);
-    let Some(at) = target.at.clone().or(own_node) else {
-        return query_brokers(&target.bootstrap, route, params);
+    // A trace is polled, so the note would repeat.
+    static NOTE: Once = Once::new();
+    let own_node = std::env::var(HTTP_LISTEN).ok().filter(|at| !at.is_empty());
+    let bootstrap = target.bootstrap.as_deref();
+    if let Some(at) = target.at.as_ref().or(own_node.as_ref().filter(|_| bootstrap.is_none())) {
+        return query_node(http_address(at)?, route, params);
+    }
+    let failure = match query_brokers(bootstrap.unwrap_or(BOOTSTRAP), route, params) {
+        Err(failure) if failure.kind() != Kind::Interrupted => failure,
+        outcome => return outcome,
     };
+    let own_node = own_node.and_then(|at| http_address(&at).ok());
+    let node = run(async { Ok(local_node::find(bootstrap, own_node).await) })?;
+    let Some(node) = node else { return Err(failure) };
+    let response = query_node(node, route, params).map_err(|other| {
+        // An older node rejects `--group` and `--cluster` for lack of a topic.
+        let is_older = failure.kind() == Kind::Error && params.iter().all(|(name, _)| *name != "topic");
+        if is_older { failure } else { other }
+    })?;
+    NOTE.call_once(|| {
+        eprintln!("note: no bootstrap server handled the query; the node at http://{node} responded");
+    });
+    Ok(response)
+}
+
+fn query_node(node: SocketAddr, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
     let params: Vec<String> =
         params.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
-    let (http, path) = (Http::at(http_address(&at)?), format!("/v1/{route}?{}", params.join("&")));
+    let (http, path) = (Http::at(node), format!("/v1/{route}?{}", params.join("&")));
     run(async { http.get(&path).await.map_err(|error| failure(&error)) })
 }
 

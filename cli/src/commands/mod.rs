@@ -12,6 +12,7 @@ mod features;
 mod group;
 mod health;
 mod leader;
+mod local_node;
 mod log_dirs;
 mod log_dump;
 mod offsets;

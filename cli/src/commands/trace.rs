@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use minikafka_command::{Failure, Outcome, Output};
+use minikafka_command::{BOOTSTRAP, Failure, Outcome, Output};
 use minikafka_model::TraceId;
 use serde_json::Value;
 
@@ -22,7 +22,8 @@ pub(super) fn new_id() -> TraceId {
 
 /// Polls the cluster until the trace is complete or the timeout expires, and prints it.
 pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
-    let target = QueryTarget { at: args.at.clone(), bootstrap: args.connection.servers() };
+    let bootstrap = Some(args.connection.servers()).filter(|servers| servers != BOOTSTRAP);
+    let target = QueryTarget { at: args.at.clone(), bootstrap };
     let end = Instant::now() + TIMEOUT;
     let response = loop {
         let response = diagnostics::query(&target, "trace", &[("id", trace.to_string())])?;

@@ -8,6 +8,7 @@ use crate::facts::NodeReport;
 /// The cause of a write's outcome, or of the state of a group or the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Cause {
     /// No problem was found.
     Nothing,

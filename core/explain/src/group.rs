@@ -144,7 +144,7 @@ fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
         let members: Vec<String> = waits().filter_map(|wait| wait.member_id.as_ref()).map(describe).collect();
         let who = if members.is_empty() { String::new() } else { some_names(&members) + " " };
         let rebalancing = if group.state == GroupState::Stable { "" } else { "is rebalancing and " };
-        Some((*cause, format!("{rebalancing}waits at most {limit} ms more for {who}{what}.")))
+        Some((*cause, format!("{rebalancing}is waiting for {who}{what}. At most {limit} ms remain.")))
     })
 }
 

@@ -63,11 +63,7 @@ fn a_rebalance_names_its_reason_and_whom_it_waits_for() {
     let (a, b) = (Some("a-1"), Some("b-1"));
     for (waits, cause, text) in [
         (&[][..], Cause::Nothing, "stable with 2 members"),
-        (
-            &[(WaitKind::Join, b)],
-            Cause::WaitingForJoin,
-            "9000 ms more for b-1 (client b at 10.0.0.7) to join",
-        ),
+        (&[(WaitKind::Join, b)], Cause::WaitingForJoin, "is waiting for b-1 (client b at 10.0.0.7) to join"),
         (&[(WaitKind::Join, Some("pending"))], Cause::WaitingForJoin, "for pending to join"),
         (&[(WaitKind::InitialDelay, None)], Cause::WaitingForJoin, "for new members"),
         (&[(WaitKind::StaticReturn, a)], Cause::WaitingForJoin, "static member"),
@@ -76,7 +72,13 @@ fn a_rebalance_names_its_reason_and_whom_it_waits_for() {
         (&[(WaitKind::Heartbeat, a)], Cause::WaitingForSync, "with a heartbeat"),
         (&[(WaitKind::AssignmentInterval, None)], Cause::WaitingForSync, "next assignment"),
     ] {
-        check(&Cluster::healthy(), ACTIVE, Some(group(waits)), cause, &[text, "40 ms ago: member c-1 left"]);
+        check(
+            &Cluster::healthy(),
+            ACTIVE,
+            Some(group(waits)),
+            cause,
+            &[text, "At most 9000 ms remain", "40 ms ago: member c-1 left"],
+        );
     }
 }
 

@@ -1,0 +1,107 @@
+//! Finds the HTTP address of a local node that belongs to the cluster of the bootstrap servers.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
+use minikafka_client::Address;
+use minikafka_cluster::Http;
+use minikafka_command::BOOTSTRAP;
+use serde_json::Value;
+
+use crate::args::CONTAINER_HTTP;
+
+/// With base port P, `minikafka up` gives broker i (from 0) the Kafka port P+2i and the HTTP port P+200+i.
+const HTTP_OFFSET: u16 = 200;
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Tries `configured`, the ports that `minikafka up` uses, and a container's port. `bootstrap` is `None` if
+/// the user named no cluster.
+pub(super) async fn find(bootstrap: Option<&str>, configured: Option<SocketAddr>) -> Option<SocketAddr> {
+    let servers = addresses(bootstrap.unwrap_or(BOOTSTRAP));
+    let container = CONTAINER_HTTP.parse::<SocketAddr>().ok();
+    // The node that is configured by the same environment that names the bootstrap servers.
+    let own = configured
+        .or(container.filter(|_| std::env::var_os("KAFKA_NODE_ID").is_some()))
+        .filter(|_| std::env::var("MINIKAFKA_BOOTSTRAP").ok().as_deref() == bootstrap);
+    let nearby = servers
+        .iter()
+        .flat_map(|server| (0..3).filter_map(move |i| server.port.checked_add(HTTP_OFFSET + i)))
+        .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    let mut nodes: FuturesOrdered<_> =
+        configured.into_iter().chain(nearby).chain(container).map(Node::at).collect();
+    while let Some(node) = nodes.next().await {
+        let Some(node) = node else { continue };
+        let is_default = bootstrap.is_none() && Some(node.http) == container;
+        let is_own = node.registered.is_empty() && Some(node.http) == own;
+        if is_default || is_own || servers.iter().any(|server| node.knows(server)) {
+            return Some(node.http);
+        }
+    }
+    None
+}
+
+struct Node {
+    http: SocketAddr,
+    /// The addresses of its cluster's brokers. Empty on an older node, and before it has metadata.
+    registered: Vec<Address>,
+    /// The addresses that follow from its configuration.
+    configured: Vec<Address>,
+}
+
+impl Node {
+    async fn at(address: SocketAddr) -> Option<Node> {
+        let http = Http::at(address).with_timeout(TIMEOUT);
+        let (state, config) = tokio::join!(http.get::<Value>("/v1/state"), http.get::<Value>("/v1/config"));
+        // A stalled disk can delay the state, but not the configuration.
+        let (state, config) = (state.unwrap_or_default(), config.ok()?);
+        let registered = ["broker", "controller"]
+            .into_iter()
+            .filter_map(|role| state[role]["broker_addresses"].as_array())
+            .flatten()
+            .filter_map(|pair| serde_json::from_value(pair.clone()).ok())
+            .map(|(host, port)| Address { host, port })
+            .collect();
+        let setting = |name: &str| {
+            let entry = config["config"].as_array().and_then(|all| all.iter().find(|it| it["name"] == name));
+            entry.and_then(|it| it["value"].as_str()).unwrap_or_default().to_owned()
+        };
+        let listeners = format!("{},{}", setting("listeners"), setting("advertised.listeners"));
+        let mut configured = addresses(&listeners.replace("://:", "://0.0.0.0:"));
+        let earlier = earlier_brokers(&setting("node.id"), address.port(), &configured);
+        configured.extend(earlier.unwrap_or_default());
+        Some(Node { http: address, registered, configured })
+    }
+
+    fn knows(&self, server: &Address) -> bool {
+        self.registered.iter().chain(&self.configured).any(|known| {
+            known.port == server.port
+                && (known.host.eq_ignore_ascii_case(&server.host) || (is_local(known) && is_local(server)))
+        })
+    }
+}
+
+/// Returns the brokers with lower ids, if this broker's id and ports match the layout of `minikafka up`.
+fn earlier_brokers(id: &str, http_port: u16, listeners: &[Address]) -> Option<Vec<Address>> {
+    let index = id.parse::<u16>().ok()?.checked_sub(1)?;
+    let base = http_port.checked_sub(HTTP_OFFSET)?.checked_sub(index)?;
+    let port = base.checked_add(index.checked_mul(2)?)?;
+    let own = listeners.iter().find(|it| it.port == port && is_local(it))?;
+    Some((0..index).map(|i| Address { host: own.host.clone(), port: base + 2 * i }).collect())
+}
+
+/// Other loopback addresses, such as 127.0.0.2, may serve another cluster on the same port.
+fn is_local(address: &Address) -> bool {
+    ["localhost", "127.0.0.1", "::1"].contains(&address.host.as_str())
+        || address.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
+/// Parses a list of addresses. A bare port is local.
+fn addresses(list: &str) -> Vec<Address> {
+    let parse = |text: &str| match text.trim_start_matches(':').parse() {
+        Ok(port) => Some(Address { host: Ipv4Addr::LOCALHOST.to_string(), port }),
+        Err(_) => text.parse().ok(),
+    };
+    list.split(',').map(str::trim).filter_map(parse).collect()
+}
