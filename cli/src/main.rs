@@ -42,7 +42,10 @@ fn main() -> ExitCode {
     if let Command::Up(args) = &arguments.command
         && !args.background
     {
-        commands::warn_for_cluster(args);
+        // `up` itself reports an invalid shape.
+        if let Ok(shape) = up::resolved_shape(args) {
+            commands::warn_for_cluster(args, shape);
+        }
         if args.detach {
             return up::detach().map_or_else(|failure| failure.report(output), ExitCode::from);
         }
@@ -86,7 +89,9 @@ fn run(command: &Command) -> Outcome {
         Command::LogDirs(args) => commands::log_dirs(args),
         Command::Features(args) => commands::features(args),
         Command::Produce(args) => commands::produce(args),
-        Command::Consume(args) => commands::consume(args),
+        Command::Consume(args) => {
+            commands::consume(args).map_err(|failure| failure.about_read(args.topic.name(), &args.partition))
+        }
         Command::Group(args) => commands::group(args),
         Command::Cluster(Cluster::Info(args)) => commands::info(args),
         Command::ApiVersions(args) => commands::api_versions(args),

@@ -18,7 +18,9 @@ USAGE, CANNOT_CONNECT, TIMED_OUT = 2, 4, 5
 
 
 def run(command, bootstrap, **env):
-    arguments = [BINARY, *command.split(), "-b", bootstrap]
+    program, *words = command.split()
+    servers = ["--bootstrap-server", bootstrap] if bootstrap else []
+    arguments = [BINARY, program, *(servers + words if program.endswith(".sh") else words + servers)]
     return subprocess.run(
         arguments, input="x\n", capture_output=True, text=True, timeout=60, env=os.environ | env, check=False
     )
@@ -70,10 +72,29 @@ def test_other_servers(response, code, text):
     assert result.returncode == code and text in result.stderr and address in result.stderr, result
 
 
+def test_an_older_broker_is_queried_over_http():
+    def kafka(client):
+        client.recv(65536)
+        client.sendall(struct.pack(">iihbib", 12, 1, 0, 1, 0, 0))
+
+    def http(client):
+        body = {
+            b"/v1/state": {"broker": {"id": 1}},
+            b"/v1/config": {"config": [{"name": "listeners", "value": f"PLAINTEXT://:{own.split(':')[1]}"}]},
+            b"/v1/explain?topic=t": {"text": "From HTTP."},
+        }[client.recv(65536).split()[1]]
+        client.sendall(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n" + json.dumps(body).encode())
+
+    with server(kafka) as own, server(kafka) as other, server(http) as node:
+        prints("explain t", own, "From HTTP.", KAFKA_MINIKAFKA_HTTP_LISTEN=node)
+        assert "an older minikafka" in run("explain t", other, KAFKA_MINIKAFKA_HTTP_LISTEN=node).stderr
+
+
 class TestHealthyCluster:
     @pytest.fixture(scope="class")
     def c(self):
-        with Cluster("--brokers", "2", "--controllers", "2", timers={}) as c:
+        faults = {"minikafka.lab.faults.enable": "true"}
+        with Cluster("--brokers", "2", "--controllers", "2", timers={}, config=faults) as c:
             c.create("t", [[1, 2]])
             yield c
 
@@ -104,6 +125,14 @@ class TestHealthyCluster:
         assert "use an odd number" in c.controllers[101].log()
         assert "use an odd number" in "".join(c.talk)
 
+    def test_a_write_is_explained_with_its_own_acks(self, whole):
+        whole.create("acks", [[1, 2]], min_insync_replicas=2)
+        whole.brokers[2].stop()
+        prints("explain acks -o json", whole.bootstrap, '"cause":"isr_too_small"')
+        leader = whole.brokers[1]
+        leader.post("/v1/faults", {"kind": "disk", "action": "slow", "delay_ms": 1500, "for_ms": 60_000})
+        prints("produce acks -X acks=1 --timeout 1s", leader.kafka, "its disk is slow")
+
     def test_a_paused_bootstrap_server_is_skipped(self, whole):
         whole.brokers[1].pause()
         prints("explain --cluster", whole.bootstrap, "Broker 1 is not responding")
@@ -115,6 +144,7 @@ class TestOneSurvivor:
         with Cluster("--combined", timers={}) as c:
             c.create("led", [[2, 1, 3]])
             c.create("lost", [[1, 2, 3]])
+            c.create("half", [[2], [1]])
             c.brokers[1].kill()
             c.brokers[3].kill()
             with published(c.brokers[2]) as address:
@@ -141,7 +171,10 @@ class TestOneSurvivor:
             command, code, text = case
             result = prints(f"{command} --timeout 2s -o json", address, text)
             error = json.loads(result.stderr.splitlines()[-1])["error"]
-            assert error["cause"] and text in error["hint"] and code in (None, result.returncode), result
+            assert error["cause"] and text in error["explanation"] and code in (None, result.returncode), (
+                result
+            )
+            assert result.returncode != CANNOT_CONNECT or "is the cluster running" in error["hint"], result
 
         no_majority = "The controller quorum has no majority"
         cases = [
@@ -156,10 +189,77 @@ class TestOneSurvivor:
             ("produce led --acks all", TIMED_OUT, "only 1 of 3 controllers"),
             ("produce lost", TIMED_OUT, "Broker 1 leads lost-0 but is not responding"),
             ("offsets lost", None, "Broker 1 is not responding"),
-            ("consume lost --to end", None, "Broker 1 is not responding"),
+            ("consume lost --to end", None, "Broker 1 leads lost-0"),
+            ("consume half --exit-eof", None, "Broker 1 leads half-1"),
+            ("consume led --group g --exit-eof", None, "controllers"),
+            ("group list", None, no_majority),
+            ("group describe g", None, "controllers"),
+            ("group delete g", None, "controllers"),
             ("leader history lost", None, "Broker 1 is not responding"),
             ("log-dirs", None, "Broker 1 is not responding"),
             ("configs describe --broker 3", None, "Broker 3 is not responding"),
         ]
         with ThreadPoolExecutor(8) as pool:
             list(pool.map(check, cases))
+
+    def test_benchmarks_and_kafka_tools_name_the_cause(self, address, tmp_path):
+        keys = ["default.api.timeout.ms", "delivery.timeout.ms", "max.block.ms"]
+        (file := tmp_path / "client.properties").write_text("".join(f"{key}=2500\n" for key in keys))
+
+        def check(case):
+            command, text = case
+            result = prints(command.replace("CONFIG", f"--command-config {file}"), address, text)
+            (line,) = [line for line in result.stderr.splitlines() if "cause: " in line]
+            assert text in line and "cause: " not in result.stdout, result
+
+        cases = [
+            ("bench produce --topic x --num-records 1 CONFIG", "no majority"),
+            ("bench consume --topic lost --num-records 1 --timeout 1000 CONFIG", "leads lost-0"),
+            ("kafka-topics.sh CONFIG --create --topic x", "no majority"),
+            ("kafka-configs.sh CONFIG --alter --topic led --add-config retention.ms=1", "no majority"),
+            (
+                "kafka-leader-election.sh CONFIG --election-type preferred --all-topic-partitions",
+                "no majority",
+            ),
+            ("kafka-metadata-quorum.sh CONFIG describe --status", "no majority"),
+            ("kafka-get-offsets.sh CONFIG --topic lost", "Broker 1 is not responding"),
+            ("kafka-log-dirs.sh CONFIG --describe", "Broker 1 is not responding"),
+            ("kafka-consumer-groups.sh CONFIG --list", "no majority"),
+            ("kafka-consumer-groups.sh CONFIG --describe --group g", "controllers"),
+            ("kafka-console-producer.sh CONFIG --topic lost", "leads lost-0"),
+            ("kafka-console-consumer.sh --topic half --timeout-ms 1000", "leads half-1"),
+        ]
+        with ThreadPoolExecutor(12) as pool:
+            list(pool.map(check, cases))
+
+    def test_an_unrelated_problem_is_not_called_the_cause(self, address):
+        result = prints(
+            "bench consume --topic led --num-records 99 --timeout 300", address, "the cluster also reports: "
+        )
+        assert "cause: " not in result.stderr
+        result = run("kafka-console-consumer.sh --topic half --partition 0 --timeout-ms 300", address)
+        assert "TimeoutException" in result.stderr and "minikafka: " not in result.stderr
+
+
+def test_a_local_node_of_the_same_cluster_replaces_dead_brokers():
+    with Cluster("--controllers", "1", config={"min.insync.replicas": 4}) as c:
+        eventually("up warns", lambda: "min.insync.replicas=4 is greater" in "".join(c.talk), 10)
+        c.create("t", [[2, 3]])
+        dead = c.brokers[1].kafka
+        c.brokers[1].kill()
+        result = prints("explain t -o json", dead, "t-0")
+        assert json.loads(result.stdout)["cause"] and "the node at http://" in result.stderr
+
+        # These lead to this cluster's HTTP ports, but are not its brokers.
+        controller = {"KAFKA_MINIKAFKA_HTTP_LISTEN": c.controllers[101].http}
+        for other in (f"127.0.0.1:{c.base + 1}", f"127.0.0.2:{c.base}"):
+            assert run("explain t", other, **controller).returncode == CANNOT_CONNECT
+            assert (
+                run("explain t", None, MINIKAFKA_BOOTSTRAP=other, **controller).returncode == CANNOT_CONNECT
+            )
+
+        c.brokers[2].kill()
+        c.brokers[3].kill()
+        prints("explain t", None, "t-0", **controller)
+        prints("explain t", dead, "t-0", **controller)
+        prints("explain t", None, "t-0", MINIKAFKA_BOOTSTRAP=c.bootstrap, **controller)

@@ -242,6 +242,8 @@ def same(expected, ours):
 def difference(case, ours):
     """None if our answer is Kafka's, else both."""
     wrong = {}
+    # The cause of a timeout is an addition to Kafka's output.
+    ours = ours | {"stderr": re.sub(r"(?m)^minikafka: (cause|the cluster also reports): .*\n", "", ours["stderr"])}
     if ours["exit"] != case.exit:
         wrong["exit"] = [case.exit, ours["exit"]]
     for stream in ("stdout", "stderr"):

@@ -29,7 +29,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
             extra.push(("enable.idempotence", "true"));
         }
         let client = connect(&args.connection, &extra).await?;
-        write_lines(args, trace_id, &client).await
+        write_lines(args, trace_id, &client).await.map_err(|failure| failure.with_acks(client.config().acks))
     });
     // The trace is most useful when the write failed.
     let printed = trace_id.map_or(Ok(()), |id| trace::print(args, id));

@@ -3,6 +3,7 @@
 //! The lookups ignore errors, because the cluster has already accepted the change.
 
 use minikafka_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicView};
+use minikafka_cluster::Shape;
 use minikafka_explain::{quorum_risk, setting_risk};
 use minikafka_model::config::{Scope, setting_warning};
 
@@ -19,12 +20,11 @@ fn warn(warning: Option<String>) {
 }
 
 /// Warns about the flags of `minikafka up`. No topic can have more replicas than there are brokers.
-pub(crate) fn warn_for_cluster(args: &Up) {
+pub(crate) fn warn_for_cluster(args: &Up, shape: Shape) {
     let replicas = args.set.iter().rfind(|(key, _)| key == "default.replication.factor");
-    let replicas = replicas.and_then(|(_, value)| value.parse().ok()).or(args.brokers.map(usize::from));
+    let replicas = replicas.and_then(|(_, value)| value.parse().ok()).or(Some(usize::from(shape.brokers)));
     args.set.iter().for_each(|(key, value)| warn(setting_risk(key, value, replicas)));
-    let voters = args.controllers.or(args.brokers.filter(|_| args.combined));
-    warn(voters.and_then(|voters| quorum_risk(voters.into())));
+    warn(quorum_risk(shape.controllers.into()));
 }
 
 /// Warns about the settings of a new topic, and about the minimum ISR that it inherits.

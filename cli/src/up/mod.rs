@@ -23,7 +23,7 @@ pub(crate) fn run(args: &Up) -> Outcome {
     let faults = args.lab.then(|| ("minikafka.lab.faults.enable".to_owned(), "true".to_owned()));
     let spec = Spec {
         program: std::env::current_exe().map_err(Failure::error)?,
-        shape: shape(args, recorded_shape(&args.data_dir)?)?,
+        shape: resolved_shape(args)?,
         base_port: args.base_port,
         data_dir: args.data_dir.clone(),
         fresh: args.fresh,
@@ -34,6 +34,11 @@ pub(crate) fn run(args: &Up) -> Outcome {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     runtime.block_on(supervise::run(&Arc::new(cluster), args, started))
+}
+
+/// Returns the shape of the cluster that these flags start.
+pub(crate) fn resolved_shape(args: &Up) -> Outcome<Shape> {
+    shape(args, recorded_shape(&args.data_dir)?)
 }
 
 /// Combines the flags with the shape that the data directory has recorded.

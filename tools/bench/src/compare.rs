@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use minikafka_command::{Failure, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, explained, print_line};
 use serde_json::{Map, Value, json};
 
 use crate::args::{Compare, System, TopicShape};
@@ -106,7 +106,7 @@ async fn measure(args: &Compare, system: System) -> Outcome<Value> {
             }
             Outcome::Ok(())
         };
-        let measured = measured.await;
+        let measured = explained(measured.await, running.bootstrap()).await;
         drop(running);
         measured?;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use minikafka_client::{Client, NewTopic, Producer, Record};
 use minikafka_cluster::Signal;
-use minikafka_command::{Failure, Kind, Outcome, print_line};
+use minikafka_command::{Failure, Kind, Outcome, explained, print_line};
 use minikafka_model::{ErrorCode, PartitionIndex};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -32,6 +32,7 @@ pub(crate) fn failover(args: &Failover) -> Outcome {
     cluster::run(async {
         let mut cluster = BenchCluster::start(3, &args.cluster_settings()).await?;
         let measured = measure(args, &mut cluster).await;
+        let measured = explained(measured, &cluster.bootstrap).await;
         drop(cluster);
         let results = measured?;
         if args.json {

@@ -28,7 +28,9 @@ pub use args::Bench;
 pub fn run(args: &Bench) -> Outcome {
     match args {
         Bench::Produce(args) => produce::produce(args),
-        Bench::Consume(args) => consume::consume(args),
+        Bench::Consume(args) => consume::consume(args).map_err(|failure| {
+            failure.about_read(args.topic(), &[]).explained_by(&args.target.connection().servers())
+        }),
         Bench::Compare(args) => compare::compare(args),
         Bench::Fetchers(args) => fetchers::fetchers(args),
         Bench::Failover(args) => failover::failover(args),

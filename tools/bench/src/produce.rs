@@ -42,13 +42,16 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         }
         Ok(())
     });
+    // The cause must be found while the topic exists.
+    let explain = |failure: Failure| failure.explained_by(&args.target.connection().servers());
+    let measured = measured.map_err(explain);
     if !created.get() || args.shape.keep {
         return measured;
     }
     // A second runtime deletes the topic even after Ctrl-C.
     let removed =
         run(async { topic::remove(&connect(&args.target.connection(), &[]).await?, args.topic()).await });
-    measured.and(removed)
+    measured.and_then(|()| removed.map_err(explain))
 }
 
 /// Builds the workload from the flags.
@@ -97,7 +100,9 @@ fn split(text: &str, delimiter: &str) -> Outcome<Vec<Bytes>> {
 async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Value>> {
     let producer = client.producer();
     if args.warmup {
-        warmup::warm_up(client, &producer, load).await?;
+        warmup::warm_up(client, &producer, load)
+            .await
+            .map_err(|failure| failure.with_acks(client.config().acks))?;
     }
     let mut runs = Vec::new();
     for _ in 0..args.repeat {
@@ -146,7 +151,7 @@ pub(crate) async fn one_run(
     all.merge(collector.take());
     if let Some(error) = all.first_error {
         eprintln!("{} records failed; the first one:", all.failed);
-        return Err(error.into());
+        return Err(Failure::from(error).with_acks(client.config().acks));
     }
     let mut metrics = Metrics::new(all.latencies.count(), all.bytes, took);
     metrics.latency_ms = Some(LatencyMs::from(&all.latencies));

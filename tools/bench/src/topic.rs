@@ -62,7 +62,8 @@ pub(crate) async fn wait_until_in_sync(client: &Client, name: &str) -> Outcome {
         Err(Failure::error(format!(
             "not all replicas of topic {name} are in sync after {} s",
             SYNC_TIMEOUT.as_secs()
-        )))
+        ))
+        .after_timeout())
     })
 }
 

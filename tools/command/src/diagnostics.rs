@@ -7,7 +7,6 @@ use minikafka_client::Address;
 use minikafka_model::properties;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
 use minikafka_wire::{Frame, decode_response, encode_request};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -21,8 +20,6 @@ use crate::input::read_text;
 
 /// The timeout per broker of a query that the user asked for.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout per broker of the query after a failure, when the user's own timeout has already passed.
-const CAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this, the next broker is queried too. A paused broker accepts connections but never responds.
 const NEXT_BROKER_DELAY: Duration = Duration::from_millis(300);
 const MAX_RESPONSE_BYTES: u32 = 256 << 20;
@@ -55,37 +52,7 @@ impl Connection {
     }
 }
 
-/// The part of an explanation that is attached to a failure.
-#[derive(Deserialize)]
-struct Finding {
-    cause: String,
-    text: String,
-}
-
-/// Explains `subject` or, if nothing is wrong with it, the cluster.
-fn find_cause(bootstrap: &str, subject: &[(&str, String)]) -> Option<Finding> {
-    let cluster = [("cluster", String::new())];
-    for params in [subject, &cluster].into_iter().filter(|params| !params.is_empty()) {
-        let finding: Finding = run(query(bootstrap, "explain", params, CAUSE_TIMEOUT)).ok()?;
-        // The loss of a minority of the controllers makes no command fail.
-        if !["nothing", "unknown", "group_empty", "controller_silent"].contains(&finding.cause.as_str()) {
-            return Some(finding);
-        }
-    }
-    None
-}
-
-impl Failure {
-    /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
-    pub fn explained_by(self, bootstrap: &str) -> Failure {
-        match self.subject().and_then(|subject| find_cause(bootstrap, subject)) {
-            Some(Finding { cause, text }) => self.caused_by(cause, &text),
-            None => self,
-        }
-    }
-}
-
-async fn query<T: DeserializeOwned>(
+pub(crate) async fn query<T: DeserializeOwned>(
     bootstrap: &str,
     route: &str,
     params: &[(&str, String)],
@@ -108,7 +75,7 @@ async fn query<T: DeserializeOwned>(
     if response.json.0.is_empty() {
         return Err(Failure::error(format!(
             "the broker at {address} does not support {route}: it is Apache Kafka, another implementation \
-             or minikafka 0.1.0"
+             or an older minikafka"
         ))
         .hint("`minikafka topic describe` and `minikafka quorum status` work with any Kafka cluster"));
     }

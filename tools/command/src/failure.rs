@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use minikafka_client::{EnqueueError, Error, GaveUp, ProduceError};
+use minikafka_client::{Acks, EnqueueError, Error, GaveUp, ProduceError};
 use minikafka_model::ErrorCode;
 use serde_json::json;
 
@@ -44,10 +44,42 @@ pub struct Failure {
     retriable: bool,
     /// Whether a deadline passed. The kind follows the last error, so it may not show that.
     timed_out: bool,
-    /// The `explain` parameters of what the command worked on. Empty for the cluster as a whole.
-    subject: Vec<(&'static str, String)>,
-    /// The code of the cause that the cluster reported.
-    cause: Option<String>,
+    /// What the command worked on. Empty for the cluster as a whole.
+    subjects: Vec<Subject>,
+    report: Option<Box<Report>>,
+}
+
+/// Something that the cluster can explain.
+#[derive(Debug)]
+pub(crate) enum Subject {
+    /// A write with these `explain` parameters.
+    Write(Vec<(&'static str, String)>),
+    Read {
+        topic: String,
+        partitions: Vec<i32>,
+    },
+    Group(String),
+}
+
+/// A problem that the cluster reported after a failure.
+#[derive(Debug)]
+pub struct Report {
+    pub(crate) cause: Option<String>,
+    pub(crate) text: String,
+}
+
+impl Report {
+    /// Returns the code of the cause, or `None` if the problem may be unrelated to the failure.
+    pub fn cause(&self) -> Option<&str> {
+        self.cause.as_deref()
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let label = if self.cause.is_some() { "cause" } else { "the cluster also reports" };
+        write!(f, "{label}: {}", self.text)
+    }
 }
 
 impl Failure {
@@ -70,8 +102,8 @@ impl Failure {
             code: None,
             retriable: false,
             timed_out: false,
-            subject: Vec::new(),
-            cause: None,
+            subjects: Vec::new(),
+            report: None,
         }
     }
 
@@ -88,24 +120,43 @@ impl Failure {
     }
 
     /// Names the consumer group that [`Failure::explained_by`] asks the cluster about.
-    pub fn about_group(self, group: &str) -> Failure {
-        Failure { subject: vec![("group", group.to_owned())], ..self }
+    pub fn about_group(mut self, group: &str) -> Failure {
+        self.subjects.push(Subject::Group(group.to_owned()));
+        self
+    }
+
+    /// Names the partitions that the command read. An empty list stands for the whole topic.
+    pub fn about_read(mut self, topic: &str, partitions: &[i32]) -> Failure {
+        self.subjects.push(Subject::Read { topic: topic.to_owned(), partitions: partitions.to_vec() });
+        self
+    }
+
+    /// Sets the `acks` of a failed write, which is otherwise explained as `acks=all`.
+    pub fn with_acks(mut self, acks: Acks) -> Failure {
+        if let Some(Subject::Write(params)) = self.subjects.first_mut() {
+            params.push(("acks", acks.to_string()));
+        }
+        self
+    }
+
+    /// Marks the failure as a timeout without changing its exit code.
+    pub fn after_timeout(self) -> Failure {
+        Failure { timed_out: true, ..self }
     }
 
     /// Returns what to ask the cluster about, or `None` if its faults cannot have caused this failure.
-    pub(crate) fn subject(&self) -> Option<&[(&'static str, String)]> {
+    pub(crate) fn subjects(&self) -> Option<&[Subject]> {
         let unavailable = match self.kind {
             Kind::TimedOut | Kind::CannotConnect => true,
             Kind::Refused => self.code.is_some_and(lacks_replicas),
             Kind::Error => self.retriable,
             _ => false,
         };
-        (unavailable || self.timed_out).then_some(&self.subject)
+        (unavailable || self.timed_out).then_some(&self.subjects)
     }
 
-    /// Replaces the hint with the cluster's explanation.
-    pub(crate) fn caused_by(self, cause: String, text: &str) -> Failure {
-        Failure { cause: Some(cause), ..self }.hint(format!("cause: {text}"))
+    pub(crate) fn with_report(self, report: Option<Report>) -> Failure {
+        Failure { report: report.map(Box::new).or(self.report), ..self }
     }
 
     /// Returns the kind, which determines the exit code.
@@ -124,7 +175,8 @@ impl Failure {
                 "retriable": self.retriable,
                 "message": self.message,
                 "hint": self.hint,
-                "cause": self.cause,
+                "cause": self.report.as_deref().and_then(Report::cause),
+                "explanation": self.report.as_ref().map(|report| &report.text),
             }})
             .to_string(),
         };
@@ -157,6 +209,9 @@ impl fmt::Display for Failure {
         write!(f, "error: {}", self.message)?;
         if let Some(hint) = &self.hint {
             write!(f, "\n  {hint}")?;
+        }
+        if let Some(report) = &self.report {
+            write!(f, "\n  {report}")?;
         }
         Ok(())
     }
@@ -244,7 +299,7 @@ impl From<ProduceError> for Failure {
             code: error.kafka_code(),
             retriable: error.is_retriable(),
             timed_out: matches!(error.gave_up(), GaveUp::Deadline { .. }),
-            subject,
+            subjects: vec![Subject::Write(subject)],
             ..Failure::of(kind, &error)
         }
     }

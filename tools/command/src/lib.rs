@@ -1,5 +1,6 @@
 //! Code that all commands share: failures and exit codes, connection flags, input and output.
 
+mod cause;
 mod connect;
 mod diagnostics;
 mod failure;
@@ -8,9 +9,10 @@ mod input;
 mod member;
 mod output;
 
+pub use cause::explained;
 pub use connect::{connect, run};
 pub use diagnostics::query_brokers;
-pub use failure::{Failure, Kind, Outcome};
+pub use failure::{Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};
 pub use member::{Interrupts, LEAVE_GRACE, run_member};

@@ -3,6 +3,7 @@
 use minikafka_client::OfferedVersions;
 use minikafka_wire::Versions;
 
+use crate::cause;
 use crate::connect::{Settings, block_on};
 use crate::java::Exception;
 use crate::options::{Opt, value};
@@ -108,6 +109,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         block_on(async {
             let client = settings.client()?;
             let Ok(offers) = client.admin().api_versions().await else {
+                cause::record_timeout();
                 let servers = settings.servers.split(',').zip(1..);
                 let servers: Vec<String> = servers
                     .map(|(server, at)| format!("{server} (id: -{at} rack: null isFenced: false)"))

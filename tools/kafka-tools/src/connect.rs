@@ -8,6 +8,7 @@ use minikafka_client::{Client, ConfigError};
 use minikafka_command::{bare_address, read_text};
 use minikafka_model::properties::parse;
 
+use crate::cause;
 use crate::java::Exception;
 use crate::options::ParsedOptions;
 use crate::tool::Stop;
@@ -119,6 +120,7 @@ impl Settings {
         // Java accepts port 0 and then fails to connect.
         let servers: Vec<&str> = servers.iter().map(String::as_str).filter(|s| !s.ends_with(":0")).collect();
         let servers = if servers.is_empty() { "127.0.0.1:1".to_owned() } else { servers.join(",") };
+        cause::set_servers(&servers);
         builder.set("bootstrap.servers", servers).map_err(wrong)?.build().map_err(wrong)
     }
 

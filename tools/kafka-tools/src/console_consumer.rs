@@ -9,6 +9,7 @@ use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
 use minikafka_command::{Interrupts, LEAVE_GRACE, run_member};
 use minikafka_model::{ErrorCode, Offset};
 
+use crate::cause;
 use crate::connect::{Settings, properties};
 use crate::console_producer::pair;
 use crate::java::Exception;
@@ -134,6 +135,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     groups.extend(file.iter().filter(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
     groups.dedup();
     let grace = if groups.is_empty() { Duration::from_secs(1) } else { LEAVE_GRACE };
+    cause::set_groups(&groups);
     match groups[..] {
         [] => {}
         [group] => {
@@ -319,13 +321,20 @@ impl Printer<'_> {
         let mut output = io::BufWriter::new(io::stdout());
         while self.subscription.max.is_none_or(|max| self.count < max) {
             let next = tokio::select! {
-                next = next(records, self.subscription.timeout, &mut output) => next?,
+                next = next(records, self.subscription.timeout, &mut output) => next,
                 code = self.interrupts.recv() => {
                     self.code = code;
-                    None
+                    Ok(None)
                 }
             };
-            let Some(record) = next else { break };
+            if next.as_ref().is_err_and(|exception| *exception == idle_timeout()) {
+                let topic = match &self.subscription.topics {
+                    Topics::One(topic) => Some(topic.as_str()),
+                    Topics::Like(_) => None,
+                };
+                cause::print_for_idle_read(topic, self.subscription.partition).await;
+            }
+            let Some(record) = next? else { break };
             self.count += 1;
             if output.write_all(&self.formatter.text(&record)).is_err()
                 || (flush_each && output.flush().is_err())
@@ -338,13 +347,16 @@ impl Printer<'_> {
     }
 }
 
+fn idle_timeout() -> Exception {
+    Exception::silent("org.apache.kafka.common.errors.TimeoutException")
+}
+
 /// Returns the next record, flushing the output before it waits.
 async fn next(
     consumer: &mut (impl Stream<Item = Result<ConsumerRecord, Error>> + Unpin),
     timeout: Option<Duration>,
     output: &mut impl Write,
 ) -> Result<Option<ConsumerRecord>, Exception> {
-    let late = || Exception::silent("org.apache.kafka.common.errors.TimeoutException");
     let end = timeout.map(|limit| tokio::time::Instant::now() + limit);
     loop {
         let next = tokio::select! {
@@ -353,7 +365,7 @@ async fn next(
             () = std::future::ready(()) => {
                 let _ = output.flush();
                 match end {
-                    Some(end) => tokio::time::timeout_at(end, consumer.next()).await.map_err(|_| late())?,
+                    Some(end) => tokio::time::timeout_at(end, consumer.next()).await.map_err(|_| idle_timeout())?,
                     None => consumer.next().await,
                 }
             }

@@ -4,10 +4,11 @@ use std::io;
 
 use bytes::Bytes;
 use minikafka_client::{AttemptOutcome, Client, Delivery, EnqueueError, Error, GaveUp, ProduceError, Record};
-use minikafka_command::{LineError, Lines};
+use minikafka_command::{Failure, Kind, LineError, Lines};
 use minikafka_model::ErrorCode;
 use tokio::sync::mpsc;
 
+use crate::cause;
 use crate::connect::{Settings, block_on, check_addresses, properties};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
@@ -261,13 +262,13 @@ impl Reader {
 }
 
 async fn send(client: &Client, topic: &str, reader: &Reader, one_by_one: bool) -> Result<(), Stop> {
-    let producer = client.producer();
+    let (producer, acks) = (client.producer(), client.config().acks);
     let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size);
     let (deliveries, mut to_watch) = mpsc::channel::<Delivery>(MAX_PENDING);
     let watching = tokio::spawn(async move {
         while let Some(delivery) = to_watch.recv().await {
             if let Err(error) = delivery.await {
-                err(delivery_exception(&error));
+                report(delivery_exception(&error), Failure::from(error).with_acks(acks)).await;
             }
         }
     });
@@ -296,7 +297,7 @@ async fn send(client: &Client, topic: &str, reader: &Reader, one_by_one: bool) -
         match producer.send(record).await {
             Ok(delivery) if one_by_one => {
                 if let Err(error) = delivery.await {
-                    err(delivery_exception(&error));
+                    report(delivery_exception(&error), Failure::from(error).with_acks(acks)).await;
                 }
             }
             Ok(delivery) => {
@@ -304,13 +305,22 @@ async fn send(client: &Client, topic: &str, reader: &Reader, one_by_one: bool) -
                     break;
                 }
             }
-            Err(error) => err(enqueue_exception(topic, &error, client)),
+            Err(error) => report(enqueue_exception(topic, &error, client), error.into()).await,
         }
     }
     drop(deliveries);
     producer.flush().await;
     let _ = watching.await;
     failure.map_or(Ok(()), |exception| Err(exception.into()))
+}
+
+/// Prints a record's failure and explains a timeout at once, because the input may never end.
+async fn report(exception: Exception, failure: Failure) {
+    err(exception);
+    // Retries that got no response end in a different exception. A rejection already states its cause.
+    if cause::take_timeout().is_some() || failure.kind() != Kind::Refused {
+        cause::print(failure).await;
+    }
 }
 
 /// Returns the Java producer's exception for a failed delivery.

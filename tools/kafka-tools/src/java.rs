@@ -9,6 +9,8 @@ use base64::{DecodeError, Engine as _};
 use minikafka_client::{BrokerError, Error};
 use minikafka_model::{ErrorCode, Uuid};
 
+use crate::cause;
+
 const ERRORS: &str = "org.apache.kafka.common.errors";
 
 /// The first line of a stack trace: a class and a message.
@@ -82,8 +84,11 @@ impl Exception {
         Exception::new("java.lang.IllegalArgumentException", message)
     }
 
-    /// Creates an exception from the package `org.apache.kafka.common.errors`.
+    /// Creates an exception from the package `org.apache.kafka.common.errors`, and records a timeout.
     pub(crate) fn kafka(class: &str, message: impl Into<String>) -> Exception {
+        if class == "TimeoutException" {
+            cause::record_timeout();
+        }
         Exception::new(format!("{ERRORS}.{class}"), message)
     }
 

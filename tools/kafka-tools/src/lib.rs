@@ -4,6 +4,7 @@
 //! printed as in Java, without stack frames.
 
 mod broker_api_versions;
+mod cause;
 mod configs;
 mod connect;
 mod console_consumer;
@@ -61,7 +62,11 @@ pub fn run(words: impl IntoIterator<Item = String>) -> Option<ExitCode> {
         Some(main) => (main, rest),
         None => (tool(rest.first()?)?, &rest[1..]),
     };
-    Some(ExitCode::from(main(arguments)))
+    let code = main(arguments);
+    if let Some(timeout) = cause::take_timeout() {
+        connect::block_on(cause::print(timeout));
+    }
+    Some(ExitCode::from(code))
 }
 
 /// `kafka-run-class.sh org.apache.kafka.tools.TopicCommand ...`.

@@ -108,6 +108,10 @@ impl Bench {
         Ok(Bench { cluster, client, partitions: 0 })
     }
 
+    pub(super) fn bootstrap(&self) -> &str {
+        &self.cluster.bootstrap
+    }
+
     /// Creates and fills a topic whose partitions are led alternately by brokers 1 and 2.
     pub(super) async fn fill(&mut self, partitions: i32, volume_mb: u64) -> Outcome {
         if self.partitions > 0 {

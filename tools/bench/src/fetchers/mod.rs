@@ -6,7 +6,7 @@ mod limit;
 mod page;
 mod threads;
 
-use minikafka_command::{Failure, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, explained, print_line};
 use serde_json::{Value, json};
 
 use crate::args::Fetchers;
@@ -20,6 +20,7 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
     cluster::run(async {
         let mut bench = Bench::start().await?;
         let measured = measure(args, &mut bench).await;
+        let measured = explained(measured, bench.bootstrap()).await;
         drop(bench);
         let mut report = measured?;
         limit::explain(&mut report.cells);

@@ -62,7 +62,7 @@ async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {
     for subject in &subjects {
         let warmup = if subject.system == System::Kafka { args.warmup } else { args.duration };
         eprintln!("warming up {} for {warmup:?}", subject.system.to_text());
-        commits::rate(subject, args.committers, warmup).await?;
+        subject.explained(commits::rate(subject, args.committers, warmup).await).await?;
     }
     runs.alternate(Metric::rate("offset commits per second"), 0, async |subject| {
         commits::rate(subject, args.committers, args.duration).await
@@ -76,7 +76,7 @@ async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {
     }
 
     for subject in &subjects {
-        loading::fill(subject, args.offsets.get()).await?;
+        subject.explained(loading::fill(subject, args.offsets.get()).await).await?;
     }
     runs.alternate(
         Metric::cost(format!("loading {} offsets, ms", args.offsets)),
@@ -104,7 +104,7 @@ impl Runs<'_> {
         let mut order: Vec<&Subject> = self.subjects.iter().collect();
         for round in 0..warmup + self.repeat {
             for subject in &order {
-                let value = run(subject).await?;
+                let value = subject.explained(run(subject).await).await?;
                 if round >= warmup {
                     metric.add(subject.system, value);
                 }

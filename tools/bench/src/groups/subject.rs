@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use minikafka_client::{Client, CommittedOffset, Offset, TopicPartition};
-use minikafka_command::{Failure, Kind, Outcome};
+use minikafka_command::{Failure, Kind, Outcome, explained};
 
 use crate::args::{System, TopicShape};
 use crate::brokers::BrokerProcesses;
@@ -41,17 +41,25 @@ impl Subject {
         let (running, started) =
             Running::start(system, &NODE_SETTINGS.map(|(key, value)| (key, value.to_owned()))).await?;
         let client = system::client(running.bootstrap(), &[])?;
-        system::first_write(&client, started).await?;
-        let shape = TopicShape {
-            partitions: partitions.into(),
-            replication_factor: Some(1),
-            ..TopicShape::default()
+        let prepare = async {
+            system::first_write(&client, started).await?;
+            let shape = TopicShape {
+                partitions: partitions.into(),
+                replication_factor: Some(1),
+                ..TopicShape::default()
+            };
+            topic::create_if_missing(&client, TOPIC, &shape, &[]).await?;
+            // The first request for a coordinator creates the offsets topic.
+            client.admin().group_offsets("first").await?;
+            topic::wait_until_in_sync(&client, OFFSETS_TOPIC).await
         };
-        topic::create_if_missing(&client, TOPIC, &shape, &[]).await?;
-        // The first request for a coordinator creates the offsets topic.
-        client.admin().group_offsets("first").await?;
-        topic::wait_until_in_sync(&client, OFFSETS_TOPIC).await?;
+        explained(prepare.await, running.bootstrap()).await?;
         Ok(Subject { system, partitions: partitions.into(), running })
+    }
+
+    /// Adds this cluster's explanation to a failure.
+    pub(super) async fn explained<T>(&self, outcome: Outcome<T>) -> Outcome<T> {
+        explained(outcome, self.running.bootstrap()).await
     }
 
     /// Returns a new client whose retries add little to a measured time.

@@ -9,6 +9,7 @@ mod selection;
 
 use std::time::Duration;
 
+use crate::cause;
 use crate::connect::{Settings, block_on};
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
 use crate::tool::{Stop, check_conflicts, err, finish, help_or_version, out, require};
@@ -102,6 +103,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     }
     let timeout = Duration::from_millis(args.number("timeout")?.unwrap_or(DEFAULT_TIMEOUT_MS).into());
     let settings = Settings::admin(args, "adminclient-1")?.limit(timeout);
+    cause::set_groups(&args.values("group"));
     block_on(async {
         let admin = settings.admin_client()?.admin();
         match action {

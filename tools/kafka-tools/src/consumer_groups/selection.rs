@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use minikafka_client::{Admin, BrokerError, GroupListing, TopicPartition};
 
 use super::output::failed;
+use crate::cause;
 use crate::java::Exception;
 use crate::options::{ParsedOptions, numbers};
 
 pub(super) async fn all_groups(admin: &Admin) -> Result<Vec<GroupListing>, Exception> {
     let groups = admin.list_groups().await.map_err(|error| {
+        if error.kafka_code().is_none() {
+            cause::record_timeout();
+        }
         let cause = match error.kafka_code() {
             Some(_) => Exception::of_call("listGroups", &error),
             None => Exception::new(

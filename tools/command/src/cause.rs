@@ -1,0 +1,104 @@
+//! Asks the cluster for the cause of a failure.
+
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+
+use crate::connect::run;
+use crate::diagnostics::query;
+use crate::failure::{Failure, Outcome, Report, Subject};
+
+/// The timeout per broker. It is short because the user's own timeout has already passed.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The part of an explanation that is attached to a failure.
+#[derive(Deserialize)]
+struct Finding {
+    cause: String,
+    text: String,
+}
+
+impl Finding {
+    fn is_problem(&self) -> bool {
+        // The loss of a minority of the controllers makes no command fail.
+        !["nothing", "unknown", "group_empty", "controller_silent", "internal_topic"]
+            .contains(&self.cause.as_str())
+    }
+}
+
+impl Failure {
+    /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
+    pub fn explained_by(self, bootstrap: &str) -> Failure {
+        let report = self.subjects().and_then(|subjects| run(find(bootstrap, subjects)).ok()?);
+        self.with_report(report)
+    }
+
+    /// Returns what the cluster reports, if a fault in the cluster may explain the failure.
+    pub async fn ask_cluster(&self, bootstrap: &str) -> Option<Report> {
+        find(bootstrap, self.subjects()?).await.ok()?
+    }
+}
+
+/// Adds the cause to a failed outcome, as [`Failure::explained_by`] does outside a runtime.
+pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
+    match outcome {
+        Ok(value) => Ok(value),
+        Err(failure) => {
+            let report = failure.ask_cluster(bootstrap).await;
+            Err(failure.with_report(report))
+        }
+    }
+}
+
+async fn find(bootstrap: &str, subjects: &[Subject]) -> Outcome<Option<Report>> {
+    for subject in subjects {
+        if let Some(Finding { cause, text }) = problem_of(bootstrap, subject).await? {
+            return Ok(Some(Report { cause: Some(cause), text }));
+        }
+    }
+    let cluster = explain(bootstrap, &[("cluster", String::new())]).await?;
+    // A problem that affects none of the subjects may be unrelated.
+    Ok(cluster
+        .is_problem()
+        .then(|| Report { cause: subjects.is_empty().then_some(cluster.cause), text: cluster.text }))
+}
+
+async fn problem_of(bootstrap: &str, subject: &Subject) -> Outcome<Option<Finding>> {
+    let finding = match subject {
+        Subject::Write(params) => explain(bootstrap, params).await?,
+        Subject::Group(group) => explain(bootstrap, &[("group", group.clone())]).await?,
+        Subject::Read { topic, partitions } if partitions.is_empty() => {
+            return read_problem(bootstrap, topic, 0..).await;
+        }
+        Subject::Read { topic, partitions } => {
+            return read_problem(bootstrap, topic, partitions.iter().copied()).await;
+        }
+    };
+    Ok(Some(finding).filter(Finding::is_problem))
+}
+
+/// Checks partitions until one has a problem or does not exist, or the time is up.
+async fn read_problem(
+    bootstrap: &str,
+    topic: &str,
+    partitions: impl Iterator<Item = i32>,
+) -> Outcome<Option<Finding>> {
+    let started = Instant::now();
+    for partition in partitions {
+        // Like an acks=1 write, a read needs only the leader.
+        let params =
+            [("topic", topic.to_owned()), ("partition", partition.to_string()), ("acks", "1".to_owned())];
+        let finding = explain(bootstrap, &params).await?;
+        if finding.is_problem() {
+            return Ok(Some(finding));
+        }
+        if ["unknown", "internal_topic"].contains(&finding.cause.as_str()) || started.elapsed() > TIMEOUT {
+            break;
+        }
+    }
+    Ok(None)
+}
+
+async fn explain(bootstrap: &str, params: &[(&str, String)]) -> Outcome<Finding> {
+    query(bootstrap, "explain", params, TIMEOUT).await
+}

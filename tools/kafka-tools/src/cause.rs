@@ -1,0 +1,79 @@
+//! Prints the cause of a timeout as one extra line on standard error.
+//!
+//! Kafka's tools wrap, print or swallow a timeout in many ways, and some still exit with 0. A timeout is
+//! therefore recorded where it occurs. The state is global because a process runs one tool.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use minikafka_command::{Failure, Kind};
+
+use crate::tool::err;
+
+/// The minimum time between queries, since a producer may report a timeout for every record.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+struct State {
+    servers: String,
+    groups: Vec<String>,
+    timed_out: bool,
+    last_query: Option<Instant>,
+}
+
+fn state() -> MutexGuard<'static, State> {
+    static STATE: Mutex<State> =
+        Mutex::new(State { servers: String::new(), groups: Vec::new(), timed_out: false, last_query: None });
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Sets the brokers to query.
+pub(crate) fn set_servers(servers: &str) {
+    servers.clone_into(&mut state().servers);
+}
+
+/// Sets the groups that the tool works on.
+pub(crate) fn set_groups(groups: &[&str]) {
+    state().groups = groups.iter().map(|group| (*group).to_owned()).collect();
+}
+
+/// Records a timeout, to be explained when the tool exits.
+pub(crate) fn record_timeout() {
+    state().timed_out = true;
+}
+
+/// Returns the recorded timeout, unless it has been explained.
+pub(crate) fn take_timeout() -> Option<Failure> {
+    let timed_out = std::mem::take(&mut state().timed_out);
+    timed_out.then(timeout)
+}
+
+fn timeout() -> Failure {
+    state()
+        .groups
+        .iter()
+        .fold(Failure::of(Kind::TimedOut, "timed out"), |failure, group| failure.about_group(group))
+}
+
+/// Prints what the cluster reports about a failure.
+pub(crate) async fn print(failure: Failure) {
+    let servers = {
+        let mut state = state();
+        if state.last_query.is_some_and(|last| last.elapsed() < INTERVAL) {
+            return;
+        }
+        state.last_query = Some(Instant::now());
+        state.servers.clone()
+    };
+    if let Some(report) = failure.ask_cluster(&servers).await {
+        err(format_args!("minikafka: {report}"));
+    }
+}
+
+/// Explains why no record arrived. That is also how a read normally ends, so unrelated problems are omitted.
+pub(crate) async fn print_for_idle_read(topic: Option<&str>, partition: Option<i32>) {
+    let failure = topic.map_or_else(timeout, |topic| timeout().about_read(topic, partition.as_slice()));
+    let servers = state().servers.clone();
+    if let Some(report) = failure.ask_cluster(&servers).await.filter(|report| report.cause().is_some()) {
+        err(format_args!("minikafka: {report}"));
+    }
+}
