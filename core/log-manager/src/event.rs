@@ -50,6 +50,8 @@ pub enum LogEvent {
 impl fmt::Display for LogEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (topic, partition, text) = match self {
+            // A new data directory has no clean-shutdown marker either.
+            LogEvent::Recovery { logs: 0, took_ms, .. } => return write!(f, "Loaded 0 logs in {took_ms}ms"),
             LogEvent::Recovery { logs, recovered, clean, took_ms } => {
                 let how = if *clean { "a clean" } else { "an unclean" };
                 return write!(
@@ -149,4 +151,16 @@ pub struct RepairStatus {
     /// When the stage began.
     #[serde(skip)]
     pub since: Mono,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_without_logs_reports_no_unclean_shutdown() {
+        let text = |logs| LogEvent::Recovery { logs, recovered: 0, clean: false, took_ms: 3 }.to_string();
+        assert_eq!(text(0), "Loaded 0 logs in 3ms");
+        assert!(text(2).contains("after an unclean shutdown"));
+    }
 }
