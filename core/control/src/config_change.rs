@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record};
-use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys};
+use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys, check_compaction_lags};
 use minikafka_model::{ErrorCode, TopicId};
 
 use crate::command::{
@@ -72,6 +72,10 @@ impl Draft<'_> {
             check_name(resource)?;
             for (key, value) in &changes {
                 self.check_value(resource, key, value.as_deref())?;
+            }
+            if matches!(resource, NamedResource::Topic(_)) {
+                check_compaction_lags(|key| changes.get(key).map_or(now.get(key), Option::as_ref))
+                    .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
             }
             let target = target.ok_or_else(|| {
                 let name = if let NamedResource::Topic(name) = resource { name } else { "" };

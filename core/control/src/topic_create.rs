@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, PartitionState, Record};
+use minikafka_model::config::check_compaction_lags;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition, Uuid};
 
 use crate::command::{Assignment, CreateTopics, NewTopic, Overrides};
@@ -139,6 +140,8 @@ impl Draft<'_> {
                 .check_topic(key, &overrides[key])
                 .map_err(|refusal| Refusal::new(refusal.code, refusal.message))?;
         }
+        check_compaction_lags(|key| overrides.get(key))
+            .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
         Ok(overrides)
     }
 

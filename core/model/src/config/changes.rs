@@ -22,3 +22,18 @@ pub fn check_changed_keys<'a>(keys: impl IntoIterator<Item = (&'a str, bool)>) -
     }
     Err(format!("Null value not supported for : {}", lacking.join(", ")))
 }
+
+/// Checks that a topic's own compaction lags agree. `value` looks up an override.
+///
+/// # Errors
+/// The minimum exceeds the maximum. The message is Kafka's.
+pub fn check_compaction_lags<'a>(value: impl Fn(&str) -> Option<&'a String>) -> Result<(), String> {
+    const MIN: &str = "min.compaction.lag.ms";
+    const MAX: &str = "max.compaction.lag.ms";
+    match [MIN, MAX].map(|key| value(key)?.trim().parse::<i64>().ok()) {
+        [Some(min), Some(max)] if min > max => {
+            Err(format!("conflict topic config setting {MIN} ({min}) > {MAX} ({max})"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -16,7 +16,7 @@ mod syntax;
 mod topic;
 mod topic_keys;
 
-pub use changes::{EACH_ONCE, check_changed_keys};
+pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags};
 pub use documentation::{documentation, reference};
 pub use effect::{Scope, min_isr_warning, setting_warning, topic_no_effect};
 pub use group_keys::GroupKey;
