@@ -71,6 +71,10 @@ impl Disk for OsDisk {
         fs::File::open(dir)?.sync_all()
     }
 
+    fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::File::options().write(true).open(to)?.set_modified(fs::metadata(from)?.modified()?)
+    }
+
     fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
         let modified = fs::metadata(path)?.modified()?;
         let since = modified.duration_since(UNIX_EPOCH).ok();

@@ -1,6 +1,7 @@
 """Log compaction on real brokers: settings, clients, replication and crashes."""
 
 import contextlib
+import os
 import pathlib
 import re
 import subprocess
@@ -8,7 +9,7 @@ import subprocess
 import confluent_kafka
 import kafka
 import pytest
-from clients import BROKER, TOPIC, ask, codec, read_all
+from clients import BROKER, TOPIC, ask, codec, configure, read_all
 from cluster import BINARY, eventually
 from config_support import DAY, HOUR, Log, covers, restart, small_cluster
 from group_support import OFFSETS, Group
@@ -25,6 +26,7 @@ CONFIG = {
 COMPACT = {"cleanup.policy": "compact"}
 # Compacts everything, including the active segment.
 EAGER = {**COMPACT, "max.compaction.lag.ms": 1}
+INVALID_CONFIG = 40
 INVALID_RECORD = 87
 
 
@@ -158,6 +160,30 @@ def test_a_topic_setting_and_its_broker_default(c, key, default, others, outcome
         log = Log(c, {**others, "segment.ms": HOUR})
         with broker_config(log, {default: value}):
             check(log, offsets)
+
+
+def test_a_compacted_segment_keeps_its_modification_time(c):
+    log = Log(c, {"segment.ms": HOUR})
+    log.append(records=2, age=5 * HOUR)
+    log.append(age=2 * HOUR)
+    segment = min(log.directory.glob("0*.log"))
+    os.utime(segment, (10**9, 10**9))
+    log.alter(TOPIC, log.name, COMPACT)
+    wait_for(log, [1, 2])
+    assert segment.stat().st_mtime == 10**9
+
+
+def test_a_minimum_lag_above_the_maximum_is_refused(c):
+    low, high = "min.compaction.lag.ms", "max.compaction.lag.ms"
+    refusal = (INVALID_CONFIG, f"conflict topic config setting {low} (6) > {high} (5)")
+    log = Log(c, {low: 5, high: 5})
+    assert configure(log.broker, TOPIC, log.name, **{low: 6}) == refusal
+    log.alter(TOPIC, log.name, {low: 6, high: None})
+
+    configs = [{"Name": low, "Value": "6"}, {"Name": high, "Value": "5"}]
+    topic = {"Name": "lags", "NumPartitions": 1, "ReplicationFactor": 1, "Configs": configs}
+    (result,) = ask(log.broker, "CreateTopics", 5, {"Topics": [topic], "timeoutMs": 20000})["Topics"]
+    assert (result["ErrorCode"], result["ErrorMessage"]) == refusal
 
 
 def test_retention_and_delete_records_apply_with_both_policies(c):

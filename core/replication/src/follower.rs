@@ -315,7 +315,7 @@ impl Online {
         let known = self.log.last_epoch();
         let ready = received.batches.iter().take_while(|batch| batch.header().leader_epoch <= known).count();
         let ready: Vec<Batch<Replicated>> = received.batches.drain(..ready).collect();
-        match self.log.append(&ready, now.wall) {
+        match self.log.append_fetched(&ready, received.high_watermark, now.wall) {
             Ok(appended) => self.after_append(appended, out)?,
             Err(error) if error.reach() == Reach::Call => {
                 let (reason, at) = (error.to_string(), self.log.end_offset());

@@ -62,10 +62,10 @@ impl Online {
     /// Truncates the log and the epoch history, even if no record is removed (KAFKA-10706). An offset below
     /// the log start restarts the log there.
     pub(crate) fn cut(&mut self, to: Offset, now: WallMs, out: &mut Vec<Effect>) -> Result<(), LogError> {
-        let (start, compacted) = (self.log.start_offset(), self.log.compacted_below());
+        let start = self.log.start_offset();
         let cut = if to < start {
             self.log.truncate_fully_at(to, now)?
-        } else if start < compacted && to < compacted.max(self.high_watermark) {
+        } else if self.log.truncation_loses_keys(to, self.high_watermark) {
             // An unclean election discards committed records. The values that they superseded are current
             // again, and only the leader still has them.
             self.log.truncate_fully_at(start, now)?

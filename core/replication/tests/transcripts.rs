@@ -46,3 +46,19 @@ transcripts! {
     consumers: "consumers.txt",
     split_brain: "split-brain.txt",
 }
+
+#[test]
+fn an_unclean_election_empties_a_compacted_log_only_if_a_superseding_record_is_lost() {
+    // Broker 1 compacts, broker 3 copies the result, and broker 2 is elected with two or three records.
+    for (early, late, kept) in [("fetch 2", "", 0), ("", "fetch 2", 3)] {
+        let script = format!(
+            "min-isr 1; eligible 2 no; lead 1 epoch=1 isr=1; produce 1 a.1; produce 1 b.1; {early};
+             produce 1 a.2; {late}; new-life 1 epoch=500; lead 1 epoch=2 isr=1; compact 1; fetch 3;
+             produce 1 c.1; fetch 3; fetch 3; lead 2 epoch=3 isr=2; produce 2 d.1; fetch 1; fetch 3"
+        );
+        let output = world::run(&script.split(';').map(str::trim).collect::<Vec<_>>().join("\n"));
+        for broker in [1, 3] {
+            assert!(output.contains(&format!("{broker}: Truncating to offset {kept} from 4")), "{output}");
+        }
+    }
+}

@@ -99,6 +99,14 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error.
     fn modified(&self, path: &Path) -> io::Result<Option<minikafka_model::WallMs>>;
 
+    /// Gives `to` the modification time of `from`. A disk without a time for each file does nothing.
+    ///
+    /// # Errors
+    /// Returns the operating system's I/O error.
+    fn copy_modified(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// A seeded bug: logs on this disk restore only the last batch of each producer from a snapshot.
     #[cfg(feature = "seeded-bugs")]
     fn restores_last_batch_only(&self) -> bool {

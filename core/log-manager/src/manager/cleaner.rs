@@ -3,7 +3,7 @@
 //! A round changes a log only while the metadata is current, the topic still has the settings that the round
 //! started with, and the replica is not known to be damaged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::{Mono, Offset, TopicPartition};
@@ -19,6 +19,7 @@ use crate::tasks::Task;
 /// The longest pause, which bounds how long changed settings take to apply.
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF_DOUBLINGS: u32 = 6;
 const MAX_STEP_BYTES: u64 = 1 << 20;
 const THROTTLED_STEPS_PER_SECOND: u64 = 10;
 const MAX_REPORTED_TOPICS: usize = 20;
@@ -76,6 +77,19 @@ struct Running<H> {
     started: Mono,
 }
 
+/// The consecutive failures of one log. Each attempt may fill the disk, so retries become rarer.
+#[derive(Debug)]
+struct Failures {
+    count: u32,
+    last: Mono,
+}
+
+impl Failures {
+    fn may_retry(&self, backoff: Duration, now: Mono) -> bool {
+        now.since(self.last) >= backoff.saturating_mul(1 << (self.count - 1).min(MAX_BACKOFF_DOUBLINGS))
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Cleaner<H> {
     /// The logs that were due at the last search, the dirtiest last.
@@ -83,7 +97,7 @@ pub(super) struct Cleaner<H> {
     running: Option<Running<H>>,
     /// A round ended with a full buffer, so the next search follows without a backoff.
     behind: bool,
-    failed: BTreeSet<TopicPartition>,
+    failed: BTreeMap<TopicPartition, Failures>,
     last_step: Mono,
     last_step_bytes: u64,
 }
@@ -94,7 +108,7 @@ impl<H> Cleaner<H> {
             queue: Vec::new(),
             running: None,
             behind: false,
-            failed: BTreeSet::new(),
+            failed: BTreeMap::new(),
             last_step: now,
             last_step_bytes: 0,
         }
@@ -135,7 +149,7 @@ impl<H: Clone> LogManager<H> {
             } else if let Some(at) = cleaner.queue.pop() {
                 cleaner.running = self.start_round(rt, cleaner, at, &limits);
             } else {
-                self.search(rt, cleaner);
+                self.search(rt, cleaner, limits.backoff);
             }
             cleaner.last_step = rt.now().mono;
             let mut stats = lock(&self.cleaner_stats);
@@ -166,10 +180,10 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    fn search(&self, rt: &impl Runtime<Handle = H>, cleaner: &mut Cleaner<H>) {
+    fn search(&self, rt: &impl Runtime<Handle = H>, cleaner: &mut Cleaner<H>, backoff: Duration) {
         let compacted: Vec<_> =
             self.with_logs(|logs| logs.compacted().cloned().collect()).unwrap_or_default();
-        cleaner.failed.retain(|at| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
+        cleaner.failed.retain(|at, _| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
         let (mut due, mut max_ratio) = (Vec::new(), 0.0);
         for hosted in &compacted {
             match self.close_segments(rt, hosted).and_then(|()| self.assess(rt, hosted)) {
@@ -184,6 +198,7 @@ impl<H: Clone> LogManager<H> {
                 Err(error) => self.round_failed(rt, cleaner, hosted, &error),
             }
         }
+        due.retain(|(_, at)| cleaner.failed.get(at).is_none_or(|it| it.may_retry(backoff, rt.now().mono)));
         due.sort_by(|a, b| a.0.total_cmp(&b.0));
         cleaner.queue = due.into_iter().map(|(_, at)| at).collect();
         cleaner.behind = false;
@@ -307,7 +322,9 @@ impl<H: Clone> LogManager<H> {
             CompactionError::Log(error) => self.replica_error(rt, &hosted.handle, error),
             _ => {}
         }
-        if cleaner.failed.insert(hosted.at) {
+        let count = cleaner.failed.get(&hosted.at).map_or(1, |failures| failures.count.saturating_add(1));
+        cleaner.failed.insert(hosted.at, Failures { count, last: rt.now().mono });
+        if count == 1 {
             let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
             rt.emit(LogEvent::CompactionFailed { topic, partition, reason: error.to_string() });
         }
@@ -321,5 +338,18 @@ impl<H> Logs<H> {
 
     fn still_compacts(&self, earlier: &Hosted<H>) -> bool {
         self.hosted.get(&earlier.at).is_some_and(|now| now.settings.compaction == earlier.settings.compaction)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_of_a_retry_doubles_up_to_a_limit() {
+        let (last, backoff) = (Mono::default(), Duration::from_secs(1));
+        let delay =
+            |count| (0..100).find(|n| Failures { count, last }.may_retry(backoff, last.after(backoff * *n)));
+        assert_eq!([1, 2, 3, 7, u32::MAX].map(delay), [1, 2, 4, 64, 64].map(Some));
     }
 }

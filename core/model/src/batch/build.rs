@@ -148,7 +148,7 @@ pub fn restamp(batch: &Bytes, producer: Option<ProducerStamp>) -> Bytes {
     bytes.into()
 }
 
-pub(super) fn put_record(
+fn put_record(
     out: &mut Vec<u8>,
     timestamp_delta: i64,
     offset_delta: i64,
@@ -178,7 +178,7 @@ pub(super) fn put_record(
     }
 }
 
-fn varint_len(value: i64) -> usize {
+pub(super) fn varint_len(value: i64) -> usize {
     let zigzag = ((value << 1) ^ (value >> 63)) as u64;
     (64 - (zigzag | 1).leading_zeros() as usize).div_ceil(7)
 }

@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 
-use super::build::put_record;
+use super::build::varint_len;
 use super::header::{DELETE_HORIZON_BIT, write_header};
-use super::records::RecordError;
+use super::records::{Cursor, RecordError, put_varint};
 use super::{BatchHeader, CompressionType, HEADER_BYTES, MAX_DECOMPRESSED_BYTES, Record, Records};
 use crate::WallMs;
 
@@ -20,7 +20,7 @@ pub enum Verdict {
     Remove,
     /// Keeps it.
     Keep,
-    /// Keeps it, and sets the batch's delete horizon.
+    /// Keeps it, and sets the batch's delete horizon unless that makes the batch too large to decompress.
     KeepUntil(WallMs),
 }
 
@@ -46,25 +46,29 @@ pub enum FilterError {
     Compress(#[from] std::io::Error),
 }
 
-/// Applies `decide` to each record, once and in order.
+/// Applies `decide` to each record, once and in order. It does not see the record headers.
 ///
 /// # Errors
 /// The records cannot be decoded or compressed.
 pub fn filter_batch(
-    batch: &Bytes,
+    records: Records,
     mut decide: impl FnMut(&Record) -> Verdict,
 ) -> Result<Filtered, FilterError> {
-    let original = BatchHeader::parse(batch).map_err(RecordError::from)?;
-    let records = Records::of(batch)?;
+    let (original, plain) = (records.header, records.plain().clone());
     let (mut header, mut kept) = (BatchHeader { count: 0, ..original }, Vec::new());
-    for record in records.clone() {
-        let verdict = decide(&record?);
+    let mut max_timestamp = -1;
+    for record in records.without_headers() {
+        let record = record?;
+        let verdict = decide(&record);
         if let Verdict::KeepUntil(horizon) = verdict {
             header.attributes |= DELETE_HORIZON_BIT;
             header.base_timestamp = horizon.0;
         }
         kept.push(verdict != Verdict::Remove);
-        header.count += i32::from(verdict != Verdict::Remove);
+        if verdict != Verdict::Remove {
+            header.count += 1;
+            max_timestamp = record.timestamp.max(max_timestamp);
+        }
     }
     if header.count == 0 {
         return Ok(Filtered::Empty);
@@ -72,19 +76,17 @@ pub fn filter_batch(
     if header == original {
         return Ok(Filtered::Unchanged);
     }
-    let mut bytes = vec![0; HEADER_BYTES];
-    header.max_timestamp = -1;
-    for (record, _) in records.zip(kept).filter(|(_, kept)| *kept) {
-        let Record { offset, timestamp, key, value, headers } = record?;
-        header.max_timestamp = header.max_timestamp.max(timestamp);
-        let timestamp_delta = timestamp.wrapping_sub(header.base_timestamp);
-        let offset_delta = offset.0.wrapping_sub(header.base_offset.0);
-        put_record(&mut bytes, timestamp_delta, offset_delta, key.as_deref(), value.as_deref(), &headers);
-    }
+    let mut bytes = copy_records(&plain, &kept, original.base_timestamp.wrapping_sub(header.base_timestamp));
     // A delete horizon lengthens the timestamp deltas, possibly beyond what readers decompress.
     if bytes.len() - HEADER_BYTES > MAX_DECOMPRESSED_BYTES {
-        header.attributes &= !CODEC_BITS;
+        header = BatchHeader { count: header.count, ..original };
+        if header == original {
+            return Ok(Filtered::Unchanged);
+        }
+        drop(bytes);
+        bytes = copy_records(&plain, &kept, 0);
     }
+    header.max_timestamp = max_timestamp;
     let codec = header.compression().map_err(RecordError::UnknownCodec)?;
     if codec != CompressionType::None {
         let compressed = codec.compress(&bytes[HEADER_BYTES..])?;
@@ -93,6 +95,27 @@ pub fn filter_batch(
     }
     let (header, bytes) = seal(&header, bytes);
     Ok(Filtered::Rewritten(header, bytes))
+}
+
+/// Returns space for a batch header and then the kept records, with `shift` added to their timestamp deltas.
+fn copy_records(plain: &[u8], kept: &[bool], shift: i64) -> Vec<u8> {
+    const VALID: &str = "the records were decoded before";
+    let (mut out, mut cursor) = (vec![0; HEADER_BYTES], Cursor { bytes: plain, at: 0 });
+    for keep in kept {
+        let length = cursor.varint().expect(VALID) as usize;
+        let end = cursor.at + length;
+        if *keep {
+            let attributes = cursor.byte().expect(VALID);
+            let delta = cursor.varint().expect(VALID).wrapping_add(shift);
+            let rest = &plain[cursor.at..end];
+            put_varint(&mut out, (1 + varint_len(delta) + rest.len()) as i64);
+            out.push(attributes);
+            put_varint(&mut out, delta);
+            out.extend_from_slice(rest);
+        }
+        cursor.at = end;
+    }
+    out
 }
 
 /// The batch without its records, as Kafka's cleaner writes it.

@@ -74,8 +74,9 @@ pub struct Record {
 /// An iterator over the decompressed records of a batch.
 #[derive(Debug, Clone)]
 pub struct Records {
-    header: BatchHeader,
+    pub(super) header: BatchHeader,
     plain: Bytes,
+    skip_headers: bool,
     at: usize,
     walked: i32,
     failed: bool,
@@ -95,7 +96,13 @@ impl Records {
             CompressionType::None => packed,
             _ => codec.decompress(&packed, MAX_DECOMPRESSED_BYTES)?.into(),
         };
-        Ok(Records { header, plain, at: 0, walked: 0, failed: false })
+        Ok(Records { header, plain, skip_headers: false, at: 0, walked: 0, failed: false })
+    }
+
+    /// Leaves [`Record::headers`] empty. A decoded header takes up to 32 times its encoded size.
+    #[must_use]
+    pub fn without_headers(self) -> Records {
+        Records { skip_headers: true, ..self }
     }
 
     /// The decompressed bytes of all records.
@@ -142,11 +149,13 @@ impl Records {
         if !(0..=room).contains(&count) {
             return Err("its header count is out of range");
         }
-        let mut headers = Vec::with_capacity(count as usize);
+        let mut headers = Vec::with_capacity(if self.skip_headers { 0 } else { count as usize });
         for _ in 0..count {
             let key = self.nullable(cursor, "a header's key is cut short")?.ok_or("a header has no key")?;
             let value = self.nullable(cursor, "a header's value is cut short")?;
-            headers.push(Header { key, value });
+            if !self.skip_headers {
+                headers.push(Header { key, value });
+            }
         }
         let timestamp = match self.header.timestamp_type() {
             TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(timestamp_delta),

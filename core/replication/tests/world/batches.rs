@@ -7,10 +7,15 @@ use minikafka_model::batch::{
     split_batches,
 };
 
-/// A batch with one record, checked.
+/// A batch with one record, checked. The part of the value before a dot is its key.
 pub(super) fn batch(value: &str, from: Option<ProducerStamp>, timestamp: i64) -> Batch<Checked> {
     let mut builder = BatchBuilder::new();
-    builder.push(timestamp, None, Some(value.as_bytes()), &[]);
+    builder.push(
+        timestamp,
+        value.split_once('.').map(|(key, _)| key.as_bytes()),
+        Some(value.as_bytes()),
+        &[],
+    );
     let bytes = builder.finish(CompressionType::None, from).expect("nothing to compress");
     let received = Batch::from_client(bytes).expect("one batch");
     received.check(&CheckRules::default(), WallMs(timestamp)).expect("a good batch")

@@ -13,7 +13,7 @@ use minikafka_replication::{
     Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, StreamId,
 };
 
-use minikafka_storage::Reach;
+use minikafka_storage::{CompactionConfig, LogConfig, Reach};
 
 use super::batches::{batch, told};
 use super::{World, facts};
@@ -150,10 +150,30 @@ impl World {
                 );
                 self.perform(line.broker(1), out);
             }
+            "compact" => self.compact(line.broker(1)),
             "show" => self.show(),
             "log" => self.show_log(line.broker(1)),
             other => panic!("there is no command '{other}'"),
         }
+    }
+
+    /// Rolls a replica's log and runs a compaction round.
+    fn compact(&mut self, id: BrokerId) {
+        let now = self.at().wall;
+        let config =
+            CompactionConfig { min_dirty_ratio: 0.0, delete_retention_ms: 0, min_lag_ms: 0, max_lag_ms: 1 };
+        let done = self.replica(id).with_log(&mut Vec::new(), |log, high_watermark| {
+            log.set_config(LogConfig { compact: true, ..log.config().clone() });
+            log.roll_now(now)?;
+            log.sync()?;
+            let backlog = log.compaction_candidate(config, high_watermark, now).assess().expect("readable");
+            let mut round = log.start_round(backlog, 4096, 0);
+            while !log.advance_round(&mut round).expect("a step") {
+                round.work(4096).expect("a step");
+            }
+            Ok(())
+        });
+        done.expect("online");
     }
 
     fn reconfigure(&mut self, change: impl FnOnce(&mut ReplicaConfig)) {

@@ -13,7 +13,7 @@ use crate::error::{At, DiskOp, LogError, best_effort, is_resource_exhaustion};
 use crate::segment::tail::{Tail, create_segment};
 
 /// Largest size of a segment: positions in the index are 31 bits.
-const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
+pub(super) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
 
 /// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,20 @@ impl Log {
         batches: &[Batch<S>],
         now: WallMs,
     ) -> Result<Option<Appended>, LogError> {
-        let outcome = self.modify(|log| log.append_batches(batches, now));
+        self.append_fetched(batches, Offset::ZERO, now)
+    }
+
+    /// Like [`Log::append`], with the leader's high watermark for [`Log::truncation_loses_keys`].
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_fetched<S: Stored>(
+        &mut self,
+        batches: &[Batch<S>],
+        high_watermark: Offset,
+        now: WallMs,
+    ) -> Result<Option<Appended>, LogError> {
+        let outcome = self.modify(|log| log.append_batches(batches, high_watermark, now));
         if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion) {
             batches.iter().for_each(|batch| self.batch_refused(batch.header()));
             self.dir.limit_gaps(self.end);
@@ -66,6 +79,7 @@ impl Log {
     fn append_batches<S: Stored>(
         &mut self,
         batches: &[Batch<S>],
+        high_watermark: Offset,
         now: WallMs,
     ) -> Result<Option<Appended>, LogError> {
         let Some(first) = batches.first() else { return Ok(None) };
@@ -77,7 +91,7 @@ impl Log {
             check(batches, self.end)?;
         }
         self.discard_partial_write()?;
-        self.record_gaps(batches)?;
+        self.record_gaps(batches, high_watermark)?;
         let sync_due = self.flush_due(batches.iter().map(|it| it.header().count.max(0) as u64).sum());
         let mut rest = batches;
         while let Some(first) = rest.first() {
@@ -125,13 +139,20 @@ impl Log {
         Ok(())
     }
 
-    /// Durably records the gaps that the batches leave, which would otherwise count as damage.
-    fn record_gaps<S: Stored>(&mut self, batches: &[Batch<S>]) -> Result<(), LogError> {
+    /// Durably records the gaps within and between the batches. The latter would otherwise count as damage.
+    fn record_gaps<S: Stored>(
+        &mut self,
+        batches: &[Batch<S>],
+        high_watermark: Offset,
+    ) -> Result<(), LogError> {
         let (mut end, mut extent) = (self.end, None);
         for header in batches.iter().map(Batch::header) {
-            if header.base_offset > end {
+            let lacks_records = header.count <= header.last_offset_delta;
+            if header.base_offset > end || lacks_records {
                 let extent = extent.get_or_insert_with(|| self.current_extent());
-                extent.compacted_below = header.base_offset;
+                extent.compacted_below =
+                    if lacks_records { header.next_offset() } else { header.base_offset };
+                extent.superseding_below = extent.superseding_below.max(high_watermark);
                 if segment_base(end, header) > end {
                     extent.contiguous_from = header.base_offset;
                 }
@@ -143,6 +164,7 @@ impl Log {
         self.sync_directory()?;
         self.dir.set_contiguous_from(extent.contiguous_from);
         self.dir.set_compacted_below(extent.compacted_below);
+        self.superseding_below = extent.superseding_below;
         Ok(())
     }
 

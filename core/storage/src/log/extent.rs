@@ -23,13 +23,16 @@ pub(super) struct Extent {
     pub(super) contiguous_from: Offset,
     /// Below this offset, segments may have gaps before their last batch.
     pub(super) compacted_below: Offset,
+    /// The leader's high watermark when this log last copied compacted data. The records that superseded the
+    /// missing ones lie below it.
+    pub(super) superseding_below: Offset,
     pub(super) cleaned: Cleaned,
 }
 
 /// The result of the last completed compaction round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cleaned {
-    /// No key occurs twice below this offset.
+    /// No key occurs twice below this offset, except in transactions.
     pub(super) first_dirty: Offset,
     /// The earliest delete horizon of the tombstones below it.
     pub(super) next_horizon: Option<WallMs>,
@@ -42,15 +45,19 @@ impl Cleaned {
 impl Extent {
     pub(super) fn parse(name: &str) -> Option<Extent> {
         let numbers = name.strip_prefix(PREFIX)?.split('-').map(|number| number.parse().ok());
-        let [first, contiguous_from, compacted_below, first_dirty, horizon] =
+        let [first, contiguous_from, compacted_below, first_dirty, horizon, superseding_below] =
             match numbers.collect::<Option<Vec<i64>>>()?[..] {
-                [first, contiguous_from] => [first, contiguous_from, 0, 0, 0],
+                [first, contiguous_from] => [first, contiguous_from, 0, 0, 0, 0],
+                [first, contiguous_from, compacted, dirty, horizon] => {
+                    [first, contiguous_from, compacted, dirty, horizon, 0]
+                }
                 ref all => all.try_into().ok()?,
             };
         Some(Extent {
             first: Offset(first),
             contiguous_from: Offset(contiguous_from),
             compacted_below: Offset(compacted_below),
+            superseding_below: Offset(superseding_below),
             cleaned: Cleaned {
                 first_dirty: Offset(first_dirty),
                 next_horizon: (horizon > 0).then_some(WallMs(horizon)),
@@ -59,11 +66,14 @@ impl Extent {
     }
 
     pub(super) fn path(self, dir: &Path) -> PathBuf {
-        let Extent { first, contiguous_from, compacted_below, cleaned } = self;
+        let Extent { first, contiguous_from, compacted_below, superseding_below, cleaned } = self;
         let mut name = format!("{PREFIX}{first}-{contiguous_from}");
         if compacted_below > Offset::ZERO {
             let horizon = cleaned.next_horizon.map_or(0, |horizon| horizon.0.max(1));
             name += &format!("-{compacted_below}-{}-{horizon}", cleaned.first_dirty);
+            if superseding_below > Offset::ZERO {
+                name += &format!("-{superseding_below}");
+            }
         }
         dir.join(name)
     }
@@ -76,6 +86,7 @@ impl Log {
             first: self.first_segment(),
             contiguous_from: self.dir.contiguous_from(),
             compacted_below: self.dir.compacted_below(),
+            superseding_below: self.superseding_below,
             cleaned: self.cleaned,
         }
     }

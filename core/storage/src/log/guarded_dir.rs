@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use minikafka_model::Offset;
 
@@ -21,6 +21,7 @@ use crate::error::{Damage, LogError};
 pub(crate) struct GuardedDir {
     path: PathBuf,
     closed: RwLock<bool>,
+    syncing: Mutex<()>,
     contiguous_from: AtomicI64,
     compacted_below: AtomicI64,
     read_only: bool,
@@ -31,6 +32,7 @@ impl GuardedDir {
         GuardedDir {
             path: path.to_owned(),
             closed: RwLock::new(false),
+            syncing: Mutex::new(()),
             contiguous_from: AtomicI64::new(0),
             compacted_below: AtomicI64::new(0),
             read_only: false,
@@ -73,6 +75,12 @@ impl GuardedDir {
     pub(crate) fn limit_gaps(&self, end: Offset) {
         self.contiguous_from.fetch_min(end.0, Ordering::AcqRel);
         self.compacted_below.fetch_min(end.0, Ordering::AcqRel);
+    }
+
+    /// Excludes other syncs of this log. Linux reports a writeback error to only one of two concurrent syncs
+    /// of a descriptor, and the other would raise the recovery point over the lost pages.
+    pub(crate) fn lock_sync(&self) -> MutexGuard<'_, ()> {
+        self.syncing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs an operation during which the directory cannot be renamed. Calls must not nest.

@@ -84,6 +84,8 @@ pub struct Log {
     truncation_noted: bool,
     /// The extent recorded in the directory.
     extent: Option<Extent>,
+    /// See [`Extent::superseding_below`].
+    superseding_below: Offset,
     cleaned: Cleaned,
     /// Producer state of deleted segments that could not be saved yet, and its offset.
     pending_snapshot: Option<(Offset, ProducerStates)>,

@@ -88,6 +88,7 @@ impl Log {
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.extent = extent;
+        log.superseding_below = extent.map_or(Offset::ZERO, |extent| extent.superseding_below);
         let cleaned = extent.map(|extent| extent.cleaned).filter(|it| it.first_dirty <= log.newest().base);
         log.cleaned = cleaned.unwrap_or(Cleaned::NOTHING);
         log.activate(tail)?;
@@ -103,8 +104,10 @@ impl Log {
         log.recover_producers(&opening, &mut report)?;
         report.log_start = Some(log.start);
         report.log_end = Some(log.end);
+        // Only committed records are compacted. A lower high watermark would hide the values that remain.
+        let committed = log.start.max(log.compacted_below());
         report.high_watermark =
-            Some(opening.high_watermark.unwrap_or(Offset::ZERO).max(log.start).min(log.end));
+            Some(opening.high_watermark.unwrap_or(Offset::ZERO).max(committed).min(log.end));
         Ok((log, report))
     }
 
@@ -135,6 +138,7 @@ impl Log {
             unsynced_records: 0,
             truncation_noted: false,
             extent: None,
+            superseding_below: Offset::ZERO,
             cleaned: Cleaned::NOTHING,
             pending_snapshot: None,
             rolled: false,

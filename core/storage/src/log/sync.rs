@@ -65,6 +65,7 @@ impl SyncPlan {
     /// [`LogError::Deleted`] if nothing is left to sync. After resource exhaustion the plan can be run again.
     /// Any other disk error is final: the dirty pages may be gone, and the next sync would report success.
     pub fn run(&self) -> Result<Synced, LogError> {
+        let _exclusive = self.dir.lock_sync();
         if self.failed.load(Ordering::Acquire) {
             return Err(LogError::Offline { dir: self.dir.to_path_buf() });
         }

@@ -114,7 +114,7 @@ impl LogReader {
                 continue;
             }
             let damaged = |why: String| segment.unreadable(Place::of(position, &header), why);
-            for record in Records::of(&bytes).map_err(|error| damaged(error.to_string()))? {
+            for record in Records::of(&bytes).map_err(|error| damaged(error.to_string()))?.without_headers() {
                 let record = record.map_err(|error| damaged(error.to_string()))?;
                 if record.offset >= self.start && wanted(record.timestamp) {
                     let (timestamp, offset) = (WallMs(record.timestamp), record.offset);

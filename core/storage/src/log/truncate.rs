@@ -170,7 +170,7 @@ impl Log {
         self.producers.clear();
         (self.extent, self.pending_snapshot) = (None, None);
         self.dir.limit_gaps(Offset::ZERO);
-        self.cleaned = Cleaned::NOTHING;
+        (self.cleaned, self.superseding_below) = (Cleaned::NOTHING, Offset::ZERO);
         self.activate(Tail::new(now))?;
         let changed = self.epochs.clear();
         if changed {

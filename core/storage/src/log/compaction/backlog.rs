@@ -39,12 +39,21 @@ pub struct Backlog {
     pub(super) candidate: Candidate,
     pub(super) sources: Vec<Source>,
     pub(super) first_dirty: Offset,
+    /// Only expired tombstones call for a round. It maps no keys, because new horizons would start further
+    /// rounds regardless of the dirty ratio.
+    pub(super) expiry_only: bool,
 }
 
 impl Log {
     /// The offset below which compaction may have removed records, here or on the leader.
     pub fn compacted_below(&self) -> Offset {
         self.dir.compacted_below()
+    }
+
+    /// Whether truncating to `to` may discard a record whose predecessors compaction has removed.
+    pub fn truncation_loses_keys(&self, to: Offset, high_watermark: Offset) -> bool {
+        let compacted = self.compacted_below();
+        self.start < compacted && to < compacted.max(self.superseding_below.min(high_watermark))
     }
 
     /// Rolls the active segment, which is never compacted, if it has exceeded `max.compaction.lag.ms`.
@@ -85,7 +94,8 @@ impl Candidate {
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
         let (mut sources, mut total, mut dirty) = (Vec::new(), 0, 0);
-        let mut overdue = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
+        let mut overdue = false;
+        let expired = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
         for pair in segments.windows(2).take_while(|pair| pair[1].base <= limit) {
             let (segment, end) = (Arc::clone(&pair[0]), pair[1].base);
             if end > first_dirty {
@@ -99,9 +109,13 @@ impl Candidate {
             sources.push(Source { segment, end });
         }
         let dirty_ratio = dirty as f64 / total.max(1) as f64;
-        let due = (overdue || dirty_ratio > self.config.min_dirty_ratio)
-            && sources.last().is_some_and(|last| last.end >= first_dirty);
-        Ok(Backlog { dirty_ratio, due, candidate: self, sources, first_dirty })
+        let dirty_due = overdue || dirty_ratio > self.config.min_dirty_ratio;
+        let due = (dirty_due || expired) && sources.last().is_some_and(|last| last.end >= first_dirty);
+        let expiry_only = expired && !dirty_due;
+        if expiry_only {
+            sources.retain(|source| source.segment.base < first_dirty);
+        }
+        Ok(Backlog { dirty_ratio, due, candidate: self, sources, first_dirty, expiry_only })
     }
 
     fn is_too_recent(&self, segment: &Segment) -> Result<bool, LogError> {

@@ -1,4 +1,4 @@
-//! Writes the compacted copy of consecutive segments.
+//! Writes the compacted copy of consecutive segments, or only measures it in a dry run.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,9 +7,11 @@ use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, Filtered, HEADER_BYTES, empty_batch};
 
 use super::backlog::Source;
+use super::error::CompactionError;
 use crate::config::LogConfig;
 use crate::disk::{File, OpenMode};
 use crate::error::{At, DiskOp, LogError};
+use crate::log::append::MAX_SEGMENT_BYTES;
 use crate::segment::Segment;
 use crate::segment::index::Indexes;
 use crate::segment::names::SegmentFile;
@@ -41,7 +43,8 @@ pub(super) struct SegmentCopy {
     base: Offset,
     config: LogConfig,
     path: PathBuf,
-    file: Arc<dyn File>,
+    /// `None` in a dry run.
+    file: Option<Arc<dyn File>>,
     unwritten: Vec<u8>,
     contents: Contents,
     /// The contents at the end of the last complete source.
@@ -49,18 +52,45 @@ pub(super) struct SegmentCopy {
 }
 
 impl SegmentCopy {
-    pub(super) fn create(first: &Segment, config: &LogConfig) -> Result<SegmentCopy, LogError> {
-        let path = temporary_path(&first.dir);
-        Ok(SegmentCopy {
+    pub(super) fn dry_run(dir: &Path, base: Offset, config: &LogConfig) -> SegmentCopy {
+        SegmentCopy {
             sources: 0,
-            base: first.base,
+            base,
             config: config.clone(),
-            file: first.dir.within(|| first.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path))?,
-            path,
+            file: None,
+            path: temporary_path(dir),
             unwritten: Vec::new(),
             contents: Contents::default(),
             complete: Contents::default(),
-        })
+        }
+    }
+
+    pub(super) fn create(first: &Segment, config: &LogConfig) -> Result<SegmentCopy, LogError> {
+        let copy = SegmentCopy::dry_run(&first.dir, first.base, config);
+        let file = first
+            .dir
+            .within(|| first.disk.open(&copy.path, OpenMode::Create).at(DiskOp::Create, &copy.path))?;
+        Ok(SegmentCopy { file: Some(file), ..copy })
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.contents.size
+    }
+
+    /// The bytes that have reached the file.
+    pub(super) fn written(&self) -> u64 {
+        self.contents.size - self.unwritten.len() as u64
+    }
+
+    /// Whether any record was removed or given a delete horizon.
+    pub(super) fn changes_records(&self) -> bool {
+        self.contents.rewritten || self.contents.removed_records > 0
+    }
+
+    /// Whether the copy would equal `first`, if it ended here.
+    pub(super) fn equals(&self, first: &Segment) -> bool {
+        let last_header = self.contents.omitted.map_or(0, |_| HEADER_BYTES as u64);
+        self.sources == 1 && !self.changes_records() && self.size() + last_header == first.size()
     }
 
     /// Adds what is left of a batch.
@@ -96,14 +126,21 @@ impl SegmentCopy {
         }
         contents.size += bytes.len() as u64;
         contents.omitted = None;
-        self.unwritten.extend_from_slice(bytes);
+        if self.file.is_some() {
+            self.unwritten.extend_from_slice(bytes);
+        }
     }
 
     /// Writes the added batches, and returns their size.
-    pub(super) fn write(&mut self) -> Result<u64, LogError> {
+    pub(super) fn write(&mut self) -> Result<u64, CompactionError> {
+        if self.sources == 0 && self.size() > MAX_SEGMENT_BYTES {
+            return Err(CompactionError::TooLarge(self.base));
+        }
         let bytes = self.unwritten.len() as u64;
-        if bytes > 0 {
-            self.file.write_at(&self.unwritten, self.contents.size - bytes).at(DiskOp::Write, &self.path)?;
+        if bytes > 0
+            && let Some(file) = &self.file
+        {
+            file.write_at(&self.unwritten, self.written()).at(DiskOp::Write, &self.path)?;
             self.unwritten.clear();
         }
         Ok(bytes)
@@ -148,22 +185,34 @@ impl SegmentCopy {
         self.complete.removed_records
     }
 
-    /// Ends the copy after its last complete source and syncs it. Returns `None` if it equals `first`.
-    pub(super) fn finish(mut self, first: &Segment) -> Result<Option<Segment>, LogError> {
+    /// Ends the copy after its last complete source and syncs it.
+    pub(super) fn finish(mut self, first: &Segment) -> Result<Segment, CompactionError> {
         self.contents = std::mem::take(&mut self.complete);
         // A segment always ends where the next begins. That preserves the log end (KAFKA-17076), and
         // distinguishes a lost or shortened file from a compacted one.
         self.push_omitted_header();
         self.write()?;
-        let Contents { size, mut indexes, rewritten, .. } = self.contents;
-        if self.sources == 1 && !rewritten && size == first.size() {
-            return Ok(None);
-        }
-        self.file.set_len(size).at(DiskOp::SetLen, &self.path)?;
+        let Contents { size, mut indexes, .. } = self.contents;
+        let file = self.file.expect("a dry run is never finished");
+        file.set_len(size).at(DiskOp::SetLen, &self.path)?;
         // The file is discarded after a failure, so lost pages are no worse than a failed write.
-        self.file.sync().at(DiskOp::Write, &self.path)?;
+        file.sync().at(DiskOp::Write, &self.path)?;
         indexes.close_times();
         let interval = self.config.index_interval_bytes;
-        Ok(Some(Segment::new(&first.disk, &first.dir, self.base, self.file, size, interval, Some(indexes))))
+        Ok(Segment::new(&first.disk, &first.dir, self.base, file, size, interval, Some(indexes)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_cannot_outgrow_its_index() {
+        let mut copy = SegmentCopy::dry_run(Path::new("/t-0"), Offset(7), &LogConfig::default());
+        copy.contents.size = MAX_SEGMENT_BYTES;
+        assert!(copy.write().is_ok());
+        copy.contents.size += 1;
+        assert!(matches!(copy.write(), Err(CompactionError::TooLarge(Offset(7)))));
     }
 }

@@ -45,6 +45,8 @@ enum Phase {
     AllowGaps,
     /// About to copy the next segments.
     Start,
+    /// Finding out, without writing, whether the next segment needs a copy.
+    DryRun(Box<SegmentCopy>, Place),
     Copy(Box<SegmentCopy>, Place),
     /// Waiting for the log to replace this many segments with their copy.
     Swap(usize, Arc<Segment>),
@@ -62,6 +64,16 @@ enum Scanned {
     End,
 }
 
+/// A copy has filled the disk. The round continues with smaller copies, which may free space.
+#[derive(Debug)]
+struct Shortage {
+    error: LogError,
+    max_copy_bytes: u64,
+    /// A segment keeps superseded records, so the first dirty offset must not advance: the tombstones for
+    /// them would expire.
+    skipped: bool,
+}
+
 /// A compaction round. Call [`Round::work`] without the log's lock, and [`Log::advance_round`] whenever
 /// [`Round::needs_log`]. It can be dropped at any point, and must be after an error. A log may have only one.
 #[derive(Debug)]
@@ -73,6 +85,9 @@ pub struct Round {
     current_generation: Arc<AtomicU64>,
     /// The segments left to process. Dropping a replaced one frees its space.
     sources: VecDeque<Source>,
+    /// Retention has deleted the sources below this offset.
+    first_segment: Offset,
+    shortage: Option<Shortage>,
     rules: Rules,
     phase: Phase,
     replaced: Removal,
@@ -90,7 +105,9 @@ impl Log {
             current_generation: Arc::clone(&self.generation),
             rules: Rules::new(&backlog, &self.producers, KeyMap::new(buffer_bytes, seed)),
             sources: backlog.sources.into(),
-            phase: Phase::Map,
+            first_segment: self.first_segment(),
+            shortage: None,
+            phase: if backlog.expiry_only { Phase::AllowGaps } else { Phase::Map },
             replaced: Removal::default(),
             stats: RoundStats::default(),
         }
@@ -104,13 +121,16 @@ impl Log {
         if !self.config.compact || !Arc::ptr_eq(&self.dir, &round.dir) || round.is_stale() {
             return Err(CompactionError::Interrupted);
         }
+        round.first_segment = self.first_segment();
         round.phase = match &round.phase {
             Phase::AllowGaps => {
-                let compacted_below = self.compacted_below().max(round.end_offset());
+                let compacted_below =
+                    self.compacted_below().max(round.end_offset()).max(round.rules.mapped_batches_end);
                 self.modify(|log| log.save_extent(Extent { compacted_below, ..log.current_extent() }))?;
                 self.dir.set_compacted_below(compacted_below);
                 Phase::Start
             }
+            Phase::Swap(_, copy) if copy.base < round.first_segment => Phase::Start,
             Phase::Swap(count, copy) => {
                 // Retention deletes from the front, so the other sources exist if the first does.
                 let first = self.segments.iter().position(|it| Arc::ptr_eq(it, &round.sources[0].segment));
@@ -156,7 +176,7 @@ impl Round {
         self.current_generation.load(Ordering::Acquire) != self.generation
     }
 
-    /// Takes one step, which reads about `max_bytes` and at least one batch.
+    /// Takes one step, which reads or decompresses about `max_bytes` and at least one batch.
     ///
     /// # Errors
     /// See [`CompactionError`].
@@ -164,6 +184,7 @@ impl Round {
         let next = match std::mem::replace(&mut self.phase, Phase::Ended) {
             Phase::Map => self.map(max_bytes),
             Phase::Start => self.start_copy(),
+            Phase::DryRun(copy, place) => self.dry_run(copy, place, max_bytes),
             Phase::Copy(copy, place) => self.copy(copy, place, max_bytes),
             Phase::Release(count, copy) => self.release(count, &copy),
             waiting => Ok(waiting),
@@ -197,9 +218,67 @@ impl Round {
         Ok(Phase::Map)
     }
 
-    fn start_copy(&self) -> Result<Phase, CompactionError> {
-        let Some(Source { segment, .. }) = self.sources.front() else { return Ok(Phase::Finish) };
-        Ok(Phase::Copy(Box::new(SegmentCopy::create(segment, &self.config)?), segment.start()))
+    fn start_copy(&mut self) -> Result<Phase, CompactionError> {
+        let deleted = self.sources.partition_point(|source| source.segment.base < self.first_segment);
+        self.sources.drain(..deleted);
+        // An abandoned copy still takes space.
+        if deleted > 0 || self.shortage.is_some() {
+            self.dir.within(|| remove(&*self.disk, &temporary_path(&self.dir)))?;
+        }
+        let Some(Source { segment, .. }) = self.sources.front() else {
+            return match self.shortage.take() {
+                Some(Shortage { error, skipped: true, .. }) => Err(error.into()),
+                _ => Ok(Phase::Finish),
+            };
+        };
+        Ok(Phase::DryRun(
+            Box::new(SegmentCopy::dry_run(&self.dir, segment.base, &self.config)),
+            segment.start(),
+        ))
+    }
+
+    /// Starts a copy if the first source changes or the second fits beside it.
+    fn dry_run(
+        &mut self,
+        mut copy: Box<SegmentCopy>,
+        place: Place,
+        max_bytes: u64,
+    ) -> Result<Phase, CompactionError> {
+        let needs_size = self.shortage.is_some();
+        let scanned = self.scan(copy.sources, place, max_bytes, |rules, header, bytes| {
+            copy.add(header, bytes, rules.filter(header, bytes)?, rules.needs_header(header));
+            Ok(if copy.sources == 0 { needs_size || !copy.changes_records() } else { !copy.overflows() })
+        })?;
+        let first = Arc::clone(&self.sources[0].segment);
+        let needed = match scanned {
+            Scanned::Paused(place) => return Ok(Phase::DryRun(copy, place)),
+            Scanned::Stopped => copy.sources == 0,
+            Scanned::End => {
+                copy.end_source();
+                if copy.equals(&first)
+                    && let Some(place) = self.next_to_merge(&copy)?
+                {
+                    return Ok(Phase::DryRun(copy, place));
+                }
+                !copy.equals(&first)
+            }
+        };
+        if needed {
+            let Some(shortage) = self.shortage.as_mut().filter(|it| copy.size() > it.max_copy_bytes) else {
+                return Ok(Phase::Copy(Box::new(SegmentCopy::create(&first, &self.config)?), first.start()));
+            };
+            shortage.skipped = true;
+        }
+        self.stats.bytes_before += first.size();
+        self.stats.bytes_after += first.size();
+        self.sources.pop_front();
+        Ok(Phase::Start)
+    }
+
+    /// The start of the next source, if the copy should continue with it.
+    fn next_to_merge(&self, copy: &SegmentCopy) -> Result<Option<Place>, LogError> {
+        let Some(next) = self.sources.get(copy.sources) else { return Ok(None) };
+        Ok((self.shortage.is_none() && copy.accepts(next)?).then(|| next.segment.start()))
     }
 
     fn copy(
@@ -212,15 +291,21 @@ impl Round {
             copy.add(header, bytes, rules.filter(header, bytes)?, rules.needs_header(header));
             Ok(!copy.overflows())
         })?;
-        self.stats.io_bytes += copy.write()?;
+        match copy.write() {
+            Err(CompactionError::Log(error)) if error.is_resource_exhaustion() && self.shortage.is_none() => {
+                // The rest of the free space is left to producers.
+                self.shortage =
+                    Some(Shortage { error, max_copy_bytes: copy.written() / 4 * 3, skipped: false });
+                return self.start_copy();
+            }
+            written => self.stats.io_bytes += written?,
+        }
         match scanned {
             Scanned::Paused(place) => return Ok(Phase::Copy(copy, place)),
             Scanned::End => {
                 copy.end_source();
-                if let Some(next) = self.sources.get(copy.sources)
-                    && copy.accepts(next)?
-                {
-                    return Ok(Phase::Copy(copy, next.segment.start()));
+                if let Some(place) = self.next_to_merge(&copy)? {
+                    return Ok(Phase::Copy(copy, place));
                 }
             }
             Scanned::Stopped => {}
@@ -229,11 +314,12 @@ impl Round {
         self.stats.removed_records += copy.removed_records();
         let segment = copy.finish(first)?;
         self.stats.bytes_before += self.sources.range(..count).map(|it| it.segment.size()).sum::<u64>();
-        self.stats.bytes_after += segment.as_ref().unwrap_or(first).size();
-        let Some(segment) = segment else {
-            self.sources.pop_front();
-            return Ok(Phase::Start);
-        };
+        self.stats.bytes_after += segment.size();
+        // Records without timestamps expire by this time. A failure only delays that.
+        let last = &self.sources[count - 1].segment.path;
+        let _ = self
+            .dir
+            .within(|| self.disk.copy_modified(last, &temporary_path(&self.dir)).at(DiskOp::Write, last));
         // The extent must allow the gaps before they appear.
         self.sync_directory()?;
         Ok(Phase::Swap(count, Arc::new(segment)))
@@ -262,6 +348,7 @@ impl Round {
         mut visit: impl FnMut(&mut Rules, &BatchHeader, &Bytes) -> Result<bool, FilterError>,
     ) -> Result<Scanned, CompactionError> {
         let Source { segment, end } = &self.sources[index];
+        let decoded_before = self.rules.decoded_bytes;
         let mut scan = segment.batches_from(from);
         while let Some((position, header, bytes)) = scan.next()? {
             if !self.rules.epochs.matches(&header) {
@@ -275,7 +362,8 @@ impl Round {
             if !visited.map_err(|error| CompactionError::Batch(header.base_offset, error))? {
                 return Ok(Scanned::Stopped);
             }
-            if scan.place().position - from.position >= max_bytes {
+            let decoded = self.rules.decoded_bytes - decoded_before;
+            if decoded.max(scan.place().position - from.position) >= max_bytes {
                 return Ok(Scanned::Paused(scan.place()));
             }
         }

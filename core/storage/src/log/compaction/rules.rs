@@ -19,6 +19,10 @@ pub(super) struct Rules {
     pub(super) mapped_end: Offset,
     /// The earliest delete horizon of the tombstones that were kept.
     pub(super) next_horizon: Option<WallMs>,
+    /// The end of the last batch that is mapped, even if only in part.
+    pub(super) mapped_batches_end: Offset,
+    /// The decompressed size of all batches processed.
+    pub(super) decoded_bytes: u64,
     first_dirty: Offset,
     now: WallMs,
     new_horizon: WallMs,
@@ -38,6 +42,8 @@ impl Rules {
             epochs: candidate.reader.epochs.clone(),
             mapped_end: backlog.first_dirty,
             next_horizon: None,
+            mapped_batches_end: backlog.first_dirty,
+            decoded_bytes: 0,
             first_dirty: backlog.first_dirty,
             now: candidate.now,
             new_horizon: WallMs(candidate.now.0.saturating_add(candidate.config.delete_retention_ms)),
@@ -53,9 +59,10 @@ impl Rules {
                 window.pop_first();
             }
         }
+        self.mapped_batches_end = header.next_offset();
         // A transaction in a log that Kafka wrote may have been aborted, so it supersedes nothing.
         if !header.is_transactional() && !header.is_control() {
-            for record in Records::of(bytes)? {
+            for record in self.decode(bytes)? {
                 let Record { offset, key, .. } = record?;
                 if offset >= self.first_dirty && key.is_some_and(|key| !self.keys.insert(&key, offset)) {
                     self.mapped_end = offset;
@@ -71,10 +78,26 @@ impl Rules {
         if header.is_control() || header.base_offset >= self.mapped_end {
             return Ok(Filtered::Unchanged);
         }
-        filter_batch(bytes, |record| self.verdict(header, record))
+        let mut has_tombstone = false;
+        let filtered = filter_batch(self.decode(bytes)?, |record| {
+            let verdict = self.verdict(header, record);
+            has_tombstone |= matches!(verdict, Verdict::KeepUntil(_));
+            verdict
+        })?;
+        let stored = if let Filtered::Rewritten(new, _) = &filtered { new } else { header };
+        if has_tombstone && let Some(horizon) = stored.delete_horizon() {
+            self.next_horizon = Some(self.next_horizon.map_or(horizon, |next| next.min(horizon)));
+        }
+        Ok(filtered)
     }
 
-    fn verdict(&mut self, header: &BatchHeader, record: &Record) -> Verdict {
+    fn decode(&mut self, bytes: &Bytes) -> Result<Records, FilterError> {
+        let records = Records::of(bytes)?.without_headers();
+        self.decoded_bytes += records.plain().len() as u64;
+        Ok(records)
+    }
+
+    fn verdict(&self, header: &BatchHeader, record: &Record) -> Verdict {
         if record.offset >= self.mapped_end {
             return Verdict::Keep;
         }
@@ -85,12 +108,10 @@ impl Rules {
             return Verdict::Keep;
         }
         // A tombstone outlives the round that first sees it (KAFKA-4529), whatever horizon it arrived with.
-        let horizon = match header.delete_horizon().filter(|_| record.offset < self.first_dirty) {
-            Some(horizon) if horizon <= self.now => return Verdict::Remove,
-            horizon => horizon.unwrap_or(self.new_horizon),
-        };
-        self.next_horizon = Some(self.next_horizon.map_or(horizon, |next| next.min(horizon)));
-        Verdict::KeepUntil(horizon)
+        match header.delete_horizon().filter(|_| record.offset < self.first_dirty) {
+            Some(horizon) if horizon <= self.now => Verdict::Remove,
+            horizon => Verdict::KeepUntil(horizon.unwrap_or(self.new_horizon)),
+        }
     }
 
     /// Whether a batch without records must stay. Recovery and new followers derive the producer state and

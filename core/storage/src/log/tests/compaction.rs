@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::batch::{Batch, BatchBuilder, CompressionType, Header, ProducerStamp, Record, Records};
+use minikafka_model::batch::{MAX_DECOMPRESSED_BYTES, Verdict, filter_batch};
 use minikafka_model::{ProducerEpoch, ProducerId, Sequence};
 
 use super::*;
@@ -135,7 +136,7 @@ fn copy_to_follower(leader: &Log) -> (SimDisk, Log) {
     for batch in read_all(leader) {
         let batch = Batch::from_leader(batch).unwrap();
         follower.assign_epoch(batch.header().leader_epoch.unwrap(), follower.end_offset());
-        follower.append(&[batch], now()).unwrap();
+        follower.append_fetched(&[batch], leader.end_offset(), now()).unwrap();
     }
     follower.sync().unwrap();
     (disk, follower)
@@ -489,4 +490,161 @@ fn a_round_leaves_the_directory_alone_once_the_log_is_deleted_or_set_aside() {
         assert!(matches!(finish(&mut successor, round), Err(CompactionError::Interrupted)));
         assert_eq!(disk.list(Path::new(DIR)).unwrap(), files);
     }
+}
+
+/// Appends a compressed batch with a value of zeros and a tombstone, both under new keys.
+fn put_zeros(log: &mut Log, zeros: usize) {
+    let (mut builder, base) = (BatchBuilder::new(), log.end_offset().0);
+    builder.push(EPOCH_MS, Some(&[base as u8]), Some(&vec![0; zeros]), &[]);
+    builder.push(EPOCH_MS, Some(&[base as u8 + 1]), None, &[]);
+    let codec =
+        if CompressionType::Zstd.is_built_in() { CompressionType::Zstd } else { CompressionType::Gzip };
+    let mut bytes = builder.finish(codec, None).unwrap().to_vec();
+    bytes[..8].copy_from_slice(&base.to_be_bytes());
+    bytes[12..16].fill(0);
+    log.append(&[Batch::from_leader(bytes.into()).unwrap()], now()).unwrap();
+}
+
+#[test]
+fn a_batch_at_the_decompression_limit_stays_compressed() {
+    let (_, mut log) = new_log();
+    // The rest of the two records takes 22 bytes.
+    put_zeros(&mut log, MAX_DECOMPRESSED_BYTES - 22);
+    Writer::default().segment(&mut log, "a");
+    let before = read_all(&log);
+    compact(&mut log, now()).unwrap();
+    assert!(read_all(&log) == before);
+    assert!(!backlog(&log, EAGER, after(100)).due, "no horizon was stored");
+}
+
+#[test]
+fn a_step_is_limited_by_the_decompressed_size() {
+    let (_, mut log) = new_log();
+    (0..4).for_each(|_| put_zeros(&mut log, 5000));
+    Writer::default().segment(&mut log, "a");
+    let mut round = log.start_round(backlog(&log, EAGER, now()), BUFFER, 0);
+    round.work(5000).unwrap();
+    assert_eq!(round.end_offset(), Offset(2));
+}
+
+#[test]
+fn filtering_allocates_no_record_headers() {
+    let (_, log) = log_of(&["ab"]);
+    let mut allocated = Vec::new();
+    let decide = |record: &Record| {
+        allocated.push(record.headers.capacity());
+        Verdict::Keep
+    };
+    filter_batch(Records::of(&read_all(&log)[0]).unwrap(), decide).unwrap();
+    assert_eq!(allocated, [0, 0]);
+}
+
+#[test]
+fn a_follower_remembers_how_far_the_superseding_records_reach() {
+    for batches in ["a b c a", "ab c a"] {
+        let (_, mut leader) = log_of(&[batches]);
+        compact(&mut leader, now()).unwrap();
+        let (disk, mut follower) = copy_to_follower(&leader);
+        Writer::default().segment(&mut follower, "d e");
+        for log in [follower, reopen(&disk.copy(), unclean(0))] {
+            assert!(log.truncation_loses_keys(Offset(3), Offset(6)), "{batches}");
+            assert!(!log.truncation_loses_keys(Offset(4), Offset(6)));
+            assert!(!log.truncation_loses_keys(Offset(3), Offset(3)), "an uncommitted tail");
+        }
+    }
+}
+
+#[test]
+fn unchanged_segments_are_not_written() {
+    let (disk, mut log) = log_of(&["a b c", "d e f g h i j k"]);
+    disk.fail_next(SimOp::Write, SimFault::Io);
+    let stats = compact(&mut log, now()).unwrap();
+    assert_eq!((stats.bytes_before, stats.bytes_after), (log.size(), log.size()));
+}
+
+#[test]
+fn a_nearly_full_disk_is_freed_by_the_copies_that_fit() {
+    let (disk, mut log) = log_of(&["a b c d e f g h", "x x x x x x x x", "x x x x x x x A"]);
+    let expected = table(&log);
+    // Finds the capacity that leaves 600 bytes free.
+    let probe = disk.open(Path::new("/data/probe"), crate::OpenMode::Create).unwrap();
+    for capacity in 0.. {
+        disk.set_capacity(Some(capacity));
+        let fits = probe.write_at(&[1; 600], 0).is_ok();
+        probe.set_len(0).unwrap();
+        if fits {
+            break;
+        }
+    }
+    let outcome = compact(&mut log, now());
+    assert!(matches!(&outcome, Err(CompactionError::Log(it)) if it.is_resource_exhaustion()), "{outcome:?}");
+    assert_eq!(record_offsets(&log), [0, 1, 2, 3, 4, 5, 6, 7, 22, 23]);
+    compact_fully(&mut log).unwrap();
+    assert_eq!(records(&log), expected);
+}
+
+#[test]
+fn an_expired_tombstone_does_not_start_a_chain_of_rounds() {
+    let (_, mut log) = log_of(&["A b c d"]);
+    compact(&mut log, now()).unwrap();
+    Writer::default().segment(&mut log, "B");
+    let config = CompactionConfig { min_dirty_ratio: 0.5, ..EAGER };
+    let expired = backlog(&log, config, after(100));
+    assert!(expired.due);
+    run(&mut log, expired).unwrap();
+    assert_eq!(record_offsets(&log), [1, 2, 3, 4]);
+    assert!(!backlog(&log, config, after(1000)).due);
+}
+
+#[test]
+fn a_round_continues_after_retention() {
+    for steps in 0.. {
+        let (_, mut log) = log_of(&["a a", "b b", "c c"]);
+        let mut round = log.start_round(backlog(&log, EAGER, now()), BUFFER, 0);
+        if (0..steps).any(|_| step(&mut log, &mut round).unwrap()) {
+            break;
+        }
+        log.advance_start(Offset(2)).unwrap();
+        log.retain(now(), log.end_offset()).unwrap();
+        finish(&mut log, round).unwrap();
+        assert_eq!(record_offsets(&log), [3, 5], "after {steps} steps");
+    }
+}
+
+#[test]
+fn the_recovered_high_watermark_covers_the_compacted_batches() {
+    for buffer in [0, BUFFER] {
+        let (disk, mut log) = log_of(&["a abc"]);
+        Writer::default().put(&mut log, "d");
+        let round = log.start_round(backlog(&log, EAGER, now()), buffer, 0);
+        finish(&mut log, round).unwrap();
+        let (_, report) = open(&disk, Opening { high_watermark: Some(Offset(1)), ..unclean(0) });
+        assert_eq!(report.high_watermark, Some(Offset(4)));
+    }
+}
+
+#[test]
+fn finishing_a_swap_keeps_the_transaction_index() {
+    let (disk, log) = log_of(&["a b"]);
+    let path = &log.segments[0].path;
+    disk.put(&path.with_extension("txnindex"), &[0; 34]);
+    disk.put(&path.with_extension("log.swap"), &read_all(&log)[1]);
+    assert_eq!(record_offsets(&open_with(&disk, config(), unclean(2)).unwrap().0), [1]);
+    assert_eq!(disk.content(&path.with_extension("txnindex")).unwrap(), [0; 34]);
+}
+
+#[test]
+fn a_sync_waits_for_the_outcome_of_a_concurrent_one() {
+    let (_, mut log) = new_log();
+    Writer::default().put(&mut log, "a");
+    let (plan, dir) = (log.sync_plan(SyncUpto::End).unwrap(), Arc::clone(&log.dir));
+    let first = dir.lock_sync();
+    let (sender, outcome) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| sender.send(plan.run()).unwrap());
+        assert!(outcome.recv_timeout(std::time::Duration::from_millis(50)).is_err());
+        log.fail();
+        drop(first);
+    });
+    assert!(matches!(outcome.recv().unwrap(), Err(LogError::Offline { .. })));
 }
