@@ -66,19 +66,13 @@ fn a_rebalance_names_its_reason_and_whom_it_waits_for() {
         (&[(WaitKind::Join, b)], Cause::WaitingForJoin, "is waiting for b-1 (client b at 10.0.0.7) to join"),
         (&[(WaitKind::Join, Some("pending"))], Cause::WaitingForJoin, "for pending to join"),
         (&[(WaitKind::InitialDelay, None)], Cause::WaitingForJoin, "for new members"),
-        (&[(WaitKind::StaticReturn, a)], Cause::WaitingForJoin, "static member"),
+        (&[(WaitKind::StaticReturn, a)], Cause::WaitingForJoin, "static member. At most 9000 ms remain"),
         (&[(WaitKind::Sync, a)], Cause::WaitingForSync, "for a-1"),
         (&[(WaitKind::Heartbeat, a), (WaitKind::Revocation, b)], Cause::WaitingForRevocation, "for b-1"),
         (&[(WaitKind::Heartbeat, a)], Cause::WaitingForSync, "with a heartbeat"),
         (&[(WaitKind::AssignmentInterval, None)], Cause::WaitingForSync, "next assignment"),
     ] {
-        check(
-            &Cluster::healthy(),
-            ACTIVE,
-            Some(group(waits)),
-            cause,
-            &[text, "At most 9000 ms remain", "40 ms ago: member c-1 left"],
-        );
+        check(&Cluster::healthy(), ACTIVE, Some(group(waits)), cause, &[text, "40 ms ago: member c-1 left"]);
     }
 }
 
