@@ -49,12 +49,17 @@ impl RaftThread {
 
     /// Inputs come before timers, so that a delay of this thread is not mistaken for a silent peer.
     fn round(&mut self, inputs: impl Iterator<Item = Work>) -> Result<(), QuorumError> {
+        let mut crashed = Vec::new();
         for work in inputs {
             let input = match work {
                 Work::Peer(FromPeers::Message(from, message)) => Input::Message { from, message },
                 Work::Peer(FromPeers::Opened(peer)) => Input::PeerOpened(peer),
                 Work::Peer(FromPeers::Closed(peer)) => Input::PeerClosed(peer),
                 Work::Command(request) => Input::Command(request),
+                Work::BrokerCrashed(broker, epoch) => {
+                    crashed.push((broker, epoch));
+                    continue;
+                }
                 Work::Wake => continue,
             };
             self.engine.handle(self.shared.clock.now(), input)?;
@@ -69,6 +74,8 @@ impl RaftThread {
             self.engine.broker_contact(contact.at, *broker, contact.epoch);
         }
         self.engine.poll(now)?;
+        // After the queued commands, or the broker's last heartbeat would unfence it again.
+        crashed.into_iter().for_each(|(broker, epoch)| self.engine.broker_crashed(broker, epoch));
         // The followers sync their copies while the leader syncs its own.
         self.deliver();
         self.engine.sync(self.shared.clock.now())

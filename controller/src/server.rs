@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::cluster_service::ClusterService;
+use crate::crash_detector::CrashDetector;
 use crate::diagnostics::ControllerDiagnostics;
 use crate::directory::{self, DirectoryProblem};
 use crate::http::ControllerHttpHandler;
@@ -342,6 +343,11 @@ fn start_network(
     let (bound, told) = sync_channel(1);
     let (listen, voters, stop) = (settings.listen.clone(), settings.voters.clone(), stop.clone());
     let (queue, message_limit) = (queue.clone(), settings.message_limit());
+    let detector = settings.fast_failover().then(|| CrashDetector {
+        shared: Arc::clone(&shared),
+        queue: queue.clone(),
+        listener: settings.broker_listener.clone(),
+    });
     let thread = block_on_thread("controller-io", move || async move {
         let listener = match net::bind(&listen).and_then(net::BoundSocket::listen) {
             Ok(listener) => listener,
@@ -360,6 +366,9 @@ fn start_network(
         let peers = Peers::start(&identity, &voters, &inbox, &stop);
         let raft = RaftService::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
         let _waits = bound.send(Ok((address, peers)));
+        if let Some(detector) = detector {
+            tokio::spawn(detector.run());
+        }
         let cluster = ClusterService::new(shared, queue, stop.clone());
         serve(listener, message_limit, raft, cluster, diagnostics, &stop).await;
     })?;

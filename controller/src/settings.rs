@@ -113,6 +113,10 @@ impl ControllerSettings {
         raft.max(request.unwrap_or(DEFAULT_REQUEST_BYTES)).saturating_mul(2)
     }
 
+    pub(crate) fn fast_failover(&self) -> bool {
+        self.given.get("minikafka.fast.failover.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    }
+
     pub(crate) fn engine(&self) -> EngineConfig {
         EngineConfig {
             id: self.id,

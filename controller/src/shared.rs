@@ -33,6 +33,8 @@ pub(crate) enum Work {
     Peer(FromPeers),
     /// A command from a broker.
     Command(Request<Reply>),
+    /// This incarnation of a broker appears to have exited.
+    BrokerCrashed(BrokerId, BrokerEpoch),
     /// Look at the flags.
     Wake,
 }

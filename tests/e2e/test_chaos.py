@@ -83,6 +83,12 @@ def test_no_anomaly_under_every_kind_of_fault(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+def test_no_anomaly_with_fast_failover(tmp_path):
+    settings = "-X minikafka.fast.failover.enable=true"
+    with chaos(tmp_path, f"--seed 2 --faults 12 --writes 5000 {settings}") as run:
+        assert run.verdict("passed", 0)["faults_by_kind"].keys() & {"kill", "kill-leader"}
+
+
 class ConfluentClients:
     """An idempotent producer and a consumer on the three partitions of the topic `external`."""
 

@@ -1,6 +1,6 @@
 //! Periodic controller tasks: fencing expired brokers, unclean elections and preferred leader elections.
 
-use minikafka_metadata::{BrokerRegistration, Image, METADATA_VERSION};
+use minikafka_metadata::{Image, METADATA_VERSION};
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 
 use crate::control::{Control, Decision, DecisionContext};
@@ -44,13 +44,15 @@ impl Control {
     fn sweep(&mut self, at: &DecisionContext) -> Option<Decision> {
         let (now, period) = (at.now.mono, self.sweep_period());
         let active = self.active.as_mut().filter(|active| active.next_sweep <= now)?;
-        while let Some((broker, epoch, contact)) = active.sessions.expired(now, self.config.session_timeout) {
+        while let Some((broker, session)) = active.sessions.expired(now, self.config.session_timeout) {
             active.sessions.end(broker);
-            let known = active.image.broker(broker).filter(|known| known.epoch == epoch && !known.fenced);
+            let known =
+                active.image.broker(broker).filter(|known| known.epoch == session.epoch && !known.fenced);
             let Some(known) = known.cloned() else { continue };
-            let silent = u64::try_from(now.since(contact).as_millis()).unwrap_or(u64::MAX);
+            let silent = u64::try_from(now.since(session.contact).as_millis()).unwrap_or(u64::MAX);
             let mut draft = Draft::new(&self.config, at, active.image.clone());
-            draft.fence_silent(&known, silent);
+            let reason = if session.crashed { Reason::ConnectionRefused } else { Reason::SessionTimedOut };
+            draft.fence(&known, reason, Some(silent));
             // Leave the check due, so that the next expired broker is fenced immediately.
             return Some(active.settle(at, draft, Response::Background(Background::Fenced(broker))));
         }
@@ -107,10 +109,6 @@ fn is_new(image: &Image) -> bool {
 }
 
 impl Draft<'_> {
-    fn fence_silent(&mut self, known: &BrokerRegistration, silent_ms: u64) {
-        self.fence(known, Reason::SessionTimedOut, Some(silent_ms));
-    }
-
     fn away_from_preferred(&self) -> Vec<TopicPartition> {
         let preferred_is_there = |id: Option<BrokerId>| id.is_some_and(|id| self.image.is_active(id));
         self.image

@@ -121,6 +121,15 @@ impl Control {
         }
     }
 
+    /// Expires the session of this broker epoch at the next tick, because the process appears to have exited.
+    /// A wrong report is as safe as a session timeout, and the broker's next heartbeat unfences it.
+    pub fn broker_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
+        if let Some(active) = &mut self.active {
+            active.sessions.mark_crashed(broker, epoch);
+            active.next_sweep = Mono::default();
+        }
+    }
+
     /// How much is left of a broker's session; none where it has none.
     pub fn session_left(&self, broker: BrokerId, now: Mono) -> Option<Duration> {
         let active = self.active.as_ref()?;

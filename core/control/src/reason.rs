@@ -28,5 +28,6 @@ minikafka_model::reasons! {
         ElrOn = "eligible leader replicas were enabled",
         ElrOff = "eligible leader replicas were disabled",
         ReplicaResigned = "its replica is damaged or offline",
+        ConnectionRefused = "its connection closed and its port refuses new ones",
     }
 }

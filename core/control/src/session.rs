@@ -18,6 +18,8 @@ pub(crate) struct Session {
     pub(crate) metadata_offset: Option<MetadataOffset>,
     /// The offset of the entry that started its controlled shutdown.
     pub(crate) shutdown_offset: Option<MetadataOffset>,
+    /// Whether the broker's process appears to have exited, which expires the session early.
+    pub(crate) crashed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -38,6 +40,7 @@ impl Sessions {
                     contact: now,
                     metadata_offset: None,
                     shutdown_offset: None,
+                    crashed: false,
                 };
                 (broker.id, session)
             })
@@ -51,7 +54,8 @@ impl Sessions {
 
     /// Records a heartbeat. Neither the contact time nor the broker epoch can decrease.
     pub(crate) fn contact(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) -> &mut Session {
-        let fresh = Session { epoch, contact: at, metadata_offset: None, shutdown_offset: None };
+        let fresh =
+            Session { epoch, contact: at, metadata_offset: None, shutdown_offset: None, crashed: false };
         let session = self.by_broker.entry(broker).or_insert(fresh);
         if session.epoch < epoch {
             *session = fresh;
@@ -65,6 +69,12 @@ impl Sessions {
     pub(crate) fn touch(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) {
         if self.get(broker, epoch).is_some() {
             self.contact(broker, epoch, at);
+        }
+    }
+
+    pub(crate) fn mark_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
+        if let Some(session) = self.by_broker.get_mut(&broker).filter(|session| session.epoch == epoch) {
+            session.crashed = true;
         }
     }
 
@@ -84,12 +94,12 @@ impl Sessions {
         timeout.checked_sub(now.since(contact)).filter(|left| !left.is_zero())
     }
 
-    /// The broker whose session expired first, with its epoch and last contact time.
-    pub(crate) fn expired(&self, now: Mono, timeout: Duration) -> Option<(BrokerId, BrokerEpoch, Mono)> {
+    /// The expired session with the oldest contact.
+    pub(crate) fn expired(&self, now: Mono, timeout: Duration) -> Option<(BrokerId, Session)> {
         self.by_broker
             .iter()
-            .filter(|(_, session)| now.since(session.contact) >= timeout)
+            .filter(|(_, session)| session.crashed || now.since(session.contact) >= timeout)
             .min_by_key(|(id, session)| (session.contact, **id))
-            .map(|(id, session)| (*id, session.epoch, session.contact))
+            .map(|(id, session)| (*id, *session))
     }
 }

@@ -17,6 +17,7 @@ transcripts! {
     registration: "registration.txt",
     heartbeats: "heartbeats.txt",
     fencing: "fencing.txt",
+    fast_failover: "fast-failover.txt",
     controlled_shutdown: "controlled-shutdown.txt",
     alter_partition: "alter-partition.txt",
     topics: "topics.txt",

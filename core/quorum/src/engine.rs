@@ -248,6 +248,11 @@ impl<R> Engine<R> {
         self.queue.control.contact(arrived, broker, epoch);
     }
 
+    /// Fences this incarnation of a broker at the next poll, if this controller is active.
+    pub fn broker_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
+        self.queue.control.broker_crashed(broker, epoch);
+    }
+
     /// Runs the timers and decides the waiting commands.
     ///
     /// # Errors

@@ -373,6 +373,7 @@ export const en = {
   // Their reasons
   "reason.asked_for_it": "The broker requested it",
   "reason.shuts_down": "It is shutting down",
+  "reason.connection_refused": "Its port refuses connections",
   "reason.session_timed_out": "Its session timed out",
   "reason.broker_fenced": "A broker was fenced",
   "reason.broker_unfenced": "A broker was unfenced",

@@ -371,6 +371,7 @@ export const zh = {
   // Their reasons
   "reason.asked_for_it": "Broker 主动请求",
   "reason.shuts_down": "正在关闭",
+  "reason.connection_refused": "端口拒绝连接",
   "reason.session_timed_out": "会话超时",
   "reason.broker_fenced": "有 broker 被隔离",
   "reason.broker_unfenced": "有 broker 解除隔离",

@@ -96,6 +96,11 @@ impl World {
                 let decisions = self.wait(number(line.word(1)));
                 decisions.into_iter().flat_map(|(decision, at)| told(&decision, at, false)).collect()
             }
+            "crashed" => {
+                let epoch = BrokerEpoch(line.number("epoch").expect("epoch=N"));
+                self.control.broker_crashed(line.broker(), epoch);
+                Vec::new()
+            }
             "failover" => {
                 self.take_over();
                 vec![format!("active in term {}", self.term)]

@@ -406,6 +406,7 @@ pub(super) const BROKER_KEYS: &[KeyDef] = &[
 #[rustfmt::skip]
 pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.cluster.id", String, None, NonEmpty, ReadOnly),
+    key("minikafka.fast.failover.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.front.threads", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.http.listen", String, None, NonEmpty, ReadOnly),
     key("minikafka.lab.faults.enable", Boolean, Some("false"), Any, ReadOnly),

@@ -178,6 +178,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.cluster.id",
      "The cluster id (also CLUSTER_ID in the environment). Required for a new data directory, and \
       must match an existing one."),
+    ("minikafka.fast.failover.enable",
+     "Whether a controller fences a broker whose connection closed and whose port refuses a new one, \
+      without waiting for its session to expire."),
     ("minikafka.front.threads", "The number of network threads, which serve clients and followers."),
     ("minikafka.http.listen",
      "The address of the HTTP server (health, state, events, metrics): host:port, or :port for all \
