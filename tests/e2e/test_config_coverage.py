@@ -11,6 +11,7 @@ import test_config_groups
 import test_config_nodes
 import test_config_topics
 import test_fast_failover
+import test_follower_reads
 from cluster import ROOT
 
 SCRUB = "test_repair.py::test_the_scrub_finds_damage_that_nobody_reads"
@@ -39,6 +40,7 @@ def test_every_working_key_has_a_test():
     members = vars(test_config_groups) | vars(test_config_nodes) | vars(test_config_topics)
     members |= vars(test_compaction)
     members |= vars(test_fast_failover)
+    members |= vars(test_follower_reads)
     tests = [test for name, test in members.items() if name.startswith("test_")]
     covered = {key for test in tests for key in getattr(test, "config_keys", ())}
     assert set(working_keys()) == covered | set(ELSEWHERE)

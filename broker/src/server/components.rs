@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
+use minikafka_model::config::RACK_AWARE_SELECTOR;
 use minikafka_node::{Clock, Faults, Shutdown};
 use tokio::sync::watch;
 
@@ -99,6 +100,7 @@ impl Components {
             diagnostics: Arc::clone(&self.diagnostics),
             unsent: Arc::default(),
             max_bytes: self.settings.fetch_max_bytes,
+            rack_aware: self.settings.config.text("replica.selector.class") == Some(RACK_AWARE_SELECTOR),
         });
         KafkaApis {
             settings: Arc::clone(&self.settings),

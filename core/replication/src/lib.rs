@@ -37,6 +37,7 @@ mod progress;
 mod read;
 mod reason;
 mod replica;
+mod replica_selector;
 mod seeded;
 mod truncation;
 

@@ -44,6 +44,7 @@ transcripts! {
     held_epochs: "held-epochs.txt",
     log_start: "kafka-5634-log-start.txt",
     consumers: "consumers.txt",
+    replica_selector: "replica-selector.txt",
     split_brain: "split-brain.txt",
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct FetchHandler {
     pub(crate) unsent: Arc<AtomicUsize>,
     /// `fetch.max.bytes`.
     pub(crate) max_bytes: usize,
+    /// Whether `replica.selector.class` redirects consumers to their rack.
+    pub(crate) rack_aware: bool,
 }
 
 /// A request in progress.
@@ -130,6 +132,10 @@ impl Fetch {
         let max = self.request.max_bytes.min(i32::try_from(limit).unwrap_or(i32::MAX));
         let mut round = Round { responses: Vec::new(), wait_at: Vec::new(), bytes: 0, immediate: false };
         for wanted in self.context.wanted() {
+            if let Some(response) = self.redirect(&view, wanted, &mut round) {
+                round.responses.push(response);
+                continue;
+            }
             let response = match view.partition(&wanted.topic, wanted.params.partition) {
                 Err(code) => {
                     round.immediate = true;
@@ -146,6 +152,35 @@ impl Fetch {
             round.responses.push(PartitionResponse { partition_index: wanted.params.partition, ..response });
         }
         round
+    }
+
+    /// Returns a response without records if the consumer should read from a follower in its rack.
+    fn redirect(
+        &self,
+        view: &ClusterView<'_>,
+        wanted: &RequestedPartition,
+        round: &mut Round,
+    ) -> Option<PartitionResponse> {
+        let rack = &self.request.rack_id;
+        if !self.handler.rack_aware || rack.is_empty() || self.follower.is_some() {
+            return None;
+        }
+        let at = view.partition(&wanted.topic, wanted.params.partition).ok()?;
+        let in_rack = |id| view.endpoint(id).is_some_and(|(broker, _)| broker.rack.as_ref() == Some(rack));
+        let (replicas, position) = (&self.handler.replicas, Offset(wanted.params.fetch_offset));
+        let preferred = replicas.get(at)?.lock().replica.preferred_read_replica(position, in_rack)?;
+        // An empty read validates the consumer's epoch and position.
+        let result = replicas.read(&self.read_params(at, wanted, 0, false));
+        round.immediate = true;
+        Some(PartitionResponse {
+            partition_index: wanted.params.partition,
+            preferred_read_replica: if matches!(result, ReadResult::Records { .. }) {
+                preferred.0
+            } else {
+                -1
+            },
+            ..self.partition_response(at, wanted, result, round)
+        })
     }
 
     /// Reads a partition. Returns `None` if records are available but the size limit is negative.

@@ -240,6 +240,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "How long a leader holds a follower's fetch when there are no new records."),
     ("replica.high.watermark.checkpoint.interval.ms", "How often high watermarks are checkpointed."),
     ("replica.lag.time.max.ms", "A follower is removed from the ISR after this long without catching up."),
+    ("replica.selector.class",
+     "With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from an in-sync \
+      replica whose broker.rack is their client.rack. Other classes have no effect."),
     ("request.timeout.ms",
      "How long a broker waits for the controller when it auto-creates a topic. A forwarded client request \
       may take this long or one minute, whichever is longer."),

@@ -111,6 +111,7 @@ const IMPLEMENTED: &[&str] = &[
     "replica.fetch.wait.max.ms",
     "replica.high.watermark.checkpoint.interval.ms",
     "replica.lag.time.max.ms",
+    "replica.selector.class",
     "request.timeout.ms",
     "socket.request.max.bytes",
     "unclean.leader.election.enable",
@@ -120,6 +121,9 @@ const IMPLEMENTED: &[&str] = &[
 /// Implemented keys that Kafka can update at run time but minikafka cannot.
 const READ_AT_START: &[&str] =
     &["listener.security.protocol.map", "listeners", "num.recovery.threads.per.data.dir"];
+
+/// The only implemented value of `replica.selector.class`.
+pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 const AUTHENTICATION: &str = "authentication is not implemented";
 const QUOTAS: &str = "quotas and throttles are not implemented";
@@ -209,6 +213,9 @@ pub fn topic_no_effect(key: &str) -> Option<&'static str> {
 
 /// Returns why this value of an implemented key is ignored, if it is.
 pub(super) fn ignored_value(key: &str, value: &str) -> Option<&'static str> {
+    if key == "replica.selector.class" && !["", RACK_AWARE_SELECTOR].contains(&value.trim()) {
+        return Some("only org.apache.kafka.common.replica.RackAwareReplicaSelector is built in");
+    }
     let must_be_positive = matches!(
         key,
         "controller.quorum.election.backoff.max.ms"
@@ -278,6 +285,7 @@ mod tests {
         for (scope, key, value, reason) in [
             (Scope::Static, "background.threads", "3", OTHERWISE),
             (Scope::Static, "controller.quorum.fetch.timeout.ms", "0", "below 1"),
+            (Scope::Static, "replica.selector.class", "com.example.Selector", "is built in"),
             (Scope::Topic, "remote.storage.enable", "true", TIERED_STORAGE),
             (Scope::Broker, "listeners", "A://:1", "restart"),
             (Scope::Broker, "minikafka.a\nb", "1", "minikafka.a\\nb has no effect"),

@@ -18,7 +18,7 @@ mod topic_keys;
 
 pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags};
 pub use documentation::{documentation, reference};
-pub use effect::{Scope, min_isr_warning, setting_warning, topic_no_effect};
+pub use effect::{RACK_AWARE_SELECTOR, Scope, min_isr_warning, setting_warning, topic_no_effect};
 pub use group_keys::GroupKey;
 pub use key::{BadValue, Check, KeyDef, Kind, Update};
 pub use layers::{Given, Note, Problem, Resolution, Source, nearest_key, resolve};

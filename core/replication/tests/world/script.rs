@@ -125,6 +125,13 @@ impl World {
                 self.brokers_changed();
             }
             "new-life" => self.new_life(line),
+            "select" => {
+                let rack = line.brokers("rack").expect("rack=IDS");
+                let position = Offset(line.number("from").unwrap_or(0));
+                let replica = self.replica(line.broker(1));
+                let selected = replica.preferred_read_replica(position, |id| rack.contains(&id));
+                self.say(selected.map_or("no redirect".to_owned(), |id| format!("read from {id}")));
+            }
             "consume" => self.consume(line),
             "park" => {
                 let ticket = self.ticket(format!("a consumer of {}", line.word(1)));
