@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use minikafka_log_manager::{MetadataWentBack, RegisteredImage};
+use minikafka_log_manager::{MetadataWentBack, RegisteredImage, Runtime};
 use minikafka_metadata::{ConfigResource, Delta, Image};
 use minikafka_model::Mono;
 use minikafka_model::config::Dynamic;
@@ -52,6 +52,14 @@ impl MetadataPublisher {
         if changed {
             let threads = self.settings.config.int_now("num.replica.fetchers", dynamic);
             self.replicas.fetcher_updates.put_threads(usize::try_from(threads).unwrap_or(1).max(1));
+        }
+        if delta.is_none_or(|it| !it.configs.is_empty()) {
+            let ReplicaManager { leader_throttle, follower_throttle, .. } = &*self.replicas;
+            let (now, rate) = (self.replicas.now().mono, |key| self.settings.config.int_now(key, dynamic));
+            let sent = rate("leader.replication.throttled.rate");
+            leader_throttle.configure(now, sent, &image, "leader.replication.throttled.replicas");
+            let fetched = rate("follower.replication.throttled.rate");
+            follower_throttle.configure(now, fetched, &image, "follower.replication.throttled.replicas");
         }
         self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))?;
         self.applied.notify_one();

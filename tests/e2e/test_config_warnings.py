@@ -63,18 +63,18 @@ def test_dynamic_broker_settings(c, target, setting, reason):
 
 def test_only_applied_settings_without_effect_are_logged(c, topic):
     broker = c.brokers[1]
-    key = "leader.replication.throttled.replicas"
-    assert create_topic(broker, topic, {key: "0:1"}, validate_only=True)["ErrorCode"] == 0
+    key = "local.retention.bytes"
+    assert create_topic(broker, topic, {key: "1"}, validate_only=True)["ErrorCode"] == 0
     assert stderr_of(c, "topic", "create", topic, "--config", "cleanup.policy=compact") == ""
     assert stderr_of(c, "configs", "set", "--topic", topic, "retention.ms=5", "min.insync.replicas=1") == ""
-    assert stderr_of(c, "configs", "set", "--topic", topic, f"{key}=0:1", "--validate-only")
+    assert stderr_of(c, "configs", "set", "--topic", topic, f"{key}=1", "--validate-only")
     assert configure(broker, TOPIC, topic, local_retention_ms="soon")[0] != 0
-    append, subtract = 2, 3
-    for operation in (subtract, append):
-        change = {"Name": key, "ConfigOperation": operation, "Value": "0:1"}
+    assign, delete = 0, 1
+    for operation in (delete, assign):
+        change = {"Name": key, "ConfigOperation": operation, "Value": "1"}
         resource = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": [change]}
         ask(broker, "IncrementalAlterConfigs", 1, {"Resources": [resource]})
-    assert len(wait("the warning for the append", lambda: warnings(broker, topic))) == 1
+    assert len(wait("the warning for the new value", lambda: warnings(broker, topic))) == 1
 
 
 def test_an_inherited_minimum_above_the_replication_factor(c, topic):

@@ -7,6 +7,7 @@ mod spread;
 mod state;
 mod stream;
 mod thread;
+mod throttle;
 
 pub(crate) use pool::ReplicaFetcherManager;
 pub(crate) use state::FetcherContext;

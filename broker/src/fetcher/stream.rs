@@ -26,6 +26,7 @@ use tower::ServiceExt;
 use super::inbox::Command;
 use super::messages::{decode_partition, message};
 use super::state::Fetcher;
+use super::throttle::ThrottleQueue;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,6 +70,7 @@ pub(super) struct LeaderStream {
     requests: mpsc::Sender<FetchRequest>,
     responses: Streaming<FetchResponse>,
     session: FollowerSession,
+    throttled: ThrottleQueue,
     /// In-flight requests for the leader's log start and end offsets.
     bounds: FuturesUnordered<Pin<Box<dyn Future<Output = BoundsResult> + Send>>>,
     /// Bytes read from the connection.
@@ -110,11 +112,13 @@ impl LeaderStream {
             max_partition_bytes: settings.replica_fetch_max_bytes,
             max_outstanding: settings.replica_fetch_outstanding,
         });
-        for at in &fetcher.partitions {
+        let mut throttled = ThrottleQueue::new(Arc::clone(&fetcher.context));
+        for at in fetcher.partitions.iter().filter(|at| !throttled.delay(**at)) {
             if let Some(ask) = fetch_position(fetcher, *at) {
                 session.add(*at, ask);
             }
         }
+        session.set_keep_alive(throttled.next_wake().is_some());
         let (requests, queue) = mpsc::channel(REQUESTS);
         // The leader responds to the call only after reading the first message, so queue it now.
         let Some(first) = session.next_request(fetcher.context.clock.mono()) else {
@@ -137,6 +141,7 @@ impl LeaderStream {
             requests,
             responses,
             session,
+            throttled,
             bounds: FuturesUnordered::new(),
             progress: (Instant::now(), received.get()),
             received,
@@ -158,6 +163,13 @@ impl LeaderStream {
             return Err(StreamEnd::Stop);
         }
         let now = fetcher.context.clock.mono();
+        for at in self.throttled.release(now) {
+            match fetch_position(fetcher, at) {
+                Some(position) => self.session.add(at, position),
+                None => self.throttled.remove(at),
+            }
+        }
+        self.session.set_keep_alive(self.throttled.next_wake().is_some());
         while let Some(request) = self.session.next_request(now) {
             fetcher.traffic.record_request(fetcher.context.clock.mono());
             pass(fetcher, Direction::Out).await?;
@@ -167,7 +179,8 @@ impl LeaderStream {
                 .map_err(|_| StreamEnd::Lost("the request channel is closed".to_owned()))?;
             fetcher.traffic.requests.one();
         }
-        let wake = self.session.next_wake(now).map(|at| fetcher.context.clock.instant(at));
+        let wake = self.session.next_wake(now).into_iter().chain(self.throttled.next_wake()).min();
+        let wake = wake.map(|at| fetcher.context.clock.instant(at));
         let limit = fetcher.context.settings.replica_fetch_wait + STALL_TIMEOUT;
         tokio::select! {
             response = self.responses.message() => match response {
@@ -210,7 +223,11 @@ impl LeaderStream {
     fn commands(&mut self, fetcher: &mut Fetcher, commands: &[Command]) {
         fetcher.apply_commands(commands);
         for command in commands {
+            if let Command::Fetch(at) | Command::Remove(at) = command {
+                self.throttled.remove(*at);
+            }
             match command {
+                Command::Fetch(at) if self.throttled.delay(*at) => self.session.remove(*at),
                 Command::Fetch(at) => match fetch_position(fetcher, *at) {
                     Some(ask) => self.session.add(*at, ask),
                     None => self.session.remove(*at),
@@ -235,7 +252,9 @@ impl LeaderStream {
         }
         for data in response.partitions {
             let at = data.key()?;
+            self.throttled.record(at, data.batches.iter().map(bytes::Bytes::len).sum());
             if self.session.expects(at, data.generation) {
+                self.throttled.responded(at);
                 self.partition(fetcher, at, data)?;
             }
         }
@@ -256,6 +275,7 @@ impl LeaderStream {
         let bytes = data.batches.iter().map(|batch| batch.len() as u64).sum();
         fetcher.traffic.bytes.add(bytes);
         context.diagnostics.metrics.replication_in.add(bytes);
+        let leader_end = Offset(data.log_end_offset);
         let traced = std::mem::take(&mut data.traced);
         let fetched = Fetched { generation: data.generation, answer: decode_partition(data)? };
         fetcher.traffic.start_append(context.clock.mono());
@@ -271,7 +291,12 @@ impl LeaderStream {
         if !traced.is_empty() {
             context.diagnostics.tracer.record_replicated(&hosted, &traced);
         }
-        self.follow(at, next);
+        // A follower that has reached the log end reports it without delay, in order to join the ISR.
+        if matches!(next, Next::Ask(state) if state.position < leader_end) && self.throttled.delay(at) {
+            self.session.remove(at);
+        } else {
+            self.follow(at, next);
+        }
         Ok(())
     }
 

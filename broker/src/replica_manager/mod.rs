@@ -12,6 +12,7 @@ mod log_runtime;
 mod purgatory;
 mod read;
 mod replicas;
+mod throttle;
 mod timers;
 
 pub(crate) use append::{WriteOutcome, WriteStart};
@@ -19,3 +20,4 @@ pub(crate) use coordinator_log::CoordinatorLog;
 pub(crate) use purgatory::{Purgatory, StreamWakes};
 pub(crate) use read::{ReadRequest, ReadResult};
 pub(crate) use replicas::ReplicaManager;
+pub(crate) use throttle::THROTTLE_INTERVAL;

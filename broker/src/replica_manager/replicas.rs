@@ -12,6 +12,7 @@ use tokio::time::sleep_until;
 use super::fetcher_updates::FetcherUpdates;
 use super::isr_queue::IsrQueue;
 use super::purgatory::Purgatory;
+use super::throttle::Throttle;
 use super::timers::Timers;
 use crate::diagnostics::Diagnostics;
 use crate::metadata_cache::MetadataCache;
@@ -24,6 +25,8 @@ pub(crate) struct ReplicaManager {
     pub(crate) purgatory: Arc<Purgatory>,
     pub(crate) isr_queue: IsrQueue,
     pub(crate) fetcher_updates: FetcherUpdates,
+    pub(crate) leader_throttle: Throttle,
+    pub(crate) follower_throttle: Throttle,
     pub(super) clock: Clock,
     pub(super) logs: Arc<Logs>,
     pub(super) metadata: Arc<MetadataCache>,
@@ -48,6 +51,8 @@ impl ReplicaManager {
             purgatory: Arc::default(),
             isr_queue: IsrQueue::default(),
             fetcher_updates: FetcherUpdates::default(),
+            leader_throttle: Throttle::default(),
+            follower_throttle: Throttle::default(),
             clock,
             logs,
             metadata,

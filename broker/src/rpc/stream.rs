@@ -18,7 +18,7 @@ use tonic::{Status, Streaming};
 use super::chunks::messages;
 use crate::diagnostics::{Diagnostics, StreamTimes};
 use crate::error_code::HasErrorCode;
-use crate::replica_manager::{ReplicaManager, StreamWakes};
+use crate::replica_manager::{ReplicaManager, StreamWakes, THROTTLE_INTERVAL};
 
 /// Sleep duration while no request is pending.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -43,6 +43,8 @@ pub(super) struct FollowerStream {
     stream: StreamId,
     wakes: Arc<StreamWakes>,
     times: Arc<StreamTimes>,
+    /// When to retry the partitions that the leader throttle has delayed, and those partitions in order.
+    delayed: Option<(Mono, Vec<TopicPartition>)>,
     responses: mpsc::Sender<Result<FetchResponse, Status>>,
 }
 
@@ -71,7 +73,7 @@ impl FollowerStream {
         let (stream, wakes) = context.replicas.purgatory.open_stream();
         let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, context.max_outstanding);
         let times = context.diagnostics.followers.open(peer.broker, peer.fetcher);
-        FollowerStream { context, session, stream, wakes, times, responses }
+        FollowerStream { context, session, stream, wakes, times, delayed: None, responses }
     }
 
     /// Serves until either end closes.
@@ -102,7 +104,14 @@ impl FollowerStream {
         self.take(first).await?;
         loop {
             self.respond().await?;
-            let due = self.session.deadline().map(|at| self.context.clock.instant(at));
+            let retry = self.delayed.as_ref().map(|(at, _)| *at);
+            let due = self
+                .session
+                .deadline()
+                .into_iter()
+                .chain(retry)
+                .min()
+                .map(|at| self.context.clock.instant(at));
             tokio::select! {
                 request = requests.message() => match request {
                     Ok(Some(request)) => self.take(request).await?,
@@ -112,6 +121,9 @@ impl FollowerStream {
                 () = self.wakes.changed() => {}
                 () = sleep_until(due.unwrap_or_else(|| Instant::now() + IDLE)) => {}
                 () = self.responses.closed() => return Err(StreamEnd::Closed),
+            }
+            if let Some((_, delayed)) = self.delayed.take_if(|(at, _)| *at <= self.context.clock.mono()) {
+                delayed.into_iter().for_each(|partition| self.session.wake(partition));
             }
             for partition in self.wakes.take() {
                 self.session.wake(partition);
@@ -166,7 +178,7 @@ impl FollowerStream {
             let mut responses = Vec::new();
             while let Some((at, ask)) = self.session.next_turn(now) {
                 let generation = self.session.generation(at).unwrap_or_default();
-                let (served, data) = self.read_partition(now, at, &ask, generation);
+                let (served, data) = self.read_within_throttle(now, at, ask, generation);
                 if self.session.answered(at, served)
                     && let Some(data) = data
                 {
@@ -183,6 +195,46 @@ impl FollowerStream {
                 self.responses.send(Ok(message)).await.map_err(|_| StreamEnd::Closed)?;
             }
         }
+    }
+
+    /// Reads a partition, or delays it if its follower is out of sync and the leader throttle is used up.
+    fn read_within_throttle(
+        &mut self,
+        now: Mono,
+        at: TopicPartition,
+        mut fetch: FollowerFetch,
+        generation: u64,
+    ) -> (Served, Option<PartitionData>) {
+        let (replicas, follower) = (&self.context.replicas, fetch.broker);
+        let throttle = Some(&replicas.leader_throttle).filter(|it| it.applies(at, self.context.id));
+        let throttled = throttle.is_some() || replicas.follower_throttle.applies(at, follower);
+        let Some(hosted) = throttled.then(|| replicas.get(at)).flatten() else {
+            return self.read_partition(now, at, &fetch, generation);
+        };
+        let in_sync = hosted.lock().replica.is_in_sync(follower);
+        let available =
+            throttle.filter(|_| !in_sync).map_or(usize::MAX, |it| it.bucket.lock().available(now));
+        fetch.limit.max_bytes = fetch.limit.max_bytes.min(available);
+        fetch.limit.at_least_one &= available > 0;
+        let (served, data) = self.read_partition(now, at, &fetch, generation);
+        let behind = match served {
+            Served::Records { bytes, end, bounds, .. } => {
+                if let Some(throttle) = throttle {
+                    throttle.bucket.lock().record(now, bytes, in_sync);
+                }
+                end < bounds.log_end
+            }
+            Served::Later | Served::Nothing => true,
+            Served::News { .. } | Served::Parked { .. } | Served::Ended => false,
+        };
+        if behind && !in_sync {
+            replicas.with_replica(&hosted, |replica, out| replica.follower_throttled(now, follower, out));
+        }
+        if served == Served::Later && available == 0 {
+            self.delayed.get_or_insert_with(|| (now.after(THROTTLE_INTERVAL), Vec::new())).1.push(at);
+            return (Served::Parked { untold: false }, None);
+        }
+        (served, data)
     }
 
     fn read_partition(

@@ -91,6 +91,9 @@ impl Online {
             Place::OutOfRange => return FollowerFetchResult::OutOfRange,
         }
         self.note_progress(now, ask, out);
+        if let Role::Leader(leader) = &mut self.role {
+            leader.throttled.remove(&ask.broker);
+        }
         let bounds = self.bounds();
         if ask.position < bounds.log_end {
             if ask.limit.max_bytes == 0 && !ask.limit.at_least_one {

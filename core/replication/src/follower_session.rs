@@ -55,6 +55,7 @@ pub struct FollowerSession {
     /// Partitions already sent to the leader.
     known: BTreeSet<TopicPartition>,
     next_sequence: u64,
+    keep_alive: bool,
     outstanding: usize,
 }
 
@@ -67,6 +68,7 @@ impl FollowerSession {
             forgotten: BTreeSet::new(),
             known: BTreeSet::new(),
             next_sequence: 0,
+            keep_alive: false,
             outstanding: 0,
         }
     }
@@ -82,6 +84,11 @@ impl FollowerSession {
         if self.wanted.remove(&partition).is_some() && self.known.remove(&partition) {
             self.forgotten.insert(partition);
         }
+    }
+
+    /// Keeps requests flowing even without partitions, while some wait outside the session for a throttle.
+    pub fn set_keep_alive(&mut self, keep_alive: bool) {
+        self.keep_alive = keep_alive;
     }
 
     /// Whether the session has no partitions left.
@@ -115,7 +122,7 @@ impl FollowerSession {
         }
         let forgotten: Vec<TopicPartition> = std::mem::take(&mut self.forgotten).into_iter().collect();
         let asked = self.wanted.values().any(|wanted| matches!(wanted, Wanted::Asked { .. }));
-        if !asked && forgotten.is_empty() {
+        if !asked && !self.keep_alive && forgotten.is_empty() {
             return None;
         }
         let sequence = self.next_sequence;

@@ -54,6 +54,7 @@ impl Online {
             // leader that is alone in its ISR. Ineligible replicas do not count (KAFKA-15021).
             let could_join = progress.caught_up_within(now, context.config.lag_time_max)
                 && eligible(&context.brokers, broker)
+                && !leader.throttled.contains(&broker)
                 && !context.config.has(SeededBug::HighWatermarkOverCommittedIsr);
             if member || could_join {
                 candidate = candidate.min(progress.acknowledged?);

@@ -27,6 +27,8 @@ pub(crate) struct Leader {
     pub(crate) isr: Isr,
     pub(crate) progress: BTreeMap<BrokerId, Progress>,
     pub(crate) samples: CaughtUpSamples,
+    /// Throttled followers whose last fetch did not reach the log end.
+    pub(crate) throttled: BTreeSet<BrokerId>,
     pub(crate) waiters: Waiters,
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) recent: BatchCache,
@@ -55,6 +57,7 @@ impl Leader {
                 .map(|broker| (*broker, Progress::at_epoch_start(facts.isr.contains(broker), now)))
                 .collect(),
             samples: CaughtUpSamples::default(),
+            throttled: BTreeSet::new(),
             waiters: Waiters::default(),
             recent: BatchCache::new(facts.leader_epoch, &context.config.recent),
             parked_streams: BTreeMap::new(),

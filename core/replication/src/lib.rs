@@ -39,6 +39,7 @@ mod reason;
 mod replica;
 mod replica_selector;
 mod seeded;
+mod throttle;
 mod truncation;
 
 pub use batch_cache::BatchCacheBudget;
@@ -67,6 +68,7 @@ pub use read::{OffsetLookup, ReadBatches, ReadLimit, ReadPlan};
 pub use reason::{Behind, Late, Reason};
 pub use replica::{Replica, ReplicaStatus, RoleName};
 pub use seeded::SeededBug;
+pub use throttle::{ThrottledReplicas, TokenBucket};
 
 // Previously released names.
 #[doc(hidden)]

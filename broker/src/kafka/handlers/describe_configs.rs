@@ -131,7 +131,8 @@ fn of_broker(
     own_name(name, settings)?;
     let dynamic = dynamic(image, settings);
     let config = &settings.config;
-    let described = config.entries().filter(|(key, _)| key.is_described());
+    let is_set = |name| [dynamic.broker, dynamic.all].into_iter().flatten().any(|it| it.contains_key(name));
+    let described = config.entries().filter(|(key, _)| key.is_described() || is_set(key.name));
     let known = described.map(|(key, _)| of_broker_key(key, config, dynamic, extras));
     let set = dynamic.broker.into_iter().flat_map(|values| values.iter());
     let unknown = set.filter(|(key, _)| broker_key(key).is_none());

@@ -65,6 +65,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("flush.ms",
      "The log is synced when this long has passed since the last sync. Checked every \
       log.flush.scheduler.interval.ms."),
+    ("follower.replication.throttled.rate",
+     "The bytes per second that a broker fetches for the replicas in \
+      follower.replication.throttled.replicas. In-sync replicas count but are never delayed."),
     ("follower.replication.throttled.replicas",
      "The replicas throttled as followers: partition:broker pairs, or * for all."),
     ("group.consumer.assignment.interval.ms",
@@ -98,6 +101,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("internal.segment.bytes", "segment.bytes without its lower limit, for tests."),
     ("leader.imbalance.check.interval.seconds",
      "How often the controller checks for partitions not led by their preferred replica."),
+    ("leader.replication.throttled.rate",
+     "The bytes per second that a broker sends for the replicas in \
+      leader.replication.throttled.replicas. In-sync replicas count but are never delayed."),
     ("leader.replication.throttled.replicas",
      "The replicas throttled as leaders: partition:broker pairs, or * for all."),
     ("listener.security.protocol.map",

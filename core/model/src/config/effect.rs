@@ -28,6 +28,7 @@ const IMPLEMENTED: &[&str] = &[
     "default.replication.factor",
     "delete.topic.enable",
     "fetch.max.bytes",
+    "follower.replication.throttled.rate",
     "group.consumer.assignment.interval.ms",
     "group.consumer.assignors",
     "group.consumer.heartbeat.interval.ms",
@@ -48,6 +49,7 @@ const IMPLEMENTED: &[&str] = &[
     "initial.broker.registration.timeout.ms",
     "inter.broker.listener.name",
     "leader.imbalance.check.interval.seconds",
+    "leader.replication.throttled.rate",
     "listener.security.protocol.map",
     "listeners",
     "log.cleaner.backoff.ms",
@@ -126,7 +128,7 @@ const READ_AT_START: &[&str] =
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 const AUTHENTICATION: &str = "authentication is not implemented";
-const QUOTAS: &str = "quotas and throttles are not implemented";
+const QUOTAS: &str = "client quotas are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
 const TRANSACTIONS: &str = "transactions are not implemented";
@@ -156,8 +158,9 @@ const REASONS: &[(&str, &str)] = &[
     ("offsets.topic.compression", "the group coordinator does not compress its records"),
     ("transaction", TRANSACTIONS),
     ("add.partitions.to.txn", TRANSACTIONS),
+    ("alter.log.dirs", ONE_DIRECTORY),
+    ("replication.quota", "replication throttles use a token bucket instead of sample windows"),
     ("quota", QUOTAS),
-    ("throttle", QUOTAS),
     ("connection.creation.rate", QUOTAS),
     ("max.connections.per.ip", "connections are limited only in total, by max.connections"),
     ("log.cleaner.threads", "there is one cleaner thread; log.cleaner.enable=false stops compaction"),

@@ -1,0 +1,149 @@
+//! The rules of replication throttles (KIP-73).
+
+use std::collections::BTreeSet;
+
+use minikafka_model::{BrokerId, Mono, PartitionIndex};
+
+use crate::Effect;
+use crate::replica::{Replica, Role};
+
+/// Unused allowance accumulates for this long, so that late timers and round trips do not lower the rate.
+const BURST_SECONDS: f64 = 0.25;
+/// In-sync traffic above the rate delays the other replicas for at most this long after it ends.
+const MAX_IN_SYNC_DEBT_SECONDS: f64 = 10.0;
+
+/// Limits a byte rate. Batches cannot be split, so a transfer may overdraw the bucket and delay the next.
+#[derive(Debug, Default)]
+pub struct TokenBucket {
+    rate: f64,
+    balance: f64,
+    updated: Mono,
+}
+
+impl TokenBucket {
+    /// Sets the rate. A change clears the balance, so that it takes effect immediately.
+    pub fn set_rate(&mut self, now: Mono, bytes_per_second: u64) {
+        let rate = bytes_per_second as f64;
+        if rate != self.rate {
+            *self = TokenBucket { rate, balance: 0.0, updated: now };
+        }
+    }
+
+    /// The bytes that may be transferred now.
+    pub fn available(&mut self, now: Mono) -> usize {
+        self.refill(now);
+        self.balance.ceil() as usize
+    }
+
+    /// Records a transfer. Those of in-sync replicas count although they do not wait for the bucket.
+    pub fn record(&mut self, now: Mono, bytes: usize, in_sync: bool) {
+        self.refill(now);
+        let floor = if in_sync { self.balance.min(-self.rate * MAX_IN_SYNC_DEBT_SECONDS) } else { f64::MIN };
+        self.balance = (self.balance - bytes as f64).max(floor);
+    }
+
+    fn refill(&mut self, now: Mono) {
+        let earned = self.rate * now.since(self.updated).as_secs_f64();
+        self.balance = (self.balance + earned).min(self.rate * BURST_SECONDS);
+        self.updated = self.updated.max(now);
+    }
+}
+
+/// The value of `leader.replication.throttled.replicas` or its follower counterpart.
+#[derive(Debug)]
+pub struct ThrottledReplicas {
+    all: bool,
+    listed: BTreeSet<(PartitionIndex, BrokerId)>,
+}
+
+impl ThrottledReplicas {
+    /// Parses `*` or a list of `partition:broker` pairs. Items that name no replica are skipped.
+    pub fn parse(text: &str) -> ThrottledReplicas {
+        let pair = |item: &str| {
+            let (partition, broker) = item.trim().split_once(':')?;
+            Some((PartitionIndex(partition.parse().ok()?), BrokerId(broker.parse().ok()?)))
+        };
+        ThrottledReplicas { all: text.trim() == "*", listed: text.split(',').filter_map(pair).collect() }
+    }
+
+    /// Whether the broker's replica of the partition is throttled.
+    pub fn contains(&self, partition: PartitionIndex, broker: BrokerId) -> bool {
+        self.all || self.listed.contains(&(partition, broker))
+    }
+}
+
+impl Replica {
+    /// Whether this replica leads and the follower is in its ISR or has been proposed for it.
+    pub fn is_in_sync(&self, follower: BrokerId) -> bool {
+        self.online().is_some_and(|it| matches!(&it.role, Role::Leader(it) if it.isr.may_contain(follower)))
+    }
+
+    /// Reports that a throttled follower's fetch did not reach the log end. The high watermark normally waits
+    /// for followers that are close to joining the ISR, which would pass the throttle on to producers. It
+    /// ignores this one until after its next fetch, unless it is in the ISR.
+    pub fn follower_throttled(&mut self, now: Mono, follower: BrokerId, out: &mut Vec<Effect>) {
+        self.run(out, |online, out| {
+            if let Role::Leader(leader) = &mut online.role {
+                leader.throttled.insert(follower);
+            }
+            online.raise_high_watermark(now, out);
+            Ok(())
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000;
+
+    fn bucket(rate: u64) -> TokenBucket {
+        let mut bucket = TokenBucket::default();
+        bucket.set_rate(Mono(0), rate);
+        bucket
+    }
+
+    #[test]
+    fn the_rate_holds_for_any_batch_size_and_includes_in_sync_traffic() {
+        for (batch, in_sync) in [(7, 0), (900, 0), (20_000, 0), (900, 60)] {
+            let (mut bucket, mut total) = (bucket(1000), 0);
+            for now in (0..10_000).map(|tick| Mono(tick * SECOND / 10)) {
+                bucket.record(now, in_sync, true);
+                total += in_sync;
+                while bucket.available(now) > 0 {
+                    bucket.record(now, batch, false);
+                    total += batch;
+                }
+            }
+            assert!(total.abs_diff(1_000_000) <= 20_000, "{total} bytes in batches of {batch}");
+        }
+    }
+
+    #[test]
+    fn credit_and_in_sync_debt_are_bounded() {
+        assert_eq!(bucket(0).available(Mono(100 * SECOND)), 0);
+        let mut bucket = bucket(1000);
+        assert_eq!(bucket.available(Mono(100 * SECOND)), 250);
+        bucket.record(Mono(100 * SECOND), 1 << 30, true);
+        assert_eq!(bucket.available(Mono(109 * SECOND)), 0);
+        assert_eq!(bucket.available(Mono(111 * SECOND)), 250);
+    }
+
+    #[test]
+    fn only_a_different_rate_clears_the_debt() {
+        let mut bucket = bucket(1);
+        bucket.record(Mono(0), 1 << 20, false);
+        bucket.set_rate(Mono(0), 1);
+        assert_eq!(bucket.available(Mono(SECOND)), 0);
+        bucket.set_rate(Mono(SECOND), 4);
+        assert_eq!(bucket.available(Mono(2 * SECOND)), 1);
+    }
+
+    #[test]
+    fn lists_name_a_partition_and_then_a_broker() {
+        for (text, expected) in [("*", true), ("0:1, 2:3", true), ("3:2,2:4294967295", false), ("", false)] {
+            assert_eq!(ThrottledReplicas::parse(text).contains(PartitionIndex(2), BrokerId(3)), expected);
+        }
+    }
+}
