@@ -83,8 +83,8 @@ def test_no_anomaly_under_every_kind_of_fault(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_no_anomaly_with_fast_failover(tmp_path):
-    settings = "-X minikafka.fast.failover.enable=true"
+def test_no_anomaly_with_fast_failover_and_group_commit(tmp_path):
+    settings = "-X minikafka.fast.failover.enable=true -X log.flush.interval.messages=1"
     with chaos(tmp_path, f"--seed 2 --faults 12 --writes 5000 {settings}") as run:
         assert run.verdict("passed", 0)["faults_by_kind"].keys() & {"kill", "kill-leader"}
 

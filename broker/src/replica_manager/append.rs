@@ -66,7 +66,7 @@ impl ReplicaManager {
             std::thread::sleep(delay);
         }
         let ticket = self.purgatory.ticket();
-        let receiver = (acks == Acks::All).then(|| self.purgatory.write(ticket));
+        let receiver = (acks != Acks::None).then(|| self.purgatory.write(ticket));
         let trace = batch.as_ref().ok().and_then(Batch::trace);
         let size = batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
         if let Some(trace) = trace {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use minikafka_log_manager::Runtime;
 use minikafka_model::LeaderEpoch;
 use minikafka_replication::{Effect, Next, ProduceDone};
-use minikafka_storage::EpochCheckpoint;
+use minikafka_storage::{EpochCheckpoint, SyncUpto};
 
 use super::replicas::ReplicaManager;
 use crate::event::BrokerEvent;
@@ -79,8 +79,9 @@ impl ReplicaManager {
                 let silent = if event.is_about_isr() { self.diagnostics.silent_controllers() } else { None };
                 self.diagnostics.emit(BrokerEvent::Replica { topic, partition, event, silent });
             }
+            Effect::SyncDue(SyncUpto::End) => self.flushes.put(hosted.at),
             Effect::SaveEpochs(_)
-            | Effect::SyncDue(_)
+            | Effect::SyncDue(SyncUpto::Sealed)
             | Effect::RemoveFiles(_)
             | Effect::LogFailed { .. } => {
                 self.logs.schedule(self, hosted.at, &hosted.settings(), effect);

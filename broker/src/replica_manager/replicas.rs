@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep_until;
 
 use super::fetcher_updates::FetcherUpdates;
+use super::flusher::FlushQueue;
 use super::isr_queue::IsrQueue;
 use super::purgatory::Purgatory;
 use super::throttle::Throttle;
@@ -32,6 +33,7 @@ pub(crate) struct ReplicaManager {
     pub(super) metadata: Arc<MetadataCache>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(super) faults: Arc<Faults>,
+    pub(super) flushes: FlushQueue,
     pub(super) maintenance_due: Notify,
     pub(super) directory_failed: Notify,
     timers: Timers,
@@ -58,6 +60,7 @@ impl ReplicaManager {
             metadata,
             diagnostics,
             faults,
+            flushes: FlushQueue::default(),
             maintenance_due: Notify::new(),
             directory_failed: Notify::new(),
             timers: Timers::default(),

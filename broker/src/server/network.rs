@@ -45,6 +45,7 @@ pub(super) fn start_network(
     let thread = block_on_threads("network", settings.front_threads, move || async move {
         tokio::spawn(groups.run());
         tokio::spawn(fetchers.retry_unassigned());
+        tokio::spawn(Arc::clone(&replicas).run_flushes());
         tokio::spawn(open);
         tokio::spawn(Arc::clone(&disk).follow_faults(faults));
         disk.isolate(async move { replicas.run_timers(&stop).await }).await;

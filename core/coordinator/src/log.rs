@@ -131,7 +131,7 @@ impl Append {
         let batch =
             Batch::<Received>::from_client(self.batch).and_then(|batch| batch.check(&RULES, now.wall));
         // The ticket and the deadline are unused, because the write does not wait.
-        let produce = Produce { batch, acks: Acks::Leader, ticket: Ticket(0), deadline: now.mono };
+        let produce = Produce { batch, acks: Acks::None, ticket: Ticket(0), deadline: now.mono };
         match replica.produce(now, produce, out) {
             Produced::Done(_) | Produced::Waiting(_) => Ok(()),
             Produced::Refused(refusal) => Err(ShardError::Append(Box::new(refusal))),

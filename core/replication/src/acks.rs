@@ -1,4 +1,4 @@
-//! Writes with acks=all that wait for the high watermark, like Kafka's produce purgatory.
+//! Writes that wait for the high watermark or a sync, like Kafka's produce purgatory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,8 @@ pub(crate) struct Waiter {
 pub(crate) struct Waiters {
     by_ticket: BTreeMap<Ticket, Waiter>,
     by_offset: BTreeSet<(i64, Ticket)>,
+    /// The writes with acks=1, which wait only for the leader's sync.
+    unflushed: BTreeSet<(i64, Ticket)>,
     by_deadline: BTreeSet<(Mono, Ticket)>,
 }
 
@@ -32,9 +34,21 @@ impl Waiters {
         self.by_ticket.insert(ticket, waiter);
     }
 
+    pub(crate) fn add_unflushed(&mut self, ticket: Ticket, waiter: Waiter) {
+        self.add(ticket, waiter);
+        self.unflushed.insert((waiter.written.last_offset.0, ticket));
+    }
+
+    /// Takes the writes with acks=1 whose last offset lies below `end`.
+    pub(crate) fn flushed(&mut self, end: minikafka_model::Offset) -> Vec<(Ticket, Waiter)> {
+        let done: Vec<_> = self.unflushed.range(..(end.0, Ticket::ZERO)).copied().collect();
+        done.into_iter().filter_map(|(_, ticket)| Some((ticket, self.remove(ticket)?))).collect()
+    }
+
     pub(crate) fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.by_ticket.remove(&ticket)?;
         self.by_offset.remove(&(waiter.written.last_offset.0, ticket));
+        self.unflushed.remove(&(waiter.written.last_offset.0, ticket));
         self.by_deadline.remove(&(waiter.deadline, ticket));
         Some(waiter)
     }

@@ -35,13 +35,13 @@ impl Online {
     }
 
     fn high_watermark_candidate(&mut self, now: Mono) -> Option<Offset> {
+        let mut candidate = self.flushed_end();
         let Role::Leader(leader) = &mut self.role else { return None };
         let context = &self.context;
         if leader.below_min_isr(context) && !context.config.has(SeededBug::HighWatermarkBelowMinIsr) {
             return None;
         }
         let brokers: Vec<_> = leader.progress.keys().copied().collect();
-        let mut candidate = self.log.end_offset();
         for broker in brokers {
             leader.refresh_caught_up(broker);
             let progress = leader.progress[&broker];

@@ -23,6 +23,7 @@ mod event;
 mod follower;
 mod follower_fetch;
 mod follower_session;
+mod group_commit;
 mod high_watermark;
 mod invariant;
 mod isr;

@@ -89,8 +89,8 @@ pub struct Written {
 pub enum Produced {
     /// The write is complete; respond now.
     Done(Written),
-    /// Appended and waiting for the high watermark. [`Effect::Produced`](crate::Effect::Produced) completes
-    /// it.
+    /// Appended and waiting for the high watermark or a sync. [`Effect::Produced`](crate::Effect::Produced)
+    /// completes it.
     Waiting(Written),
     /// Nothing was written.
     Refused(ProduceRefusal),
@@ -173,7 +173,7 @@ impl fmt::Display for TooFewReplicas {
 /// The outcome of a write that waited for replication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProduceDone {
-    /// Every in-sync replica has it.
+    /// Every in-sync replica has it or, with acks=1, the leader has synced it.
     Committed(Written),
     /// REQUEST_TIMED_OUT (7): it stays in the log and may still be committed.
     TimedOut(Written),

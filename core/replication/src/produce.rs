@@ -1,5 +1,7 @@
 //! Appends a producer's batch on the leader.
 
+use std::time::Duration;
+
 use minikafka_model::batch::{Batch, BatchRefusal, Checked};
 use minikafka_model::{Mono, Now, Offset, Ticket, WallMs};
 use minikafka_storage::{Appended, LogError, ProducerVerdict, Reach, SyncUpto};
@@ -11,6 +13,9 @@ use crate::{
     Acks, Behind, Effect, Late, NotServed, ProduceDone, ProduceRefusal, Produced, Progress, Reason,
     ReplicaEvent, SeededBug, TooFewReplicas, Written,
 };
+
+/// Extra time for an acks=1 write to be synced. Kafka ignores its timeout, so a client may send 0.
+const SYNC_GRACE: Duration = Duration::from_secs(30);
 
 /// One batch to append.
 #[derive(Debug)]
@@ -136,8 +141,7 @@ impl Online {
         Ok(Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
     }
 
-    /// Schedules the work that follows an append. The sync for `flush.messages` happens here, under the lock
-    /// as in Kafka, so that neither a leader nor a follower acknowledges the records before it.
+    /// Schedules the work that follows an append.
     pub(crate) fn after_append(
         &mut self,
         appended: Option<Appended>,
@@ -151,19 +155,20 @@ impl Online {
             out.push(Effect::SyncDue(SyncUpto::Sealed));
         }
         if appended.sync_due {
-            match self.log.sync() {
-                // The append synced the directory, and the records are synced first, through open files.
-                // Only files that recovery can rebuild remain.
-                Err(error) if error.is_resource_exhaustion() => out.push(Effect::SyncDue(SyncUpto::End)),
-                result => result?,
-            }
+            self.flush(appended.base_offset, out)?;
         }
         Ok(())
     }
 
     fn answer_or_wait(&mut self, written: Written, acks: Acks, ticket: Ticket, deadline: Mono) -> Produced {
         let committed = written.last_offset < self.high_watermark;
+        let flushed = written.last_offset < self.flushed_end();
         let Role::Leader(leader) = &mut self.role else { unreachable!("admitted only on a leader") };
+        if acks == Acks::Leader && !flushed {
+            let deadline = deadline.after(SYNC_GRACE);
+            leader.waiters.add_unflushed(ticket, Waiter { written, leader_epoch: leader.epoch, deadline });
+            return Produced::Waiting(written);
+        }
         if acks != Acks::All || committed || self.context.config.has(SeededBug::AckOnAppend) {
             // NOT_ENOUGH_REPLICAS_AFTER_APPEND is impossible: the ISR was checked under the same lock.
             return Produced::Done(written);

@@ -1,6 +1,7 @@
 //! The replica state machine. Each input is a method, and work for the runtime is returned as effects.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Now, Offset, PartitionEpoch, Ticket, TopicPartition};
 
@@ -56,6 +57,8 @@ pub(crate) struct Online {
     pub(crate) context: Context,
     pub(crate) log: Log,
     pub(crate) high_watermark: Offset,
+    /// On a leader: the records that wait for the sync that `flush.messages` requires.
+    pub(crate) awaiting_sync: Option<Range<Offset>>,
     /// Consumer fetches that wait for the high watermark to pass their position.
     pub(crate) parked_consumers: BTreeSet<(Offset, Ticket)>,
     pub(crate) role: Role,
@@ -135,6 +138,7 @@ impl Replica {
             context: Context { me, config, brokers: Brokers::new(), replicas: Vec::new() },
             log,
             high_watermark,
+            awaiting_sync: None,
             parked_consumers: BTreeSet::new(),
             role: Role::Follower(Box::new(Follower::unassigned())),
             partition_epoch: None,
@@ -617,7 +621,8 @@ impl Online {
             self.become_follower(now, facts, out)?;
         }
         out.push(Effect::AskChanged);
-        Ok(())
+        // A former leader's first fetch acknowledges the records that it had not synced yet.
+        self.awaiting_sync.take().map_or(Ok(()), |range| self.flush(range.start, out))
     }
 
     fn epochs_written(

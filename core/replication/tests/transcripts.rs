@@ -45,6 +45,7 @@ transcripts! {
     log_start: "kafka-5634-log-start.txt",
     consumers: "consumers.txt",
     replica_selector: "replica-selector.txt",
+    group_commit: "group-commit.txt",
     split_brain: "split-brain.txt",
 }
 

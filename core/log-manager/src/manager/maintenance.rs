@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_model::Mono;
+use minikafka_model::{Mono, TopicPartition};
 use minikafka_storage::{Log, LogError, SyncUpto};
 
 use super::{Hosted, LogManager, lock};
@@ -79,6 +79,16 @@ impl<H: Clone> LogManager<H> {
         lock(&self.timers).0.values().copied().min().unwrap_or(now).max(now)
     }
 
+    /// Syncs a log on the calling thread, for writes that should not wait for the next tick.
+    pub fn flush(&self, rt: &impl Runtime<Handle = H>, at: TopicPartition, handle: &H) {
+        if let Err(error) = sync(rt, handle, SyncUpto::End) {
+            if error.is_resource_exhaustion() {
+                lock(&self.tasks).postpone(Task::SyncAll, at);
+            }
+            self.replica_error(rt, handle, &error);
+        }
+    }
+
     /// Returns the time until the job is due again.
     fn run_job(&self, rt: &impl Runtime<Handle = H>, job: Job) -> Duration {
         let config = &self.config;
@@ -134,13 +144,8 @@ impl<H: Clone> LogManager<H> {
                     checkpoint.run()?;
                 }
             }
-            Task::SyncSealed | Task::SyncAll => {
-                let upto = if task == Task::SyncAll { SyncUpto::End } else { SyncUpto::Sealed };
-                if let Some(plan) = hosted.with_log(rt, |log| log.sync_plan(upto)).flatten() {
-                    let synced = plan.run()?;
-                    hosted.with_log(rt, |log| log.synced(synced));
-                }
-            }
+            Task::SyncSealed => sync(rt, &hosted.handle, SyncUpto::Sealed)?,
+            Task::SyncAll => sync(rt, &hosted.handle, SyncUpto::End)?,
             Task::PrepareSegment => {
                 let plan = hosted.with_log(rt, |log| log.needs_next_segment().then(|| log.next_segment()));
                 if let Some(plan) = plan.flatten() {
@@ -179,6 +184,17 @@ impl<H: Clone> LogManager<H> {
             }
         }
     }
+}
+
+fn sync<R: Runtime>(rt: &R, handle: &R::Handle, upto: SyncUpto) -> Result<(), LogError> {
+    let plan = rt.update(handle, |replica, _| replica.writable_log()?.sync_plan(upto));
+    let synced = plan.map(|plan| plan.run()).transpose()?;
+    let now = rt.now().mono;
+    rt.update(handle, |replica, out| {
+        replica.with_log(out, |log, _| Ok(synced.map(|synced| log.synced(synced))));
+        replica.log_synced(now, out);
+    });
+    Ok(())
 }
 
 impl<H> Hosted<H> {

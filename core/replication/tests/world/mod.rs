@@ -20,7 +20,7 @@ use minikafka_replication::{
     IsrProposal, IsrResponse, Next, PartitionMetadata, ReadLimit, Recovery, Replica, ReplicaConfig, RoleName,
     StreamId,
 };
-use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk};
+use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk, SyncPlan};
 
 const PARTITION: TopicPartition = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(0) };
 
@@ -42,6 +42,8 @@ pub(crate) struct World {
     hold_epochs: bool,
     unwritten: VecDeque<(BrokerId, LeaderEpoch)>,
     disk: Arc<dyn Disk>,
+    /// A sync that has begun.
+    sync: Option<SyncPlan>,
     logs: u64,
     next_ticket: u64,
     tickets: BTreeMap<Ticket, String>,
@@ -67,6 +69,7 @@ impl World {
             unwritten: VecDeque::new(),
             disk: Arc::new(SimDisk::new()),
             logs: 0,
+            sync: None,
             next_ticket: 1,
             tickets: BTreeMap::new(),
             lines: Vec::new(),

@@ -13,7 +13,7 @@ use minikafka_replication::{
     Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, StreamId,
 };
 
-use minikafka_storage::{CompactionConfig, LogConfig, Reach};
+use minikafka_storage::{CompactionConfig, LogConfig, Reach, SyncUpto};
 
 use super::batches::{batch, told};
 use super::{World, facts};
@@ -146,6 +146,28 @@ impl World {
                 let to = Offset(line.number("to").expect("to=OFFSET"));
                 let done = self.replica(line.broker(1)).delete_records(Some(to), &mut out);
                 self.say(format!("delete: {done:?}"));
+                self.perform(line.broker(1), out);
+            }
+            "flush-messages" => {
+                self.replica(line.broker(1)).with_log(&mut Vec::new(), |log, _| {
+                    log.set_config(LogConfig {
+                        flush_messages: line.number("every"),
+                        ..log.config().clone()
+                    });
+                    Ok(())
+                });
+            }
+            "begin-sync" => {
+                self.sync = self.replica(line.broker(1)).log().and_then(|log| log.sync_plan(SyncUpto::End));
+                if self.sync.is_none() {
+                    self.say("nothing to sync");
+                }
+            }
+            "end-sync" => {
+                let (plan, now, mut out) = (self.sync.take().expect("a sync"), self.now, Vec::new());
+                let replica = self.replica(line.broker(1));
+                replica.with_log(&mut out, |log, _| plan.run().map(|synced| log.synced(synced)));
+                replica.log_synced(now, &mut out);
                 self.perform(line.broker(1), out);
             }
             "fail-log" => {

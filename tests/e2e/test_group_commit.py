@@ -1,0 +1,51 @@
+"""With flush.messages=1, writes share syncs and are acknowledged only after one has succeeded."""
+
+import contextlib
+import shutil
+import subprocess
+import time
+
+import pytest
+from clients import Raw, produce_all
+from config_support import Log, small_cluster
+
+pytestmark = pytest.mark.skipif(not shutil.which("strace"), reason="needs strace to delay and fail syncs")
+
+
+@pytest.fixture
+def log():
+    with small_cluster() as c:
+        yield Log(c, {"flush.messages": 1})
+
+
+@contextlib.contextmanager
+def syncs_with(log, fault):
+    """Injects a fault into each sync of the log's segment. Yields the file that lists the syncs."""
+    trace = log.cluster.data / "syncs"
+    flags = f"-f -e trace=fdatasync -e inject=fdatasync:{fault} -p {log.broker.pid}".split()
+    command = ["strace", *flags, "-o", trace, "-P", log.directory / f"{0:020}.log"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
+        try:
+            if "attached" not in (line := strace.stderr.readline()):
+                pytest.skip(line)
+            yield trace
+        finally:
+            strace.terminate()
+
+
+@pytest.mark.parametrize("acks", [1, -1])
+def test_concurrent_writes_share_a_sync(log, acks):
+    with syncs_with(log, "delay_exit=300000") as trace:
+        started = time.monotonic()
+        log.append(acks=acks)
+        assert time.monotonic() - started >= 0.3
+        written = produce_all(log.cluster.bootstrap, log.name, [b"v"] * 100, acks=acks, batch_num_messages=1)
+    assert [offset for _, _, offset in written] == list(range(1, 101))
+    assert 2 <= trace.read_text().count("fdatasync(") <= 25
+
+
+def test_a_failed_sync_acknowledges_nothing(log):
+    with syncs_with(log, "error=EIO"), contextlib.closing(Raw(log.broker)) as raw:
+        response = raw.produce(log.name, b"v", acks=1)
+        assert response == "closed" or response[0] == 56
+        log.broker.gone()
