@@ -83,6 +83,7 @@ fn run(command: &Command) -> Outcome {
         Command::Explain(args) => commands::explain(args),
         Command::Topic(args) => commands::topic(args),
         Command::Leader(args) => commands::leader(args),
+        Command::Partition(args) => commands::partition(args),
         Command::Configs(args) => commands::configs(args),
         Command::Quorum(args) => commands::quorum(args),
         Command::Offsets(args) => commands::offsets(args),

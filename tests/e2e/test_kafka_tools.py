@@ -10,6 +10,7 @@ JARS = ROOT / "target" / "kafka-tools"
 TOOLS = {"kafka-topics.sh": "org.apache.kafka.tools.TopicCommand", "kafka-verifiable-producer.sh": "org.apache.kafka.tools.VerifiableProducer",
          "kafka-producer-perf-test.sh": "org.apache.kafka.tools.ProducerPerformance", "kafka-get-offsets.sh": "org.apache.kafka.tools.GetOffsetShell",
          "kafka-console-consumer.sh": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+         "kafka-reassign-partitions.sh": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
          "kafka-broker-api-versions.sh": "org.apache.kafka.tools.BrokerApiVersionsCommand"}
 
 pytestmark = pytest.mark.skipif(not (shutil.which("mvn") and shutil.which("java")), reason="Java or Maven is not installed: Kafka's own tools are not tried")

@@ -190,6 +190,7 @@ def cluster_b(play, folder):
         groups(play, place, c)
         put(c, place, "auto-made", "1")
         put(c, place, "nosuch2", "2")
+        reassignments(play, place, c)
         failures(play, place, c, topics, configs)
         no_quorum(play, place, c)
 
@@ -255,6 +256,13 @@ def failures(play, place, c, topics, configs):
     settled(c)
 
 
+def reassignments(play, place, c):
+    """Stage B6."""
+    for span in (650, 655), (656, 658), (660, 670):
+        play.turn(place, span)
+        eventually("the moves are complete", lambda: tool(place, "kafka-reassign-partitions.sh", "--list").stdout.startswith("No "), 30)
+
+
 def no_quorum(play, place, c):
     """Stages B8 and D: a dead voter, then two."""
     leader = next(n for n in c.controllers.values() if n.get("/v1/state")["raft"]["role"] == "leader")
@@ -264,7 +272,7 @@ def no_quorum(play, place, c):
     play.side(place, 367, 368, 370)
     leader.kill()
     time.sleep(6)
-    play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 713, state="no-quorum", jobs=16)
+    play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 671, 713, state="no-quorum", jobs=16)
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ CASES = ROOT / "tests" / "oracle" / "cli"
 # The tools that the binary is, by the number ranges of their cases.
 TOOLS = ["kafka-topics.sh", "kafka-configs.sh", "kafka-leader-election.sh", "kafka-metadata-quorum.sh", "kafka-get-offsets.sh", "kafka-log-dirs.sh",
          "kafka-dump-log.sh", "kafka-console-producer.sh", "kafka-console-consumer.sh", "kafka-features.sh", "kafka-broker-api-versions.sh",
-         "kafka-consumer-groups.sh"]
+         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh"]
 
 
 @dataclasses.dataclass
@@ -113,6 +113,7 @@ class Place:
 # What varies from run to run (README of the cases): pattern and what stands for it.
 VARIES = [
     (r"(log.dirs=)[^ },]+", r"\1DATA"),
+    (r'"(?:DATA/n|/[^"]*/broker-?)(\d)(?:/data)?"(?=[],])', r'"DATA\1"'),
     (r"TopicId: \S{22}", "TopicId: ID"),
     (r"Local controller \d+", "Local controller N"),
     (r"deadlineMs=\d+, tries=\d+, nextAllowedTryMs=\d+\) timed out at \d+ after \d+ attempt", "TIMES) timed out after N attempt"),
@@ -120,6 +121,7 @@ VARIES = [
 # What varied in one case: a record without a key fell on any partition, and a search for leaderless partitions ended in either of two ways.
 FINE = [(r"orders:(\d):1[01]", r"orders:\1:10 or 11")]
 VARIES_IN = {"418-get-offsets-b23-dead": FINE + [(r"Timed out waiting for a node assignment. Call: (\S+)", r"Call(callName=\1, TIMES) timed out after N attempt(s)")],
+             "651-reassign-partitions-generate": [(r'\[([123]),(?!\1)[123]\](?=,"log_dirs":\["any")', "TWO BROKERS")],
              "419-get-offsets-no-quorum": FINE,
              "570-console-consumer-b23-dead-from-one-bootstrap": [(r"(?m)^fine\n", ""), ("total of 7 ", "total of 6 ")]}
 QUORUM = [(r"(?m)^(LeaderId|LeaderEpoch|HighWatermark|MaxFollowerLagTimeMs|MaxFollowerLag): +[1-9]\d*", r"\1: N"), (r"(?m)^(MaxFollowerLagTimeMs): +0", r"\1: N"), (r'"directoryId": "\S{22}"', '"directoryId": "D"'),

@@ -25,7 +25,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("chaos", &["model", "wire", "storage", "node", "client", "cluster", "history"]),
     ("command", &["model", "wire", "storage", "node", "client", "cluster"]),
     ("bench", &["model", "wire", "storage", "node", "client", "cluster", "command"]),
-    ("kafka-tools", &["model", "wire", "storage", "node", "client", "cluster", "command"]),
+    (
+        "kafka-tools",
+        &["model", "wire", "storage", "metadata", "control", "node", "client", "cluster", "command"],
+    ),
     ("node", &["model", "storage"]),
     ("proto", &["model", "metadata", "explain"]),
     (

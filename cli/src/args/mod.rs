@@ -5,6 +5,7 @@ mod chaos;
 mod explain;
 mod group;
 mod lab;
+mod partition;
 mod values;
 
 use std::path::PathBuf;
@@ -23,6 +24,7 @@ pub(crate) use chaos::Chaos;
 pub(crate) use explain::{Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{Down, Lab, LabCommand, Target, Ui};
+pub(crate) use partition::{Partition, PartitionReassign};
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position};
 
@@ -74,6 +76,9 @@ pub(crate) enum Command {
     /// Elect partition leaders and show their history
     #[command(subcommand)]
     Leader(Leader),
+    /// Move partitions between brokers
+    #[command(subcommand)]
+    Partition(Partition),
     /// Show and change topic and broker configs
     #[command(subcommand)]
     Configs(Configs),
@@ -462,6 +467,8 @@ impl Command {
             Command::Topic(Topic::Alter(args)) => &args.connection,
             Command::Leader(Leader::Elect(args)) => &args.connection,
             Command::Leader(Leader::History(args)) => &args.connection,
+            Command::Partition(Partition::Reassign(args)) => &args.connection,
+            Command::Partition(Partition::Reassignments(connection)) => connection,
             Command::Configs(Configs::Describe(args)) => &args.connection,
             Command::Configs(Configs::Set(args)) => &args.connection,
             Command::Configs(Configs::Unset(args)) => &args.connection,

@@ -35,6 +35,25 @@ impl Admin {
         &self,
         wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
     ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
+        self.reassign(wanted, true).await
+    }
+
+    /// Like [`Admin::alter_reassignments`], but rejects a change of the replication factor (KIP-860).
+    ///
+    /// # Errors
+    /// As [`Admin::alter_reassignments`]. It requires Kafka 4.1.
+    pub async fn alter_reassignments_keeping_factor(
+        &self,
+        wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
+    ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
+        self.reassign(wanted, false).await
+    }
+
+    async fn reassign(
+        &self,
+        wanted: &[(PartitionKey, Option<Vec<BrokerId>>)],
+        allow_replication_factor_change: bool,
+    ) -> Result<Vec<(PartitionKey, Result<(), BrokerError>)>, Error> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for ((topic, partition), replicas) in wanted {
             topics.entry(topic).or_default().push(ReassignablePartition {
@@ -50,10 +69,13 @@ impl Admin {
             let request = AlterPartitionReassignmentsRequest {
                 timeout_ms: millis(left),
                 topics: topics.clone(),
-                ..AlterPartitionReassignmentsRequest::default()
+                allow_replication_factor_change,
             };
             async move {
-                let response = connection.call(&request, left).await?;
+                let oldest = i16::from(!allow_replication_factor_change);
+                let version =
+                    connection.version_in::<AlterPartitionReassignmentsRequest>(oldest, i16::MAX)?;
+                let response = connection.exchange(version, &request, left).await?;
                 BrokerError::check(response.error_code, response.error_message)
                     .map_err(|error| Error::broker("the reassignment", error))?;
                 let results = response.responses.into_iter().flat_map(|topic| {

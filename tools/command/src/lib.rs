@@ -8,6 +8,7 @@ mod flags;
 mod input;
 mod member;
 mod output;
+pub mod reassignment;
 
 pub use cause::explained;
 pub use connect::{connect, run};

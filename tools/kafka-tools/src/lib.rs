@@ -20,6 +20,7 @@ mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
 mod options;
+mod reassign_partitions;
 mod subcommands;
 mod tool;
 mod topic_filter;
@@ -49,6 +50,7 @@ const TOOLS: &[(&str, &str, Main)] = &[
     ("kafka-leader-election", "LeaderElectionCommand", leader_election::main),
     ("kafka-log-dirs", "LogDirsCommand", log_dirs::main),
     ("kafka-metadata-quorum", "MetadataQuorumCommand", metadata_quorum::main),
+    ("kafka-reassign-partitions", "ReassignPartitionsCommand", reassign_partitions::main),
     ("kafka-run-class", "RunClass", run_class),
     ("kafka-topics", "TopicCommand", topics::main),
 ];

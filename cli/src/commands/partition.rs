@@ -1,0 +1,198 @@
+//! `minikafka partition`: moves partitions between brokers and shows their progress.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_client::{Admin, Reassignment};
+use minikafka_command::reassignment::{
+    Assignment, Partition, Plan, PlanEntry, clear_throttles, current_assignment, join, live_brokers, name,
+    set_throttles, topics,
+};
+use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, read_text, run};
+use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::args::{self, PartitionReassign};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a broker's metadata may lag behind the controller's.
+const METADATA_DELAY: Duration = Duration::from_secs(5);
+
+/// `minikafka partition ...`.
+pub(crate) fn partition(args: &args::Partition) -> Outcome {
+    run(async {
+        match args {
+            args::Partition::Reassign(args) => reassign(args).await,
+            args::Partition::Reassignments(connection) => {
+                let client = connect(connection, &[]).await?;
+                let ongoing = client.admin().list_reassignments(None).await?;
+                let moves = progress(&client.admin(), ongoing).await?;
+                print(connection.output, &moves, "No reassignment is in progress.")
+            }
+        }
+    })
+}
+
+async fn reassign(args: &PartitionReassign) -> Outcome {
+    let client = connect(&args.connection, &[]).await?;
+    let (admin, output) = (&client.admin(), args.connection.output);
+    let targets = targets(admin, args).await?;
+    if let Some(rate) = args.throttle {
+        set_throttles(admin, &targets, rate).await?;
+    }
+    let moves = targets.iter().map(|(key, ids)| (key.clone(), (!args.cancel).then(|| ids.clone())));
+    let mut changed = 0;
+    for (key, result) in admin.alter_reassignments(&moves.collect::<Vec<_>>()).await? {
+        match result {
+            Ok(()) => changed += 1,
+            Err(error) if error.code == ErrorCode::NoReassignmentInProgress => {}
+            Err(error) => return Err(Failure::kafka(error.code, format!("{}: {error}", name(&key)))),
+        }
+    }
+    let mut shown = Vec::new();
+    let others = loop {
+        let ongoing = admin.list_reassignments(None).await?.into_iter();
+        let (ours, others): (BTreeMap<_, _>, _) = ongoing.partition(|(key, _)| targets.contains_key(key));
+        if ours.is_empty() {
+            break others;
+        }
+        let moves = progress(admin, ours).await?;
+        if moves != shown {
+            print(output, &moves, "")?;
+            shown = moves;
+        }
+        if args.no_wait {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    if args.throttle.is_some() || args.cancel {
+        if others.is_empty() {
+            clear_throttles(admin, &topics(&targets)).await?;
+        } else {
+            eprintln!(
+                "Throttles stay while other partitions move. Repeat this command later to remove them."
+            );
+        }
+    }
+    if args.cancel {
+        return print(output, &[], &format!("Cancelled {changed} reassignment(s)."));
+    }
+    verify(admin, &targets).await?;
+    print(output, &[], &format!("Reassigned {changed} partition(s)."))
+}
+
+/// Returns the selected partitions and their new replicas, after checking that all of them exist.
+async fn targets(admin: &Admin, args: &PartitionReassign) -> Outcome<Assignment> {
+    let missing = |what: String| Failure::of(Kind::NotFound, format!("there is no {what}"));
+    let plan = if let Some(path) = &args.file {
+        let invalid = |error: String| Failure::usage(format!("{}: {error}", path.display()));
+        let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
+        serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?
+    } else {
+        let topic = args.name.as_ref().or(args.topic.as_ref()).expect("clap requires a topic or a file");
+        let current = current_assignment(admin, std::slice::from_ref(topic)).await?;
+        let any = current.values().next().ok_or_else(|| missing(format!("topic {topic}")))?;
+        // A cancellation ignores the replicas.
+        let replicas =
+            if args.cancel { any.clone() } else { args.replicas.iter().copied().map(BrokerId).collect() };
+        let entry = |partition| PlanEntry {
+            topic: topic.clone(),
+            partition,
+            replicas: replicas.clone(),
+            log_dirs: Vec::new(),
+        };
+        let partitions = match args.partition.as_slice() {
+            [] => current.keys().map(|(_, index)| entry(*index)).collect(),
+            chosen => chosen.iter().copied().map(PartitionIndex).map(entry).collect(),
+        };
+        Plan { version: None, partitions }
+    };
+    let targets = plan.targets().map_err(Failure::usage)?;
+    let current = current_assignment(admin, &topics(&targets)).await?;
+    if let Some(key) = targets.keys().find(|key| !current.contains_key(key)) {
+        return Err(missing(format!("partition {}", name(key))));
+    }
+    let brokers = admin.describe_cluster().await?.nodes;
+    match targets.values().flatten().find(|id| !args.cancel && !brokers.contains_key(id)) {
+        Some(id) => {
+            Err(missing(format!("broker {id}")).hint(format!("the brokers are {}", join(brokers.keys()))))
+        }
+        None => Ok(targets),
+    }
+}
+
+/// Checks that the reassignments ended by reaching their targets.
+async fn verify(admin: &Admin, targets: &Assignment) -> Outcome {
+    let deadline = Instant::now() + METADATA_DELAY;
+    loop {
+        let current = current_assignment(admin, &topics(targets)).await?;
+        let Some((key, _)) = targets.iter().find(|(key, ids)| current.get(key) != Some(ids)) else {
+            return Ok(());
+        };
+        if Instant::now() >= deadline {
+            let why = "another client cancelled or replaced the reassignment, or deleted the topic";
+            return Err(Failure::error(format!("{} did not move: {why}", name(key))));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[derive(PartialEq, Serialize)]
+struct Move {
+    topic: String,
+    partition: PartitionIndex,
+    /// The target replicas.
+    replicas: Vec<BrokerId>,
+    /// The target replicas whose brokers do not respond.
+    unavailable: Vec<BrokerId>,
+    copied_bytes: i64,
+    total_bytes: i64,
+}
+
+/// Compares the size of each new replica with that of the largest one.
+async fn progress(admin: &Admin, ongoing: BTreeMap<Partition, Reassignment>) -> Outcome<Vec<Move>> {
+    let mut sizes = BTreeMap::<BrokerId, BTreeMap<Partition, i64>>::new();
+    for id in live_brokers(admin).await?.into_keys() {
+        if ongoing.values().any(|it| it.replicas.contains(&id))
+            && let Ok(directories) = admin.describe_log_dirs(id).await
+        {
+            let replicas = directories.into_iter().flat_map(|directory| directory.replicas);
+            sizes.insert(id, replicas.map(|it| ((it.topic, it.partition), it.size)).collect());
+        }
+    }
+    let moves = ongoing.into_iter().map(|(key, Reassignment { mut replicas, adding, removing })| {
+        let size = |id: &BrokerId| sizes.get(id)?.get(&key).copied();
+        let total_bytes = replicas.iter().filter_map(size).max().unwrap_or(0) * adding.len() as i64;
+        let copied_bytes = adding.iter().filter_map(size).sum();
+        replicas.retain(|id| !removing.contains(id));
+        let unavailable = replicas.iter().copied().filter(|id| !sizes.contains_key(id)).collect();
+        Move { topic: key.0, partition: key.1, replicas, unavailable, copied_bytes, total_bytes }
+    });
+    Ok(moves.collect())
+}
+
+fn print(output: Output, reassignments: &[Move], if_empty: &str) -> Outcome {
+    #[derive(Serialize)]
+    struct Report<'a> {
+        schema: u32,
+        reassignments: &'a [Move],
+    }
+    match output {
+        Output::Json => {
+            print_line(&serde_json::to_string(&Report { schema: 1, reassignments }).map_err(Failure::error)?)
+        }
+        Output::Table if reassignments.is_empty() => print_line(if_empty),
+        Output::Table => reassignments.iter().try_for_each(|it| {
+            let percent = it.copied_bytes * 100 / it.total_bytes.max(1);
+            let (copied, total) = (it.copied_bytes as f64 / 1e6, it.total_bytes as f64 / 1e6);
+            let waiting = match it.unavailable.as_slice() {
+                [] => String::new(),
+                ids => format!(", no response from broker {}", join(ids)),
+            };
+            let target = format!("{}-{} to {}", it.topic, it.partition, join(&it.replicas));
+            print_line(&format!("{target}: {percent}% ({copied:.1} of {total:.1} MB){waiting}"))
+        }),
+    }
+}

@@ -1,0 +1,152 @@
+"""Moves partitions with `minikafka partition`, with our kafka-reassign-partitions.sh and with Kafka's."""
+
+import concurrent.futures
+import json
+import re
+import subprocess
+import threading
+import time
+
+import pytest
+import test_kafka_tools
+from clients import BROKER, TOPIC, ask, produce_all, read_all
+from cluster import BINARY, eventually
+from config_support import Log, small_cluster
+
+TOOL = "kafka-reassign-partitions.sh"
+BACKLOG = [bytes(10_000)] * 200
+NOT_FOUND = 3
+jars = test_kafka_tools.jars
+
+
+@pytest.fixture(scope="module")
+def c():
+    with small_cluster(brokers=3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def log(c):
+    log = Log(c, replicas=(1, 2))
+    produce_all(c.bootstrap, log.name, BACKLOG, batch_size=50_000)
+    return log
+
+
+def command(c, line):
+    return [BINARY, *line.split(), "--bootstrap-server", c.bootstrap]
+
+
+def run(c, line, code=0):
+    ran = subprocess.run(command(c, line), capture_output=True, text=True, timeout=60, check=False)
+    assert ran.returncode == code, ran
+    return ran.stdout + ran.stderr
+
+
+def plan(log, replicas, **fields):
+    path = log.cluster.data / "plan.json"
+    path.write_text(
+        json.dumps({"partitions": [{"topic": log.name, "partition": 0, "replicas": replicas, **fields}]})
+    )
+    return path
+
+
+def throttles(log):
+    """The throttle settings of the topic and of broker 1, ordered by key."""
+    resources = [
+        {"ResourceType": kind, "ResourceName": name, "ConfigurationKeys": None}
+        for kind, name in ((TOPIC, log.name), (BROKER, "1"))
+    ]
+    results = ask(log.broker, "DescribeConfigs", 4, {"Resources": resources})["Results"]
+    values = {it["Name"]: it["Value"] for result in results for it in result["Configs"]}
+    return [values[key] for key in sorted(values) if "throttled" in key and values[key]]
+
+
+def assert_settled(log, replicas):
+    def state():
+        return log.cluster.partition(log.name)["replicas"], throttles(log)
+
+    eventually(f"replicas {replicas} and no throttle", lambda: state() == (replicas, []), 20)
+
+
+def test_reassign_shows_progress_and_removes_its_throttle(c, log):
+    printed = run(c, f"partition reassign {log.name} -p 0 --replicas 3,2 --throttle 700000")
+    percents = [int(it) for it in re.findall(rf"{log.name}-0 to 3,2: (\d+)% \(\S+ of 2.0 MB\)", printed)]
+    assert percents == sorted(percents) and any(0 < it < 100 for it in percents), printed
+    assert printed.endswith("Reassigned 1 partition(s).\n")
+    assert_settled(log, [3, 2])
+    assert [value for _, value in read_all(c.bootstrap, log.name, count=len(BACKLOG))] == BACKLOG
+    run(c, f"partition reassign --file {plan(log, [1])} --no-wait")
+    assert_settled(log, [1])
+
+
+def test_a_cancelled_move_fails_the_waiting_command(c, log):
+    line = f"partition reassign {log.name} --replicas 3 --throttle 1 -o json"
+    with subprocess.Popen(command(c, line), stdout=subprocess.PIPE) as waiting:
+        try:
+            assert json.loads(waiting.stdout.readline())["reassignments"][0]["replicas"] == [3]
+            assert run(c, "partition reassignments").startswith(f"{log.name}-0 to 3: ")
+            assert (
+                run(c, f"partition reassign --topic {log.name} --cancel") == "Cancelled 1 reassignment(s).\n"
+            )
+            assert waiting.wait(60) == 1
+        finally:
+            waiting.kill()
+    assert_settled(log, [1, 2])
+
+
+def test_invalid_moves_change_nothing(c, log):
+    for flags, code, message in [
+        ("nosuch --replicas 1", NOT_FOUND, "no topic nosuch"),
+        (f"{log.name} -p 0,7 --replicas 1", NOT_FOUND, f"no partition {log.name}-7"),
+        (f"{log.name} -p 0,0 --replicas 1", 2, "duplicate topic partitions"),
+        (f"{log.name} --replicas 1,9", NOT_FOUND, "no broker 9"),
+        (f"--file {plan(log, [])}", 2, "cannot be empty"),
+        (f"--file {__file__}", 2, "line 1"),
+    ]:
+        assert message in run(c, f"partition reassign {flags} --throttle 5", code)
+    execute = f"{TOOL} --execute --reassignment-json-file"
+    assert "factor is changed" in run(
+        c, f"{execute} {plan(log, [3])} --disallow-replication-factor-change", 1
+    )
+    assert "log directories" in run(c, f"{execute} {plan(log, [3], log_dirs=['/elsewhere'])}", 1)
+    assert_settled(log, [1, 2])
+
+
+def test_the_tool_lists_rethrottles_and_cancels_a_move(c, log):
+    tool = f"{TOOL} --reassignment-json-file {plan(log, [3, 2])}"
+    run(c, f"{tool} --execute --throttle 1")
+    assert f"{log.name}-0: replicas: 3,2,1. adding: 3. removing: 1." in run(c, f"{TOOL} --list")
+    assert "--additional" in run(c, f"{tool} --execute --throttle 2", 1)
+    run(c, f"{tool} --execute --throttle 2 --additional")
+    assert "still in progress" in run(c, f"{tool} --verify")
+    eventually("the new throttle", lambda: throttles(log) == ["2", "0:3", "2", "0:2,0:1"], 20)
+    assert "Successfully cancelled" in run(c, f"{tool} --cancel")
+    assert_settled(log, [2, 1])
+
+
+@test_kafka_tools.pytestmark
+def test_kafkas_tool_completes_a_throttled_move_under_load(jars, c, log):
+    flags = ["--bootstrap-server", c.bootstrap, "--reassignment-json-file", plan(log, [3, 2])]
+    done, rate = threading.Event(), 500_000
+
+    def load():
+        while not done.wait(0.005):
+            yield b"%0100d" % time.monotonic_ns()
+
+    def await_replicas(replicas):
+        eventually(f"replicas {replicas}", lambda: c.partition(log.name)["replicas"] == replicas, 90)
+        return time.monotonic()
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writes = pool.submit(produce_all, c.bootstrap, log.name, load(), enable_idempotence=True)
+        execute = pool.submit(test_kafka_tools.tool, jars, TOOL, *flags, "--execute", "--throttle", str(rate))
+        try:
+            started = await_replicas([3, 2, 1])
+            assert await_replicas([3, 2]) - started > 0.5 * sum(map(len, BACKLOG)) / rate
+        finally:
+            done.set()
+    assert execute.result().returncode == 0
+    assert "is completed" in test_kafka_tools.tool(jars, TOOL, *flags, "--verify").stdout
+    assert_settled(log, [3, 2])
+    expected = BACKLOG + [value for value, _, _ in writes.result()]
+    assert [value for _, value in read_all(c.bootstrap, log.name, count=len(expected))] == expected
