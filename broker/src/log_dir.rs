@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use minikafka_log_manager::{LogManager, LogManagerConfig};
 use minikafka_model::{ClusterId, DirectoryId, Mono, Uuid};
-use minikafka_node::{DirLock, DirLockError, OsDisk};
+use minikafka_node::{DescriptorCache, DirLock, DirLockError, OsDisk, platform};
 use minikafka_replication::ReplicaConfig;
 use minikafka_storage::{DirectoryError, LogDirectory, LogError, MetaProperties};
 
@@ -61,7 +61,9 @@ pub(crate) fn open<H: Clone>(
         let directory = DirectoryId(id.unwrap_or_default());
         LogDirectory::format(&OsDisk, path, &MetaProperties { cluster, node: settings.id.0, directory })?;
     }
-    Ok((LogManager::open(Arc::new(OsDisk), path, expected.as_ref(), config(settings), now)?, lock))
+    // The other half is left for connections.
+    let disk = Arc::new(DescriptorCache::new(platform::open_file_limit() / 2));
+    Ok((LogManager::open(disk, path, expected.as_ref(), config(settings), now)?, lock))
 }
 
 fn config(settings: &BrokerSettings) -> LogManagerConfig {

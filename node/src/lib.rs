@@ -4,6 +4,7 @@
 //! This crate is independent of the node's role. All `unsafe` code of the workspace is in [`platform`].
 
 mod clock;
+mod descriptor_cache;
 mod dir_lock;
 mod event_ring;
 mod fault_self_test;
@@ -25,6 +26,7 @@ mod threads;
 mod volume;
 
 pub use clock::Clock;
+pub use descriptor_cache::DescriptorCache;
 pub use dir_lock::{DirLock, DirLockError, LOCK_FILE};
 pub use event_ring::{EventOrder, EventRing, RecordedEvent};
 pub use fault_self_test::fault_self_test;

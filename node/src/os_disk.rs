@@ -22,15 +22,7 @@ pub struct OsDisk;
 
 impl Disk for OsDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let mut options = OpenOptions::new();
-        options.read(true);
-        match mode {
-            OpenMode::Read => &mut options,
-            OpenMode::ReadWrite => options.write(true),
-            OpenMode::Create => options.write(true).create(true).truncate(true),
-            OpenMode::CreateNew => options.write(true).create_new(true),
-        };
-        Ok(Arc::new(OsFile(options.open(path)?)))
+        Ok(Arc::new(OsFile::open(path, mode)?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -83,7 +75,21 @@ impl Disk for OsDisk {
 }
 
 #[derive(Debug)]
-struct OsFile(fs::File);
+pub(crate) struct OsFile(pub(crate) fs::File);
+
+impl OsFile {
+    pub(crate) fn open(path: &Path, mode: OpenMode) -> io::Result<OsFile> {
+        let mut options = OpenOptions::new();
+        options.read(true);
+        match mode {
+            OpenMode::Read => &mut options,
+            OpenMode::ReadWrite => options.write(true),
+            OpenMode::Create => options.write(true).create(true).truncate(true),
+            OpenMode::CreateNew => options.write(true).create_new(true),
+        };
+        options.open(path).map(OsFile)
+    }
+}
 
 impl File for OsFile {
     fn size(&self) -> io::Result<u64> {

@@ -84,5 +84,11 @@ def test_writes_and_new_partitions_resume_after_descriptors_ran_out():
         assert produce_all(c.bootstrap, "wide", [b"a"], 127) == [(b"a", None, 0)]
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_more_partitions_than_descriptors():
+    flags = ["--partitions=200", "--open-files=160", "-Xminikafka.fast.failover.enable=true"]
+    subprocess.run([sys.executable, lab.ROOT / "tests/performance/scale.py", *flags], check=True)
+
+
 if __name__ == "__main__":
     fill_the_disk(pathlib.Path(sys.argv[1]))

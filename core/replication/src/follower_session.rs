@@ -51,6 +51,8 @@ enum Wanted {
 pub struct FollowerSession {
     limits: FetchLimits,
     wanted: BTreeMap<TopicPartition, Wanted>,
+    /// Includes every partition with an unsent fetch state, so that idle partitions cost nothing per request.
+    unsent: BTreeSet<TopicPartition>,
     forgotten: BTreeSet<TopicPartition>,
     /// Partitions already sent to the leader.
     known: BTreeSet<TopicPartition>,
@@ -65,6 +67,7 @@ impl FollowerSession {
         FollowerSession {
             limits,
             wanted: BTreeMap::new(),
+            unsent: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             known: BTreeSet::new(),
             next_sequence: 0,
@@ -77,6 +80,7 @@ impl FollowerSession {
     pub fn add(&mut self, partition: TopicPartition, ask: FetchState) {
         self.forgotten.remove(&partition);
         self.wanted.insert(partition, Wanted::New(ask));
+        self.unsent.insert(partition);
     }
 
     /// Stops fetching a partition.
@@ -110,16 +114,19 @@ impl FollowerSession {
             return None;
         }
         let mut partitions = Vec::new();
-        for (partition, wanted) in &mut self.wanted {
+        self.unsent.retain(|partition| {
+            let Some(wanted) = self.wanted.get_mut(partition) else { return false };
             let ask = match wanted {
                 Wanted::New(ask) => *ask,
                 Wanted::NotBefore(ask, at) if *at <= now => *ask,
-                Wanted::NotBefore(..) | Wanted::Asked { .. } | Wanted::Idle => continue,
+                Wanted::NotBefore(..) => return true,
+                Wanted::Asked { .. } | Wanted::Idle => return false,
             };
             *wanted = Wanted::Asked { generation: ask.generation };
             self.known.insert(*partition);
             partitions.push((*partition, ask));
-        }
+            false
+        });
         let forgotten: Vec<TopicPartition> = std::mem::take(&mut self.forgotten).into_iter().collect();
         let asked = self.wanted.values().any(|wanted| matches!(wanted, Wanted::Asked { .. }));
         if !asked && !self.keep_alive && forgotten.is_empty() {
@@ -161,12 +168,17 @@ impl FollowerSession {
             Wanted::NotBefore(_, at) => *at <= now,
             Wanted::Asked { .. } | Wanted::Idle => false,
         };
-        !self.forgotten.is_empty() || self.wanted.values().any(due)
+        !self.forgotten.is_empty() || self.unsent().any(due)
+    }
+
+    fn unsent(&self) -> impl Iterator<Item = &Wanted> {
+        self.unsent.iter().filter_map(|partition| self.wanted.get(partition))
     }
 
     /// Applies the step that the replica returned. The runtime must perform [`Next::AskBounds`] itself.
     pub fn next(&mut self, partition: TopicPartition, next: Next) {
         let Some(wanted) = self.wanted.get_mut(&partition) else { return };
+        self.unsent.insert(partition);
         match next {
             Next::Ask(ask) => *wanted = Wanted::New(ask),
             Next::AskAt(ask, at) => *wanted = Wanted::NotBefore(ask, at),
@@ -177,8 +189,7 @@ impl FollowerSession {
 
     /// The earliest time at which a partition's backoff ends.
     pub fn next_wake(&self, now: Mono) -> Option<Mono> {
-        self.wanted
-            .values()
+        self.unsent()
             .filter_map(|wanted| match wanted {
                 Wanted::NotBefore(_, at) if *at > now => Some(*at),
                 Wanted::NotBefore(..) | Wanted::New(_) | Wanted::Asked { .. } | Wanted::Idle => None,

@@ -22,7 +22,7 @@ pub use allocator::raise_malloc_thresholds;
 pub use native::{
     cpu_ticks, end_with_parent, listening_process, machine, preallocate, process_usage, thread_cpu,
 };
-pub use posix::{canonical_host_name, host_name, process_exists, raise_open_file_limit};
+pub use posix::{canonical_host_name, host_name, open_file_limit, process_exists, raise_open_file_limit};
 pub use stats::{CpuTicks, Machine, ProcessUsage};
 
 /// Whether `SO_REUSEADDR` lets two sockets bind the same address while at most one of them listens.

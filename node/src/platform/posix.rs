@@ -6,6 +6,11 @@ use std::{io, ptr};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit, test_kill_process};
 
+/// The soft limit on open files.
+pub fn open_file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}
+
 /// Raises the soft limit on open files to the hard limit, as the JVM does for Kafka.
 pub fn raise_open_file_limit() {
     let Rlimit { current: Some(soft), maximum } = getrlimit(Resource::Nofile) else { return };

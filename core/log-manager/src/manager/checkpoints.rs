@@ -4,6 +4,8 @@
 //! offsets cannot reappear under a name that now belongs to another topic. A read-only replica has none either,
 //! which preserves the evidence of what it has lost.
 
+use std::sync::Mutex;
+
 use minikafka_model::BrokerEpoch;
 use minikafka_storage::{Checkpoint, LogError};
 
@@ -11,6 +13,10 @@ use super::{Hosted, LogManager, State, lock};
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::fingerprint;
 use crate::runtime::Runtime;
+
+/// Closing a log takes several syncs, which the disk combines when they arrive together.
+const CLOSE_THREADS: usize = 8;
+const CLOSE_BATCH: usize = 1024;
 
 impl<H: Clone> LogManager<H> {
     pub(super) fn checkpoint_metadata(&self, rt: &impl Runtime, image: &RegisteredImage) {
@@ -84,10 +90,18 @@ impl<H: Clone> LogManager<H> {
     fn close_logs(&self, rt: &impl Runtime<Handle = H>, all: &[Hosted<H>]) -> Result<bool, LogError> {
         let mut result = self.checkpoint_high_watermarks(rt, all);
         let (mut points, mut starts) = (Vec::new(), Vec::new());
-        for hosted in all {
-            let Some(log) = hosted.take_log(rt) else { continue };
-            starts.push((hosted.name(), log.start_to_checkpoint()));
-            result = result.and(log.close().map(|end| points.push((hosted.name(), Some(end)))));
+        for hosted in all.chunks(CLOSE_BATCH) {
+            let logs = hosted.iter().filter_map(|hosted| {
+                let log = hosted.take_log(rt)?;
+                starts.push((hosted.name(), log.start_to_checkpoint()));
+                Some(Mutex::new(Some((hosted.name(), log))))
+            });
+            let closed = rt.parallel(&logs.collect::<Vec<_>>(), CLOSE_THREADS, |slot| {
+                lock(slot).take().map(|(name, log)| log.close().map(|end| (name, Some(end))))
+            });
+            for point in closed.into_iter().flatten() {
+                result = result.and(point.map(|point| points.push(point)));
+            }
         }
         let complete = points.len() == all.len();
         self.store.directory.save(Checkpoint::RecoveryPoint, points)?;

@@ -1,0 +1,355 @@
+//! A [`Disk`] whose files share a bounded number of descriptors.
+//!
+//! Idle files are closed by the clock algorithm and reopened on their next use. They still behave like open
+//! files: they follow renames, and keep a descriptor for good once they are unlinked or replaced. Closing
+//! does not sync, because a later fsync covers the writes made through any descriptor of the file.
+//!
+//! Lock order: the states of files by ascending id, then the registry. Dropping a file locks the registry.
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::SystemTime;
+use std::{fmt, mem};
+
+use bytes::Bytes;
+use minikafka_model::WallMs;
+use minikafka_storage::{DirEntry, Disk, File, OpenMode, is_resource_exhaustion};
+use parking_lot::Mutex;
+
+use crate::os_disk::{OsDisk, OsFile};
+
+/// How many idle files a reopen may close when the process is out of descriptors. A new connection can take
+/// the freed one first.
+const REOPEN_RETRIES: usize = 16;
+
+/// The operating system's disk, with a limit on the descriptors that idle files hold.
+#[derive(Clone)]
+pub struct DescriptorCache {
+    capacity: usize,
+    registry: Arc<Mutex<Registry>>,
+}
+
+#[derive(Default)]
+struct Registry {
+    next_id: u64,
+    /// All files, by path and id. Those below a directory directly follow its path.
+    by_path: BTreeMap<(Arc<Path>, u64), Weak<CachedFile>>,
+    /// The files that hold a descriptor, by id.
+    open: BTreeMap<u64, Weak<CachedFile>>,
+    /// The id at which the search for an idle file continues.
+    clock_hand: u64,
+}
+
+impl DescriptorCache {
+    /// Creates a disk that exceeds `capacity` descriptors only for files that are in use or unlinked.
+    pub fn new(capacity: usize) -> DescriptorCache {
+        DescriptorCache { capacity, registry: Arc::default() }
+    }
+
+    fn make_space(&self) {
+        while self.registry.lock().open.len() >= self.capacity && self.close_one() {}
+    }
+
+    /// Closes a file that was not used since the clock hand last passed it. Returns whether there was one.
+    fn close_one(&self) -> bool {
+        let open = self.registry.lock().open.len();
+        (0..2 * open).filter_map(|_| self.advance_clock()).any(|file| {
+            let Some(mut state) = file.state.try_lock() else { return false };
+            let idle = !mem::take(&mut state.used) && !state.unlinked;
+            let closed = state.descriptor.take_if(|it| idle && Arc::strong_count(it) == 1).is_some();
+            if closed {
+                self.registry.lock().open.remove(&file.id);
+            }
+            closed
+        })
+    }
+
+    fn advance_clock(&self) -> Option<Arc<CachedFile>> {
+        let Registry { open, clock_hand, .. } = &mut *self.registry.lock();
+        let (id, file) = open.range(*clock_hand..).next().or_else(|| open.first_key_value())?;
+        *clock_hand = id + 1;
+        file.upgrade()
+    }
+
+    /// Runs an operation that unlinks whatever is at or below `target`, and moves `source` there if given.
+    /// Only the affected files wait for it.
+    fn replace(
+        &self,
+        target: &Path,
+        source: Option<&Path>,
+        operation: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut files = BTreeMap::new();
+        for root in source.into_iter().chain([target]) {
+            let registry = self.registry.lock();
+            let below = registry.by_path.range((Arc::<Path>::from(root), 0)..);
+            let below = below.take_while(|((path, _), _)| path.starts_with(root));
+            files.extend(below.filter_map(|((_, id), file)| Some((*id, file.upgrade()?))));
+        }
+        let mut locked: Vec<_> = files.values().map(|file| (file, file.state.lock())).collect();
+        locked.retain(|(_, state)| !state.unlinked);
+        for (file, state) in locked.iter_mut().filter(|(_, state)| state.path.starts_with(target)) {
+            match file.open_locked(state) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        operation()?;
+        for (file, state) in &mut locked {
+            if let Some(rest) = source.and_then(|source| state.path.strip_prefix(source).ok()) {
+                let moved: Arc<Path> =
+                    if rest == Path::new("") { target.into() } else { target.join(rest).into() };
+                let mut registry = self.registry.lock();
+                registry.by_path.remove(&(mem::replace(&mut state.path, Arc::clone(&moved)), file.id));
+                registry.by_path.insert((moved, file.id), file.this.clone());
+            } else {
+                state.unlinked = state.path.starts_with(target);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for DescriptorCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DescriptorCache").field("capacity", &self.capacity).finish_non_exhaustive()
+    }
+}
+
+impl Disk for DescriptorCache {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        self.make_space();
+        let descriptor = OsFile::open(path, mode)?;
+        let (identity, path) = (identity(&descriptor)?, Arc::<Path>::from(path));
+        let state = State {
+            path: Arc::clone(&path),
+            descriptor: Some(Arc::new(descriptor)),
+            used: true,
+            unlinked: false,
+        };
+        let mut registry = self.registry.lock();
+        registry.next_id += 1;
+        let file = Arc::new_cyclic(|this| CachedFile {
+            this: Weak::clone(this),
+            cache: self.clone(),
+            id: registry.next_id,
+            identity,
+            reopen_mode: if mode == OpenMode::Read { mode } else { OpenMode::ReadWrite },
+            state: Mutex::new(state),
+            sync_failed: Mutex::new(false),
+        });
+        registry.by_path.insert((path, file.id), file.this.clone());
+        registry.open.insert(file.id, file.this.clone());
+        Ok(file)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.replace(to, Some(from), || OsDisk.rename(from, to))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.replace(path, None, || OsDisk.remove_file(path))
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.replace(path, None, || OsDisk.remove_dir(path))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        OsDisk.list(dir)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        OsDisk.exists(path)
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        OsDisk.create_dir(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        OsDisk.sync_dir(dir)
+    }
+
+    fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
+        OsDisk.modified(path)
+    }
+}
+
+/// The inode number and, because those are reused, the creation time where the file system records it.
+type Identity = (u64, Option<SystemTime>);
+
+fn identity(file: &OsFile) -> io::Result<Identity> {
+    file.0.metadata().map(|it| (it.ino(), it.created().ok()))
+}
+
+#[derive(Debug)]
+struct CachedFile {
+    this: Weak<CachedFile>,
+    cache: DescriptorCache,
+    id: u64,
+    identity: Identity,
+    reopen_mode: OpenMode,
+    state: Mutex<State>,
+    /// Locked during a sync. The kernel reports lost pages to only one sync, so the others must fail here.
+    sync_failed: Mutex<bool>,
+}
+
+#[derive(Debug)]
+struct State {
+    path: Arc<Path>,
+    descriptor: Option<Arc<OsFile>>,
+    used: bool,
+    unlinked: bool,
+}
+
+impl CachedFile {
+    fn descriptor(&self) -> io::Result<Arc<OsFile>> {
+        self.open_locked(&mut self.state.lock())
+    }
+
+    fn open_locked(&self, state: &mut State) -> io::Result<Arc<OsFile>> {
+        state.used = true;
+        if let Some(descriptor) = &state.descriptor {
+            return Ok(Arc::clone(descriptor));
+        }
+        self.cache.make_space();
+        let mut retries = 0..REOPEN_RETRIES;
+        let file = loop {
+            match OsFile::open(&state.path, self.reopen_mode) {
+                Err(error)
+                    if is_resource_exhaustion(&error)
+                        && retries.next().is_some()
+                        && self.cache.close_one() => {}
+                result => break result?,
+            }
+        };
+        if identity(&file)? != self.identity {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "another process has replaced the file"));
+        }
+        self.cache.registry.lock().open.insert(self.id, self.this.clone());
+        Ok(Arc::clone(state.descriptor.insert(Arc::new(file))))
+    }
+}
+
+impl Drop for CachedFile {
+    fn drop(&mut self) {
+        let mut registry = self.cache.registry.lock();
+        registry.by_path.remove(&(Arc::clone(&self.state.get_mut().path), self.id));
+        registry.open.remove(&self.id);
+    }
+}
+
+impl File for CachedFile {
+    fn size(&self) -> io::Result<u64> {
+        self.descriptor()?.size()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.descriptor()?.read_at(buffer, at)
+    }
+
+    fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
+        self.descriptor()?.read_bytes_at(at, len)
+    }
+
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.descriptor()?.write_at(bytes, at)
+    }
+
+    fn write_vectored_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
+        self.descriptor()?.write_vectored_at(parts, at)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.descriptor()?.set_len(len)
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        self.descriptor()?.allocate(len)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let descriptor = self.descriptor()?;
+        let mut failed = self.sync_failed.lock();
+        if *failed {
+            return Err(io::Error::other("an earlier sync of this file failed"));
+        }
+        descriptor.sync().inspect_err(|_| *failed = true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Creates a file. With a capacity of 1, this closes all others.
+    fn create(disk: &DescriptorCache, path: &Path, content: &str) -> io::Result<Arc<dyn File>> {
+        disk.create_dir(path.parent().expect("an absolute path"))?;
+        let file = disk.open(path, OpenMode::Create)?;
+        file.write_at(content.as_bytes(), 0).map(|()| file)
+    }
+
+    #[test]
+    fn closed_files_follow_renames_and_outlive_their_names() -> io::Result<()> {
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(1));
+        let at = |name: &str| root.path().join(name);
+        let names = ["t-1/a", "t-1.x/a", "t-10/a", "source", "replaced", "removed", "gone/a", "last"];
+        let files = names.map(|name| create(&disk, &at(name), name).expect("a new file"));
+        assert_eq!(disk.registry.lock().open.len(), 1);
+        disk.rename(&at("t-1"), &at("moved"))?;
+        disk.rename(&at("moved/a"), &at("moved/b"))?;
+        disk.rename(&at("t-10"), &at("missing/t-10")).expect_err("the parent is missing");
+        disk.rename(&at("source"), &at("replaced"))?;
+        disk.remove_file(&at("removed"))?;
+        disk.remove_dir(&at("gone"))?;
+        for name in ["t-1/a", "source", "removed", "gone/a"] {
+            create(&disk, &at(name), "a successor")?;
+        }
+        for (file, name) in files.into_iter().zip(names) {
+            file.sync()?;
+            assert_eq!(file.read_bytes_at(0, 100)?, name);
+        }
+        let registry = disk.registry.lock();
+        assert!(registry.open.is_empty() && registry.by_path.is_empty());
+        Ok(())
+    }
+
+    #[test]
+    fn a_file_replaced_from_outside_is_reported_missing() -> io::Result<()> {
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(1));
+        let (a, b) = (root.path().join("a"), root.path().join("b"));
+        let file = create(&disk, &a, "a")?;
+        create(&disk, &b, "b")?;
+        std::fs::rename(b, &a)?;
+        assert_eq!(file.write_at(b"x", 0).map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
+        disk.remove_file(&a)
+    }
+
+    #[test]
+    fn writes_race_with_renames_and_evictions() -> io::Result<()> {
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(2));
+        let dir = |n: u32| root.path().join(n.to_string());
+        let files = (0..12).map(|n| create(&disk, &dir(0).join(n.to_string()), ""));
+        let files = files.collect::<io::Result<Vec<_>>>()?;
+        std::thread::scope(|scope| {
+            for thread in 0..4 {
+                let files = &files;
+                scope.spawn(move || {
+                    for at in (thread..2000).step_by(4) {
+                        files.iter().for_each(|file| file.write_at(b"x", at).expect("the file is found"));
+                    }
+                });
+            }
+            (0..500).try_for_each(|n| disk.rename(&dir(n), &dir(n + 1)))
+        })?;
+        for file in &files {
+            assert_eq!(file.read_bytes_at(0, 3000)?, "x".repeat(2000));
+        }
+        assert!(disk.registry.lock().open.len() <= 2);
+        Ok(())
+    }
+}
