@@ -158,6 +158,7 @@ impl BrokerSettings {
                 log_dirs.join(", ")
             )));
         };
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(BrokerSettings {
             id: BrokerId(id),
             cluster_id: config.text("minikafka.cluster.id").map(str::to_owned),
@@ -172,7 +173,7 @@ impl BrokerSettings {
             http: config.text("minikafka.http.listen").map(str::to_owned),
             faults: config.flag("minikafka.lab.faults.enable"),
             ready_file: config.text("minikafka.ready.file").map(PathBuf::from),
-            front_threads: config.size("minikafka.front.threads"),
+            front_threads: network_threads(&config, cores),
             request_max_bytes: config.size("socket.request.max.bytes"),
             connection_idle: idle(config.int("connections.max.idle.ms")),
             max_connections: config.size("max.connections"),
@@ -206,10 +207,21 @@ impl BrokerSettings {
             retention_first: first_retention_check(&config),
             producer_id_expiration: config.millis("producer.id.expiration.ms"),
             producer_id_expiration_interval: config.millis("producer.id.expiration.check.interval.ms"),
-            recovery_threads: config.size("num.recovery.threads.per.data.dir"),
+            recovery_threads: recovery_threads(&config, cores),
             config,
         })
     }
+}
+
+/// The default leaves half of the cores to the fetchers and the kernel.
+fn network_threads(config: &Resolved, cores: usize) -> usize {
+    const KEY: &str = "minikafka.front.threads";
+    if config.is_given(KEY) { config.size(KEY) } else { (cores / 2).clamp(1, 8) }
+}
+
+fn recovery_threads(config: &Resolved, cores: usize) -> usize {
+    const KEY: &str = "num.recovery.threads.per.data.dir";
+    if config.is_given(KEY) { config.size(KEY) } else { cores.clamp(2, 16) }
 }
 
 /// Kafka never checks `flush.ms` unless the scheduler's interval is set too. Here it works on its own.
@@ -276,4 +288,22 @@ fn controllers(config: &Resolved) -> Result<Vec<ControllerAddress>, SettingsErro
         return Err(SettingsError(format!("no controller is configured: set {keys}")));
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::config::{Given, Source, resolve};
+
+    use super::*;
+
+    #[test]
+    fn thread_counts_follow_the_cores_unless_they_are_set() {
+        let threads = |config, cores| (network_threads(config, cores), recovery_threads(config, cores));
+        let unset = resolve([]).resolved;
+        assert_eq!([1, 2, 8, 128].map(|cores| threads(&unset, cores)), [(1, 2), (1, 2), (4, 8), (8, 16)]);
+        let one =
+            |key: &str| Given { key: key.to_owned(), value: "1".to_owned(), source: Source::CommandLine };
+        let set = resolve(["minikafka.front.threads", "num.recovery.threads.per.data.dir"].map(one)).resolved;
+        assert_eq!(threads(&set, 8), (1, 1));
+    }
 }

@@ -187,7 +187,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.fast.failover.enable",
      "Whether a controller fences a broker whose connection closed and whose port refuses a new one, \
       without waiting for its session to expire."),
-    ("minikafka.front.threads", "The number of network threads, which serve clients and followers."),
+    ("minikafka.front.threads",
+     "The number of network threads, which serve clients and followers. If unset, half the number of cores, \
+      from 1 to 8."),
     ("minikafka.http.listen",
      "The address of the HTTP server (health, state, events, metrics): host:port, or :port for all \
       interfaces. If unset, there is none."),
@@ -211,7 +213,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The partition count of a topic created without one. Set it on the controllers; a broker's value \
       applies only to the topics that it auto-creates."),
     ("num.recovery.threads.per.data.dir",
-     "The number of threads that open and recover logs. Read at start only."),
+     "The number of threads that open and recover logs. If unset, the number of cores, from 2 to 16. \
+      Read at start only."),
     ("num.replica.fetchers", "The number of fetcher threads per source broker."),
     ("offset.metadata.max.bytes", "The maximum length of the metadata of a committed offset."),
     ("offsets.commit.timeout.ms", "How long the group coordinator waits for a write to be replicated."),
