@@ -38,8 +38,8 @@ pub mod witness {
     include!("generated/minikafka.witness.v1.rs");
 }
 
-/// Level of the contracts, exchanged in every handshake. A peer of another level is refused by name.
-pub const PROTOCOL_LEVEL: u32 = 2;
+/// The inter-node protocol level. Every handshake carries it, and a peer with another level is refused.
+pub const PROTOCOL_LEVEL: u32 = 3;
 
 /// A header of `FollowMetadata`: the term of the broker's last applied entry.
 pub const LAST_TERM_HEADER: &str = "last-term";
