@@ -174,6 +174,10 @@ impl Disk for DescriptorCache {
         OsDisk.sync_dir(dir)
     }
 
+    fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
+        OsDisk.copy_modified(from, to)
+    }
+
     fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
         OsDisk.modified(path)
     }
