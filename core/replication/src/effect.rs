@@ -48,7 +48,7 @@ pub enum Effect {
     SaveEpochs(EpochCheckpoint),
     /// Remove files that a truncation left behind.
     RemoveFiles(Removal),
-    /// Sync the log, after a segment roll or because of `flush.messages`. Then call
+    /// Sync the log, after a segment roll or because of `flush.messages`. With group commit, then call
     /// [`Replica::log_synced`](crate::Replica::log_synced).
     SyncDue(SyncUpto),
     /// The fetch state changed other than through a fetch response. Add [`Replica::ask`](crate::Replica::ask)

@@ -28,7 +28,7 @@ impl Online {
 
     /// Ensures that the records from `from` to the log end are synced before they are acknowledged.
     pub(crate) fn flush(&mut self, from: Offset, out: &mut Vec<Effect>) -> Result<(), LogError> {
-        if let Role::Leader(_) = self.role {
+        if self.group_commit && matches!(self.role, Role::Leader(_)) {
             self.awaiting_sync = Some(from.min(self.flushed_end())..self.log.end_offset());
             out.push(Effect::SyncDue(SyncUpto::End));
             return Ok(());

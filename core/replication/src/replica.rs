@@ -57,6 +57,8 @@ pub(crate) struct Online {
     pub(crate) context: Context,
     pub(crate) log: Log,
     pub(crate) high_watermark: Offset,
+    /// Whether a leader leaves the sync for `flush.messages` to the runtime.
+    pub(crate) group_commit: bool,
     /// On a leader: the records that wait for the sync that `flush.messages` requires.
     pub(crate) awaiting_sync: Option<Range<Offset>>,
     /// Consumer fetches that wait for the high watermark to pass their position.
@@ -138,6 +140,7 @@ impl Replica {
             context: Context { me, config, brokers: Brokers::new(), replicas: Vec::new() },
             log,
             high_watermark,
+            group_commit: false,
             awaiting_sync: None,
             parked_consumers: BTreeSet::new(),
             role: Role::Follower(Box::new(Follower::unassigned())),
@@ -161,6 +164,16 @@ impl Replica {
     /// The partition.
     pub fn partition(&self) -> TopicPartition {
         self.partition
+    }
+
+    /// Enables group commit, for a runtime that calls [`Replica::log_synced`]. Without it, an append that
+    /// reaches `flush.messages` syncs before it returns.
+    #[must_use]
+    pub fn with_group_commit(mut self) -> Replica {
+        if let State::Online(online) = &mut self.state {
+            online.group_commit = true;
+        }
+        self
     }
 
     pub(crate) fn online(&self) -> Option<&Online> {

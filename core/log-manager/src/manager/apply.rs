@@ -274,8 +274,10 @@ impl<H: Clone> LogManager<H> {
     fn replica_of(&self, rt: &impl Runtime, logs: &mut Logs<H>, it: &ToOpen, opened: Opened) -> Replica {
         let high_watermark =
             self.store.directory.checkpointed(Checkpoint::HighWatermark, &it.topic, it.at.partition);
-        let online =
-            |log| Replica::new(it.at, self.config.broker, log, high_watermark, it.settings.replica.clone());
+        let online = |log| {
+            Replica::new(it.at, self.config.broker, log, high_watermark, it.settings.replica.clone())
+                .with_group_commit()
+        };
         let (replica, reason) = match opened {
             Opened::Healthy { log, change, .. } => {
                 if let Some(reason) = change {

@@ -76,7 +76,10 @@ impl World {
         };
         for id in ids {
             let log = world.new_log(*id);
-            world.replicas.insert(*id, Replica::new(PARTITION, *id, log, None, world.config.clone()));
+            world.replicas.insert(
+                *id,
+                Replica::new(PARTITION, *id, log, None, world.config.clone()).with_group_commit(),
+            );
         }
         world
     }

@@ -316,7 +316,7 @@ impl World {
             high_watermark,
             self.config.clone(),
         );
-        self.replicas.insert(id, replica);
+        self.replicas.insert(id, replica.with_group_commit());
     }
 
     fn consumer_ask(line: &Line<'_>) -> ConsumerFetch {
