@@ -47,7 +47,10 @@ async fn reassign(args: &PartitionReassign) -> Outcome {
         match result {
             Ok(()) => changed += 1,
             Err(error) if error.code == ErrorCode::NoReassignmentInProgress => {}
-            Err(error) => return Err(Failure::kafka(error.code, format!("{}: {error}", name(&key)))),
+            Err(error) => {
+                let failure = Failure::kafka(error.code, format!("{}: {error}", name(&key)));
+                return Err(failure.hint("any other moves and throttles stay in effect; --cancel ends them"));
+            }
         }
     }
     let mut shown = Vec::new();
