@@ -77,7 +77,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         Err(Stop::Terse(line)) => out(line),
         Err(Stop::Thrown(it)) => out(format_args!("Error: {}\n{it}\n", it.message())),
         Err(Stop::Caused(it, cause)) => {
-            out(format_args!("Error: {}\n{it}\nCaused by: {cause}\n", it.message()))
+            out(format_args!("Error: {}\n{it}\nCaused by: {cause}\n", it.message()));
         }
         result => return finish(&args, result),
     }
