@@ -8,7 +8,7 @@ from clients import TOPIC, configure, produce_all, read_all
 from group_support import Group
 from upgrade_fixture import COMPACTED, FIXTURES, PARTITIONS, in_sync, values
 
-FORMAT_VERSIONS = [1, 2]
+FORMAT_VERSIONS = [1, 2, 3]
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
@@ -31,6 +31,7 @@ def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
             lab.eventually("a commit succeeds", lambda g=group, t=topic: g.commit(t, 7) == 0, 60)
             if version >= 3:
                 assert read_all(c.bootstrap, "compacted", count=len(COMPACTED)) == COMPACTED
+                assert Group(c, "stored").offsets() == [42]
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
     assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"

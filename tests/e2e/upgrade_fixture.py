@@ -9,6 +9,7 @@ import tempfile
 
 import cluster as lab
 from clients import produce_all, read_all
+from group_support import Group
 
 FIXTURES = lab.ROOT / "tests" / "upgrade"
 CODECS = ["none", "gzip", "snappy", "zstd"]
@@ -65,11 +66,13 @@ def in_sync(c):
 
 def write(version, ending):
     config = {"metadata.log.max.record.bytes.between.snapshots": 1024, "log.cleaner.backoff.ms": 100}
+    config["offsets.topic.num.partitions"] = 2
     with tempfile.TemporaryDirectory() as data:
         with lab.Cluster(config=config, data=data) as c:
             fill(c)
             if int(version) >= 3:
                 fill_compacted(c)
+                assert Group(c, "stored").commit("orders", 42, retention=10**15) == 0
             for node in [*c.brokers.values(), *c.controllers.values()]:
                 if ending == "killed":
                     node.kill()
