@@ -87,9 +87,10 @@ impl Admin {
                 call(connection, attempt_timeout).await
             };
             match tokio::time::timeout(left, one).await {
+                // The broker and the connection have the same deadline. The result must not depend on which
+                // of the three timers is seen first.
+                Ok(late) if begun.elapsed() >= limit => last = late.err().or(last),
                 Ok(Ok(value)) => return Ok(value),
-                // The deadline of the call closed the connection.
-                Ok(Err(error @ Error::Disconnected { .. })) if begun.elapsed() >= limit => last = Some(error),
                 Ok(Err(error)) if !may_retry(repeat, &error, begun.elapsed()) => return Err(error),
                 Ok(Err(error)) => last = Some(error),
                 Err(_) => {
@@ -108,9 +109,9 @@ impl Admin {
     }
 }
 
-/// Converts a timeout to the protocol's milliseconds.
+/// Converts a timeout to the protocol's milliseconds, rounding up so that the broker never gives up first.
 pub(crate) fn millis(limit: Duration) -> i32 {
-    i32::try_from(limit.as_millis()).unwrap_or(i32::MAX)
+    i32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)
 }
 
 fn may_retry(repeat: RetryPolicy, error: &Error, so_far: Duration) -> bool {
