@@ -1,4 +1,5 @@
-//! Performs the effects of replicas, in order and never under their locks.
+//! Performs the effects of replicas, in order and never under their locks. Two threads may do so for the same
+//! replica at once, so no effect here may depend on the order between inputs.
 
 use std::sync::Arc;
 
@@ -70,8 +71,7 @@ impl ReplicaManager {
             }
             Effect::WakeFetch { ticket } => self.purgatory.wake_fetch(ticket),
             Effect::WakeStream { stream } => self.purgatory.wake_stream(stream, hosted.at),
-            Effect::ProposeIsr(proposal) => self.isr_queue.put(hosted.at, proposal),
-            Effect::WithdrawIsr => self.isr_queue.withdraw(hosted.at),
+            Effect::ProposeIsr(_) | Effect::WithdrawIsr => unreachable!("queued under the replica's lock"),
             Effect::AskChanged => self.fetcher_updates.put(hosted.at),
             Effect::Emit(event) => {
                 self.diagnostics.metrics.count_replica_event(&event);

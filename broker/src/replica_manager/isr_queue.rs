@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::TopicPartition;
-use minikafka_replication::IsrProposal;
+use minikafka_replication::{Effect, IsrProposal};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -15,7 +15,19 @@ pub(crate) struct IsrQueue {
 }
 
 impl IsrQueue {
-    pub(super) fn put(&self, at: TopicPartition, proposal: IsrProposal) {
+    /// Performs and removes the effects that concern this queue. The caller must hold the replica's lock.
+    /// Otherwise one thread's late effect could withdraw or replace another's newer proposal, and the leader
+    /// would wait for its response forever.
+    pub(super) fn absorb(&self, at: TopicPartition, effects: &mut Vec<Effect>) {
+        for effect in effects.extract_if(.., |it| matches!(it, Effect::ProposeIsr(_) | Effect::WithdrawIsr)) {
+            match effect {
+                Effect::ProposeIsr(proposal) => self.put(at, proposal),
+                _ => self.withdraw(at),
+            }
+        }
+    }
+
+    fn put(&self, at: TopicPartition, proposal: IsrProposal) {
         self.queue.lock().insert(at, proposal);
         self.changed.notify_one();
     }
@@ -25,7 +37,7 @@ impl IsrQueue {
         self.changed.notify_one();
     }
 
-    pub(super) fn withdraw(&self, at: TopicPartition) {
+    fn withdraw(&self, at: TopicPartition) {
         self.queue.lock().remove(&at);
     }
 
@@ -43,5 +55,24 @@ impl IsrQueue {
     /// Completes when something has been queued.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    #[test]
+    fn no_isr_effect_is_left_to_overtake_a_newer_proposal() {
+        let at = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
+        let proposal = |epoch| IsrProposal::resignation(LeaderEpoch(0), PartitionEpoch(epoch));
+        let queue = IsrQueue::default();
+        let mut earlier = vec![Effect::ProposeIsr(proposal(1)), Effect::AskChanged, Effect::WithdrawIsr];
+        queue.absorb(at, &mut earlier);
+        assert!(queue.is_empty() && matches!(earlier[..], [Effect::AskChanged]));
+        queue.absorb(at, &mut vec![Effect::WithdrawIsr, Effect::ProposeIsr(proposal(2))]);
+        assert_eq!(queue.take(1)[&at].partition_epoch, PartitionEpoch(2));
     }
 }

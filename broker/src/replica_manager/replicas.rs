@@ -103,6 +103,7 @@ impl ReplicaManager {
         let mut core = hosted.lock();
         let locked = Instant::now();
         let result = input(&mut core.replica, &mut effects);
+        self.isr_queue.absorb(hosted.at, &mut effects);
         let wake = core.replica.next_wake();
         // An early tick is harmless, and moving the timer on each write would cost more than the write.
         let rearm = match (core.armed, wake) {
