@@ -57,6 +57,8 @@ pub(crate) struct Checker {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The broker that has lost data and has not recovered yet.
     pub(crate) impaired: Option<BrokerId>,
+    /// The broker that was wiped last.
+    pub(crate) wiped: Option<BrokerId>,
     beyond_budget: bool,
     groups: GroupChecker,
 }
@@ -73,6 +75,7 @@ impl Checker {
             quorum: QuorumChecker::new(),
             partitions: BTreeMap::new(),
             impaired: None,
+            wiped: None,
             beyond_budget: false,
             groups: GroupChecker::default(),
         }
@@ -184,8 +187,10 @@ impl Checker {
             Observation::Replica(_, event) => self.replica_event(broker, &replica, event),
             Observation::Log(_, event @ LogEvent::ReplicaDamaged { .. }) => {
                 self.cx.count(Event::DamageFound);
+                // A wiped broker reports the logs that it would have to lead as missing.
+                let wiped = self.wiped == Some(broker.id) && self.impaired == self.wiped;
                 ensure!(
-                    self.partition(at).durability.damaged.contains(&broker.id),
+                    wiped || self.partition(at).durability.damaged.contains(&broker.id),
                     "no damage was injected: {event}"
                 );
                 Ok(())

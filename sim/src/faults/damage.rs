@@ -89,6 +89,7 @@ impl Injector {
             Fault::BrokerWipe => {
                 self.take_down(node)?;
                 self.cluster.machine(node).disk = SimDisk::new();
+                self.cluster.checker.wiped = Some(id);
             }
             _ => injected = self.damage_replica(id)?,
         }
