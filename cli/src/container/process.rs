@@ -90,7 +90,11 @@ impl Supervisor for NodeProcess {
     fn start(&self) -> io::Result<()> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args([self.settings.role.name(), "--config", "/dev/stdin"]);
-        command.args(["--supervisor", &std::process::id().to_string()]);
+        // When process 1 dies, the kernel kills the whole container. A SIGTERM just before that would let the
+        // node request a controlled shutdown, and `docker kill` would not look like a crash.
+        if std::process::id() != 1 {
+            command.args(["--supervisor", &std::process::id().to_string()]);
+        }
         for name in &self.settings.consumed_variables {
             command.env_remove(name);
         }
