@@ -3,6 +3,10 @@
 use std::fmt;
 
 use crate::codec::Codec;
+use crate::messages::security::{
+    alter_user_scram_credentials, create_acls, delete_acls, describe_acls, describe_user_scram_credentials,
+    sasl_authenticate, sasl_handshake,
+};
 use crate::messages::{
     alter_configs, alter_partition_reassignments, api_versions, consumer_group_describe,
     consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
@@ -140,6 +144,8 @@ apis! {
     DescribeGroups = 15, 0-6, flexible(5+), served,
         describe_groups::DescribeGroupsRequest => DescribeGroupsResponse;
     ListGroups = 16, 0-5, flexible(3+), served, list_groups::ListGroupsRequest => ListGroupsResponse;
+    SaslHandshake = 17, 0-1, flexible(), served,
+        sasl_handshake::SaslHandshakeRequest => SaslHandshakeResponse;
     ApiVersions = 18, 0-5, flexible(3+), served, api_versions::ApiVersionsRequest => ApiVersionsResponse;
     CreateTopics = 19, 2-7, flexible(5+), served, create_topics::CreateTopicsRequest => CreateTopicsResponse;
     DeleteTopics = 20, 1-6, flexible(4+), served, delete_topics::DeleteTopicsRequest => DeleteTopicsResponse;
@@ -148,11 +154,16 @@ apis! {
         init_producer_id::InitProducerIdRequest => InitProducerIdResponse;
     OffsetForLeaderEpoch = 23, 2-4, flexible(4+), served,
         offset_for_leader_epoch::OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse;
+    DescribeAcls = 29, 1-3, flexible(2+), served, describe_acls::DescribeAclsRequest => DescribeAclsResponse;
+    CreateAcls = 30, 1-3, flexible(2+), served, create_acls::CreateAclsRequest => CreateAclsResponse;
+    DeleteAcls = 31, 1-3, flexible(2+), served, delete_acls::DeleteAclsRequest => DeleteAclsResponse;
     DescribeConfigs = 32, 1-4, flexible(4+), served,
         describe_configs::DescribeConfigsRequest => DescribeConfigsResponse;
     AlterConfigs = 33, 0-2, flexible(2+), served, alter_configs::AlterConfigsRequest => AlterConfigsResponse;
     DescribeLogDirs = 35, 1-5, flexible(2+), served,
         describe_log_dirs::DescribeLogDirsRequest => DescribeLogDirsResponse;
+    SaslAuthenticate = 36, 0-2, flexible(2+), served,
+        sasl_authenticate::SaslAuthenticateRequest => SaslAuthenticateResponse;
     CreatePartitions = 37, 0-3, flexible(2+), served,
         create_partitions::CreatePartitionsRequest => CreatePartitionsResponse;
     DeleteGroups = 42, 0-3, flexible(2+), served, delete_groups::DeleteGroupsRequest => DeleteGroupsResponse;
@@ -164,6 +175,10 @@ apis! {
     ListPartitionReassignments = 46, 0-0, flexible(0+), served,
         list_partition_reassignments::ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
     OffsetDelete = 47, 0-0, flexible(), served, offset_delete::OffsetDeleteRequest => OffsetDeleteResponse;
+    DescribeUserScramCredentials = 50, 0-0, flexible(0+), served,
+        describe_user_scram_credentials::DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;
+    AlterUserScramCredentials = 51, 0-0, flexible(0+), served,
+        alter_user_scram_credentials::AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse;
     DescribeQuorum = 55, 0-2, flexible(0+), served,
         describe_quorum::DescribeQuorumRequest => DescribeQuorumResponse;
     UpdateFeatures = 57, 0-2, flexible(0+), served,

@@ -37,6 +37,10 @@ pub use message::{
     RequestFrame, RequestHeader, RequestRefusal, decode_response, encode_api_versions_fallback,
     encode_request, encode_response, peek_correlation_id,
 };
+pub use messages::security::{
+    alter_user_scram_credentials, create_acls, delete_acls, describe_acls, describe_user_scram_credentials,
+    sasl_authenticate, sasl_handshake,
+};
 pub use messages::{
     alter_configs, alter_partition_reassignments, api_versions, consumer_group_describe,
     consumer_group_heartbeat, consumer_offsets, consumer_protocol, create_partitions, create_topics,

@@ -4,6 +4,7 @@
 mod cluster;
 mod data;
 mod groups;
+pub(crate) mod security;
 mod topics;
 
 pub use cluster::{

@@ -1,0 +1,9 @@
+//! Messages about authentication, credentials and ACLs.
+
+pub mod alter_user_scram_credentials;
+pub mod create_acls;
+pub mod delete_acls;
+pub mod describe_acls;
+pub mod describe_user_scram_credentials;
+pub mod sasl_authenticate;
+pub mod sasl_handshake;
