@@ -45,6 +45,9 @@ impl MetadataPublisher {
         };
         if delta.is_none() {
             self.settings.config.overridden(dynamic).into_iter().for_each(|note| tracing::warn!("{note}"));
+            if !self.settings.config.has_authorizer() && image.acls().iter().next().is_some() {
+                tracing::warn!("This broker ignores the cluster's ACLs. Set authorizer.class.name.");
+            }
         }
         let broker_level = |resource: &ConfigResource| !matches!(resource, ConfigResource::Topic(_));
         let changed =

@@ -4,9 +4,11 @@ use minikafka_control::{
     AlterConfigs, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions, CreateTopics, CreatedTopic,
     DeleteTopics, DeletedTopic, ElectLeaders, ElectedPartition, ElectionKind, FeatureUpdate,
     IncrementalAlterConfigs, NamedResource, NewPartitions, NewTopic, OngoingReassignment, PartitionName,
-    ReassignPartitions, Reassignment, Refusal, Response, TopicResult, TopicSelector, UpdateFeatures,
-    UpgradeType,
+    ReassignPartitions, Reassignment, Refusal, Response, ScramChange, TopicResult, TopicSelector,
+    UpdateFeatures, UpgradeType,
 };
+use minikafka_model::acl::{Acl, AclFilter, RawAcl};
+use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::{admin_request, admin_response, config_resource};
@@ -30,6 +32,11 @@ pub(crate) fn command(it: admin_request::Command) -> Result<Option<Command>, Bad
         Asked::AlterConfigs(it) => Command::AlterConfigs(replace_configs(it)?),
         Asked::UnregisterBroker(it) => Command::UnregisterBroker(BrokerId(it.broker_id)),
         Asked::UpdateFeatures(it) => Command::UpdateFeatures(update_features(it)?),
+        Asked::CreateAcls(it) => Command::CreateAcls(it.acls.into_iter().map(RawAcl::from).collect()),
+        Asked::DeleteAcls(it) => Command::DeleteAcls(it.filters.into_iter().map(RawAcl::from).collect()),
+        Asked::AlterScramCredentials(it) => {
+            Command::AlterScramCredentials(it.changes.into_iter().map(scram_change).collect())
+        }
         Asked::DescribeQuorum(_) => return Ok(None),
     };
     Ok(Some(command))
@@ -63,6 +70,12 @@ pub(crate) fn answer(it: Response) -> Result<admin_response::Answer, Response> {
             outcomes(resources.into_iter().map(|it| outcome(it.outcome)).collect())
         }
         Response::Unregistered | Response::UpdatedFeatures(_) => outcomes(Vec::new()),
+        Response::CreatedAcls(results) | Response::AlteredScramCredentials(results) => {
+            outcomes(results.into_iter().map(outcome).collect())
+        }
+        Response::DeletedAcls(filters) => {
+            Told::DeletedAcls(wire::DeletedAcls { filters: filters.into_iter().map(deleted_acls).collect() })
+        }
         other @ (Response::Refused(_)
         | Response::Registered(_)
         | Response::Heartbeat(_)
@@ -258,4 +271,22 @@ fn update_features(it: wire::UpdateFeatures) -> Result<UpdateFeatures, Bad> {
         updates: it.updates.into_iter().map(update).collect::<Result<_, Bad>>()?,
         validate_only: it.validate_only,
     })
+}
+
+fn deleted_acls(it: Result<Vec<Acl>, Refusal>) -> wire::AclFilterOutcome {
+    let deleted = it.iter().flatten().map(|acl| RawAcl::from(AclFilter::from(acl.clone())).into()).collect();
+    wire::AclFilterOutcome { deleted, outcome: Some(outcome(it.map(drop))) }
+}
+
+fn scram_change(it: wire::ScramChange) -> ScramChange {
+    ScramChange {
+        user: it.user,
+        mechanism: i8::try_from(it.mechanism).ok().and_then(ScramMechanism::from_code),
+        credential: it.credential.map(|it| ScramCredential {
+            salt: it.salt.into(),
+            stored_key: it.stored_key.into(),
+            server_key: it.server_key.into(),
+            iterations: it.iterations,
+        }),
+    }
 }

@@ -12,6 +12,7 @@ mod diagnostics;
 mod directory;
 mod feed_stream;
 mod http;
+mod initial_credentials;
 mod metrics;
 mod peers;
 mod raft_codec;

@@ -5,13 +5,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_control::ControlConfig;
+use minikafka_control::{ControlConfig, KeyRules};
 use minikafka_model::ControllerId;
 use minikafka_model::config::Resolved;
 use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
 use minikafka_quorum::EngineConfig;
 use minikafka_raft::{Limits, Span, Timers};
+
+use crate::initial_credentials;
 
 /// The default of `socket.request.max.bytes`.
 const DEFAULT_REQUEST_BYTES: usize = 100 << 20;
@@ -81,6 +83,10 @@ impl ControllerSettings {
         if directory.is_empty() {
             return Err("log.dirs (or metadata.log.dir) is missing".to_owned());
         }
+        let credentials =
+            initial_credentials::records(config.text(initial_credentials::KEY).unwrap_or_default())
+                .map_err(|error| error.to_string())?;
+        let rules = Arc::new(KeyRules::new(Arc::clone(config)).with_initial_records(credentials));
         Ok(ControllerSettings {
             id,
             cluster_id: config.text("minikafka.cluster.id").map(str::to_owned),
@@ -99,7 +105,7 @@ impl ControllerSettings {
             snapshot_bytes: u64::try_from(config.int("metadata.log.max.record.bytes.between.snapshots"))
                 .unwrap_or(u64::MAX),
             snapshot_interval: config.millis("metadata.log.max.snapshot.interval.ms"),
-            control: ControlConfig::of(id, config),
+            control: ControlConfig { rules, ..ControlConfig::of(id, config) },
             given: config.given(),
         })
     }

@@ -7,19 +7,20 @@ use std::time::Instant;
 use bytes::Bytes;
 use minikafka_group::Caller;
 use minikafka_metadata::Image;
-use minikafka_wire::{ApiKey, Request, RequestFrame, RequestRefusal, encode_api_versions_fallback};
+use minikafka_wire::{ApiKey, RequestFrame, RequestRefusal, encode_api_versions_fallback};
 
+use super::authorization::Authorizer;
+use super::call::Call;
 use super::cluster_view::ClusterView;
 use super::connection::{Client, RequestHandler};
 use super::handlers::{
-    alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
+    acls, alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
     describe_cluster, describe_configs, describe_log_dirs, describe_quorum, describe_topic_partitions,
     diagnostics, elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets,
     init_producer_id, list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce,
-    reassignments, unregister_broker, update_features,
+    reassignments, sasl, scram_credentials, unregister_broker, update_features,
 };
-use super::item_limit::limited;
-use super::reply::{CloseReason, Reply, Responder};
+use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::GroupCoordinator;
 use crate::diagnostics::Diagnostics;
@@ -40,6 +41,7 @@ pub(crate) struct KafkaApis {
     pub(crate) logs: Arc<Logs>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) explainer: Explainer,
+    pub(crate) authorizer: Option<Authorizer>,
     pub(crate) produce: Arc<produce::ProduceHandler>,
     pub(crate) fetch: Arc<fetch::FetchHandler>,
     pub(crate) groups: Arc<GroupCoordinator>,
@@ -64,11 +66,22 @@ impl RequestHandler for KafkaApis {
                 return Err(CloseReason::NotServed(reason));
             }
         };
-        let responder = Responder { correlation_id: frame.correlation_id, version: frame.version };
-        match frame.key {
-            ApiKey::Produce => produce::handle(read(frame)?, responder, &client.listener, &self.produce),
-            ApiKey::Fetch => fetch::handle(read(frame)?, responder, &client.listener, &self.fetch),
-            key => self.begin_other(key, frame, responder, client),
+        let access = self.authorizer.as_ref().map(|authorizer| {
+            authorizer.access(&client.principal, client.address.ip(), &frame, self.metadata.image())
+        });
+        let (key, is_query, access) = (frame.key, diagnostics::is_query(&frame), access.as_ref());
+        let call = Call::new(frame, access);
+        match key {
+            ApiKey::Produce => call.read()?.reply(|it, responder| {
+                produce::handle(it, responder, &client.listener, access, &self.produce)
+            }),
+            ApiKey::Fetch => call
+                .read()?
+                .reply(|it, responder| fetch::handle(it, responder, &client.listener, access, &self.fetch)),
+            ApiKey::ApiVersions if is_query => {
+                call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
+            }
+            _ => self.begin_other(key, call, client),
         }
     }
 
@@ -81,172 +94,144 @@ impl RequestHandler for KafkaApis {
     }
 }
 
-/// Decodes the body and drops the frame, so that a record batch in it can be modified in place.
-fn read<R: Request>(frame: RequestFrame) -> Result<R, CloseReason> {
-    let request = frame.decode::<R>()?;
-    drop(frame);
-    Ok(request)
-}
-
 impl KafkaApis {
-    fn begin_other(
-        &self,
-        key: ApiKey,
-        frame: RequestFrame,
-        responder: Responder,
-        client: &mut Client,
-    ) -> Result<Reply, CloseReason> {
-        if let Some(query) = diagnostics::query(&frame) {
-            return Ok(responder.later(diagnostics::handle(query, self.explainer.clone())));
-        }
+    fn begin_other(&self, key: ApiKey, call: Call<'_>, client: &mut Client) -> Result<Reply, CloseReason> {
         let image = self.metadata.image();
         let listener = Arc::clone(&client.listener);
         let view = ClusterView { image: &image, listener: &listener };
-        let (settings, version) = (&self.settings, responder.version);
+        let KafkaApis { settings, replicas, groups, forwarder, .. } = self;
+        let (version, access) = (call.responder.version, call.access);
         match key {
             ApiKey::ApiVersions => {
-                responder.now(&api_versions::handle(read(frame)?, version, client, settings.id, &image))
+                call.read()?.now(|it| api_versions::handle(it, version, client, settings.id, &image))
             }
+            ApiKey::SaslHandshake => call.read()?.now(sasl::handshake),
+            ApiKey::SaslAuthenticate => call.read()?.now(sasl::authenticate),
             ApiKey::Metadata => {
-                let client_image = self.metadata.client_image();
-                let view = ClusterView { image: &client_image, listener: &listener };
-                responder.now(&metadata::handle(
-                    &read(frame)?,
-                    version,
-                    &view,
-                    settings,
-                    &self.groups,
-                    &self.forwarder,
-                ))
+                let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
+                call.read()?
+                    .now(|it| metadata::handle(&it, version, &view, access, settings, groups, forwarder))
             }
             ApiKey::FindCoordinator => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
-                responder.now(&find_coordinator::handle(
-                    limited(read(frame)?)?,
-                    version,
-                    &view,
-                    &self.groups,
-                    &self.forwarder,
-                ))
+                call.read_limited()?.now(|it| find_coordinator::handle(it, version, &view, groups, forwarder))
             }
-            ApiKey::ListOffsets => {
-                responder.now(&list_offsets::handle(read(frame)?, version, &view, &self.replicas))
+            ApiKey::ListOffsets => call.read()?.now(|it| list_offsets::handle(it, version, &view, replicas)),
+            ApiKey::DeleteRecords => call.read()?.later(|it| delete_records::handle(it, &view, replicas)),
+            ApiKey::OffsetForLeaderEpoch => {
+                call.read()?.now(|it| offset_for_leader_epoch::handle(it, &view, &replicas.partitions))
             }
-            ApiKey::DeleteRecords => {
-                Ok(responder.later(delete_records::handle(read(frame)?, &view, &self.replicas)))
-            }
-            ApiKey::OffsetForLeaderEpoch => responder.now(&offset_for_leader_epoch::handle(
-                read(frame)?,
-                &view,
-                &self.replicas.partitions,
-            )),
-            ApiKey::DescribeConfigs => {
-                responder.now(&describe_configs::handle(read(frame)?, &image, settings))
-            }
-            ApiKey::DescribeCluster => responder.now(&describe_cluster::handle(&read(frame)?, &view)),
+            ApiKey::DescribeConfigs => call.read()?.now(|it| describe_configs::handle(it, &image, settings)),
+            ApiKey::DescribeCluster => call.read()?.now(|it| describe_cluster::handle(&it, &view)),
             ApiKey::DescribeTopicPartitions => {
                 let page_limit = settings.config.size("max.request.partition.size.limit");
-                responder.now(&describe_topic_partitions::handle(&read(frame)?, &view, page_limit))
+                call.read()?.now(|it| describe_topic_partitions::handle(&it, &view, access, page_limit))
             }
             ApiKey::ListConfigResources => {
-                responder.now(&list_config_resources::handle(&read(frame)?, version, &image))
+                call.read()?.now(|it| list_config_resources::handle(&it, version, &image))
             }
-            ApiKey::DescribeLogDirs => responder.now(&describe_log_dirs::handle(
-                read(frame)?,
-                &settings.log_dir,
-                &self.logs,
-                &self.replicas.partitions,
-            )),
-            ApiKey::InitProducerId => match init_producer_id::refusal(&read(frame)?) {
-                Some(refused) => responder.now(&refused),
-                None => Ok(responder.later(init_producer_id::handle(Arc::clone(&self.producer_ids)))),
-            },
-            _ => self.begin_group(frame, responder, client, image),
+            ApiKey::DescribeLogDirs => call
+                .read()?
+                .now(|it| describe_log_dirs::handle(it, &settings.log_dir, &self.logs, &replicas.partitions)),
+            ApiKey::DescribeAcls => call.read()?.now(|it| acls::describe(it, access.is_some(), &image)),
+            ApiKey::DescribeUserScramCredentials => {
+                call.read_limited()?.now(|it| scram_credentials::describe(it, &image))
+            }
+            ApiKey::InitProducerId => {
+                call.read()?.reply(|it, responder| match init_producer_id::refusal(&it) {
+                    Some(refused) => responder.now(&refused),
+                    None => Ok(responder.later(init_producer_id::handle(Arc::clone(&self.producer_ids)))),
+                })
+            }
+            _ => self.begin_group(key, call, client, image),
         }
     }
 
     /// Routes the requests that the group coordinator serves.
     fn begin_group(
         &self,
-        mut frame: RequestFrame,
-        responder: Responder,
+        key: ApiKey,
+        mut call: Call<'_>,
         client: &Client,
         image: Arc<Image>,
     ) -> Result<Reply, CloseReason> {
-        let (groups, version) = (&*self.groups, responder.version);
-        let client_id = frame.client_id.take().unwrap_or_default();
-        let caller = Caller { client_id, address: client.address.ip(), version };
-        match frame.key {
-            ApiKey::JoinGroup => responder.when_ready(group_membership::join(read(frame)?, caller, groups)),
-            ApiKey::SyncGroup => responder.when_ready(group_membership::sync(read(frame)?, caller, groups)),
+        let (groups, version) = (&*self.groups, call.responder.version);
+        let requester = call.access.map(|access| access.requester.clone());
+        let caller =
+            Caller { client_id: call.take_client_id(), address: client.address.ip(), version, requester };
+        match key {
+            ApiKey::JoinGroup => call.read()?.when_ready(|it| group_membership::join(it, caller, groups)),
+            ApiKey::SyncGroup => call.read()?.when_ready(|it| group_membership::sync(it, caller, groups)),
             ApiKey::Heartbeat => {
-                responder.when_ready(group_membership::heartbeat(read(frame)?, caller, groups))
+                call.read()?.when_ready(|it| group_membership::heartbeat(it, caller, groups))
             }
             ApiKey::LeaveGroup => {
-                responder.when_ready(group_membership::leave(limited(read(frame)?)?, caller, groups))
+                call.read_limited()?.when_ready(|it| group_membership::leave(it, caller, groups))
             }
             ApiKey::ConsumerGroupHeartbeat => {
-                responder.when_ready(group_membership::consumer_heartbeat(read(frame)?, caller, groups))
+                call.read()?.when_ready(|it| group_membership::consumer_heartbeat(it, caller, groups))
             }
             ApiKey::OffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };
-                Ok(responder.later(group_offsets::commit(read(frame)?, caller, &view, groups)))
+                call.read()?.later(|it| group_offsets::commit(it, caller, &view, groups))
             }
             ApiKey::OffsetFetch => {
-                responder.when_ready(group_offsets::fetch(limited(read(frame)?)?, &caller, groups))
+                call.read_limited()?.when_ready(|it| group_offsets::fetch(it, &caller, groups))
             }
-            ApiKey::OffsetDelete => responder.when_ready(group_offsets::delete(read(frame)?, caller, groups)),
-            ApiKey::ListGroups => responder.now(&group_admin::list(&read(frame)?, groups)),
+            ApiKey::OffsetDelete => call.read()?.when_ready(|it| group_offsets::delete(it, caller, groups)),
+            ApiKey::ListGroups => call.read()?.now(|it| group_admin::list(&it, groups)),
             ApiKey::DescribeGroups => {
-                responder.now(&group_admin::describe_classic(limited(read(frame)?)?, version, groups))
+                call.read_limited()?.now(|it| group_admin::describe_classic(it, version, groups))
             }
             ApiKey::ConsumerGroupDescribe => {
-                responder.now(&group_admin::describe_consumer(limited(read(frame)?)?, groups))
+                call.read_limited()?.now(|it| group_admin::describe_consumer(it, groups))
             }
             ApiKey::DeleteGroups => {
-                responder.when_ready(group_admin::delete(limited(read(frame)?)?, &caller, groups))
+                call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller, groups))
             }
-            key => self.begin_command(key, frame, responder, image),
+            _ => self.begin_command(key, call, image),
         }
     }
 
     /// Routes the requests that are forwarded to the active controller.
-    fn begin_command(
-        &self,
-        key: ApiKey,
-        frame: RequestFrame,
-        responder: Responder,
-        image: Arc<Image>,
-    ) -> Result<Reply, CloseReason> {
+    fn begin_command(&self, key: ApiKey, call: Call<'_>, image: Arc<Image>) -> Result<Reply, CloseReason> {
         let (forwarder, settings) = (self.forwarder.clone(), Arc::clone(&self.settings));
-        Ok(match key {
-            ApiKey::CreateTopics => responder.later(create_topics::handle(read(frame)?, forwarder)),
-            ApiKey::DeleteTopics => responder.later(delete_topics::handle(read(frame)?, forwarder)),
-            ApiKey::CreatePartitions => responder.later(create_partitions::handle(read(frame)?, forwarder)),
-            ApiKey::ElectLeaders => responder.later(elect_leaders::handle(read(frame)?, image, forwarder)),
+        let (version, has_authorizer) = (call.responder.version, self.authorizer.is_some());
+        match key {
+            ApiKey::CreateTopics => call.read()?.later(|it| create_topics::handle(it, forwarder)),
+            ApiKey::DeleteTopics => call.read()?.later(|it| delete_topics::handle(it, forwarder)),
+            ApiKey::CreatePartitions => call.read()?.later(|it| create_partitions::handle(it, forwarder)),
+            ApiKey::ElectLeaders => call.read()?.later(|it| elect_leaders::handle(it, image, forwarder)),
             ApiKey::AlterPartitionReassignments => {
-                responder.later(reassignments::alter(read(frame)?, forwarder))
+                call.read()?.later(|it| reassignments::alter(it, forwarder))
             }
-            ApiKey::ListPartitionReassignments => {
-                responder.later(reassignments::list(read(frame)?, forwarder))
-            }
+            ApiKey::ListPartitionReassignments => call.read()?.later(|it| reassignments::list(it, forwarder)),
             ApiKey::IncrementalAlterConfigs => {
-                responder.later(alter_configs::incremental(read(frame)?, image, settings, forwarder))
+                call.read()?.later(|it| alter_configs::incremental(it, image, settings, forwarder))
             }
             ApiKey::AlterConfigs => {
-                responder.later(alter_configs::replace(read(frame)?, image, settings, forwarder))
+                call.read()?.later(|it| alter_configs::replace(it, image, settings, forwarder))
             }
-            ApiKey::UnregisterBroker => responder.later(unregister_broker::handle(read(frame)?, forwarder)),
+            ApiKey::UnregisterBroker => call.read()?.later(|it| unregister_broker::handle(it, forwarder)),
             ApiKey::UpdateFeatures => {
-                responder.later(update_features::handle(read(frame)?, responder.version, forwarder))
+                call.read()?.later(|it| update_features::handle(it, version, forwarder))
             }
             ApiKey::DescribeQuorum => {
                 let names = settings.config.controller_listeners();
                 let listener = names.into_iter().next().unwrap_or_default();
-                responder.later(describe_quorum::handle(read(frame)?, listener, forwarder))
+                call.read()?.later(|it| describe_quorum::handle(it, listener, forwarder))
+            }
+            ApiKey::CreateAcls => {
+                call.read_limited()?.later(|it| acls::create(it, has_authorizer, forwarder))
+            }
+            ApiKey::DeleteAcls => {
+                call.read_limited()?.later(|it| acls::delete(it, has_authorizer, forwarder))
+            }
+            ApiKey::AlterUserScramCredentials => {
+                call.read_limited()?.later(|it| scram_credentials::alter(it, forwarder))
             }
             // Not reached, because parsing rejects every API without a handler.
-            other => return Err(CloseReason::NotServed(format!("{other} has no handler"))),
-        })
+            other => Err(CloseReason::NotServed(format!("{other} has no handler"))),
+        }
     }
 }

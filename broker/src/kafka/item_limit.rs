@@ -1,9 +1,13 @@
-//! Limits the group requests in which each small item causes much more work or memory.
+//! Limits the requests in which each small item causes much more work or memory.
 
 use minikafka_wire::Request;
+use minikafka_wire::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
 use minikafka_wire::consumer_group_describe::ConsumerGroupDescribeRequest;
+use minikafka_wire::create_acls::CreateAclsRequest;
+use minikafka_wire::delete_acls::DeleteAclsRequest;
 use minikafka_wire::delete_groups::DeleteGroupsRequest;
 use minikafka_wire::describe_groups::DescribeGroupsRequest;
+use minikafka_wire::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
 use minikafka_wire::find_coordinator::FindCoordinatorRequest;
 use minikafka_wire::leave_group::LeaveGroupRequest;
 use minikafka_wire::offset_fetch::OffsetFetchRequest;
@@ -13,7 +17,7 @@ use super::reply::CloseReason;
 const MAX_ITEMS: usize = 200_000;
 
 pub(super) trait Items: Request {
-    /// The number of groups, members and partitions that the request names.
+    /// The number of groups, members, partitions, users or ACLs that the request names.
     fn items(&self) -> usize;
 }
 
@@ -30,6 +34,30 @@ pub(super) fn limited<R: Items>(request: R) -> Result<R, CloseReason> {
 impl Items for ConsumerGroupDescribeRequest {
     fn items(&self) -> usize {
         self.group_ids.len()
+    }
+}
+
+impl Items for AlterUserScramCredentialsRequest {
+    fn items(&self) -> usize {
+        self.deletions.len() + self.upsertions.len()
+    }
+}
+
+impl Items for DescribeUserScramCredentialsRequest {
+    fn items(&self) -> usize {
+        self.users.as_ref().map_or(0, Vec::len)
+    }
+}
+
+impl Items for CreateAclsRequest {
+    fn items(&self) -> usize {
+        self.creations.len()
+    }
+}
+
+impl Items for DeleteAclsRequest {
+    fn items(&self) -> usize {
+        self.filters.len()
     }
 }
 

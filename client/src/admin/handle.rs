@@ -8,7 +8,7 @@ use minikafka_model::ErrorCode;
 use tokio::time::Instant;
 
 use crate::backoff::Backoff;
-use crate::connection::{Connection, Lane};
+use crate::connection::{Connection, Lane, Request};
 use crate::error::Error;
 use crate::metadata::{ClusterView, METADATA_PROPAGATION};
 use crate::shared::Shared;
@@ -53,6 +53,17 @@ impl Admin {
             Some(broker) => self.shared.pool.broker(broker.id, &broker.address, Lane::Control).await,
             None => cache.any().await,
         }
+    }
+
+    /// Like [`Admin::any_broker`], for a request that is the same in every attempt.
+    pub(super) async fn call_any<R: Request>(
+        &self,
+        what: &str,
+        repeat: RetryPolicy,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        self.any_broker(what, repeat, |connection, left| async move { connection.call(request, left).await })
+            .await
     }
 
     /// Sends a request to any broker, with retries for up to `default.api.timeout.ms`. The closure receives

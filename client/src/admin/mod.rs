@@ -1,5 +1,6 @@
 //! Admin calls for topics, configs, offsets, groups and brokers. Batch calls return one result per item.
 
+mod acls;
 mod cluster;
 mod configs;
 mod features;
@@ -11,6 +12,7 @@ mod offsets;
 mod partitions;
 mod quorum;
 mod reassignments;
+mod scram;
 mod topics;
 
 pub use cluster::{ClusterDescription, ClusterNode};
@@ -27,4 +29,5 @@ pub(crate) use offsets::{request_epoch_ends, request_offsets};
 pub use partitions::{ElectionType, EligibleLeaders, MorePartitions, TopicDescription};
 pub use quorum::{QuorumDescription, QuorumReplica, VoterEndpoint};
 pub use reassignments::Reassignment;
+pub use scram::ScramCredentialInfo;
 pub use topics::{CreatedTopic, NewTopic};

@@ -33,11 +33,12 @@ impl Control {
         [Some(active.next_sweep), Some(active.next_unclean), rebalance].into_iter().flatten().min()
     }
 
-    /// Writes the initial feature levels of a new cluster.
+    /// Writes the initial feature levels and credentials of a new cluster.
     fn begin_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
         let active = self.active.as_mut().filter(|active| is_new(&active.image))?;
         let mut draft = Draft::new(&self.config, at, active.image.clone());
         draft.set_features_of_new_cluster();
+        self.config.rules.initial_records().iter().for_each(|record| draft.put(record.clone()));
         Some(active.settle(at, draft, Response::Background(Background::NewCluster)))
     }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{ConfigResource, Listener};
+use minikafka_model::acl::RawAcl;
+use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,
     PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
@@ -41,6 +43,12 @@ pub enum Command {
     UnregisterBroker(BrokerId),
     /// Feature levels are changed.
     UpdateFeatures(UpdateFeatures),
+    /// Create ACLs.
+    CreateAcls(Vec<RawAcl>),
+    /// Delete the ACLs that match any of these filters.
+    DeleteAcls(Vec<RawAcl>),
+    /// Set or delete SCRAM credentials.
+    AlterScramCredentials(Vec<ScramChange>),
 }
 
 /// The broker id and epoch in a request.
@@ -313,6 +321,17 @@ pub struct UpdateFeatures {
     pub updates: Vec<FeatureUpdate>,
     /// Validate the request without applying it.
     pub validate_only: bool,
+}
+
+/// A change to one SCRAM credential.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScramChange {
+    /// The user name, without `User:`.
+    pub user: String,
+    /// `None` stands for an unknown mechanism, which is rejected.
+    pub mechanism: Option<ScramMechanism>,
+    /// The new credential. `None` deletes the existing one.
+    pub credential: Option<ScramCredential>,
 }
 
 /// The overrides of one resource, by key.

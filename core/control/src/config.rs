@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::command::NamedResource;
+use minikafka_metadata::Record;
 use minikafka_model::config::{ConfigSource, Resolved};
 use minikafka_model::{ControllerId, ErrorCode};
 
@@ -68,6 +69,16 @@ pub trait ConfigRules: fmt::Debug + Send + Sync {
         topic: &BTreeMap<String, String>,
         cluster: &BTreeMap<String, String>,
     ) -> Vec<ConfigEntry>;
+
+    /// The static configuration of this node, if the rules are based on one.
+    fn node_config(&self) -> Option<&Resolved> {
+        None
+    }
+
+    /// The records that this node's configuration adds to a new cluster, such as its first credentials.
+    fn initial_records(&self) -> &[Record] {
+        &[]
+    }
 }
 
 /// The controller's settings.

@@ -191,6 +191,9 @@ impl Draft<'_> {
             Command::AlterConfigs(it) => self.alter_configs(it),
             Command::UnregisterBroker(broker) => self.unregister_broker(sessions, broker),
             Command::UpdateFeatures(it) => self.update_features(it),
+            Command::CreateAcls(acls) => self.create_acls(acls),
+            Command::DeleteAcls(filters) => self.delete_acls(filters),
+            Command::AlterScramCredentials(changes) => self.alter_scram_credentials(changes),
         }
     }
 

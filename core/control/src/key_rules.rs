@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::command::NamedResource;
+use minikafka_metadata::Record;
 use minikafka_model::ErrorCode;
 use minikafka_model::config::{Dynamic, Kind, Resolved, Update, broker_key, check_topic, topic_key};
 
@@ -13,16 +14,31 @@ use crate::config::{ConfigEntry, ConfigRefusal, ConfigRules};
 #[derive(Debug, Clone)]
 pub struct KeyRules {
     config: Arc<Resolved>,
+    initial_records: Vec<Record>,
 }
 
 impl KeyRules {
     /// The rules of the node with this configuration.
     pub fn new(config: Arc<Resolved>) -> KeyRules {
-        KeyRules { config }
+        KeyRules { config, initial_records: Vec::new() }
+    }
+
+    /// Sets the result of [`ConfigRules::initial_records`].
+    #[must_use]
+    pub fn with_initial_records(self, initial_records: Vec<Record>) -> KeyRules {
+        KeyRules { initial_records, ..self }
     }
 }
 
 impl ConfigRules for KeyRules {
+    fn node_config(&self) -> Option<&Resolved> {
+        Some(&self.config)
+    }
+
+    fn initial_records(&self) -> &[Record] {
+        &self.initial_records
+    }
+
     fn check_topic(&self, key: &str, value: &str) -> Result<(), ConfigRefusal> {
         check_topic(key, value)
             .map_err(|refusal| ConfigRefusal { code: ErrorCode::InvalidConfig, message: refusal.to_string() })

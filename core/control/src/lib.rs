@@ -8,6 +8,7 @@
 //!
 //! The rules follow KIP-631, KIP-497 and KIP-966, and the messages that clients see match Kafka's.
 
+mod acls;
 mod alter_partition;
 mod background;
 mod command;
@@ -31,6 +32,7 @@ mod registration;
 mod resignation;
 mod response;
 mod rng;
+mod scram;
 mod seeded;
 mod session;
 mod topic_create;
@@ -41,7 +43,7 @@ pub use command::{
     AlterConfigs, AlterPartition, Assignment, BrokerIdentity, Command, ConfigOp, CreatePartitions,
     CreateTopics, DeleteTopics, ElectLeaders, FeatureUpdate, Heartbeat, IncrementalAlterConfigs, IsrMember,
     KeyedOps, KeyedValues, NamedResource, NewIsr, NewPartitions, NewTopic, PartitionName, ReassignPartitions,
-    Reassignment, RegisterBroker, TopicSelector, UpdateFeatures, UpgradeType,
+    Reassignment, RegisterBroker, ScramChange, TopicSelector, UpdateFeatures, UpgradeType,
 };
 pub use config::{ConfigEntry, ConfigRefusal, ConfigRules, ControlConfig};
 pub use control::{Control, Decision, DecisionContext};

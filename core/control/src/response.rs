@@ -1,6 +1,7 @@
 //! Responses of the active controller.
 
 use minikafka_metadata::Recovery;
+use minikafka_model::acl::Acl;
 use minikafka_model::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId, TopicId,
     TopicPartition,
@@ -68,6 +69,12 @@ pub enum Response {
     UpdatedFeatures(Vec<FeatureResult>),
     /// A periodic task ran.
     Background(Background),
+    /// CreateAcls results, in request order.
+    CreatedAcls(Vec<Result<(), Refusal>>),
+    /// The ACLs that each filter deleted, in request order.
+    DeletedAcls(Vec<Result<Vec<Acl>, Refusal>>),
+    /// The results of credential changes, in request order.
+    AlteredScramCredentials(Vec<Result<(), Refusal>>),
 }
 
 /// The periodic task that produced a decision.

@@ -46,6 +46,7 @@ pub struct GroupConfig {
     pub(crate) classic_max_size: usize,
     pub(crate) consumer_max_size: usize,
     consumer_enabled: bool,
+    pub(crate) has_authorizer: bool,
     /// Never empty. The first is the default.
     pub(crate) assignors: Vec<Assignor>,
     pub(crate) may_upgrade: bool,
@@ -68,6 +69,7 @@ impl GroupConfig {
             initial_rebalance_delay: values.millis("group.initial.rebalance.delay.ms"),
             classic_max_size: values.size("group.max.size"),
             consumer_max_size: values.size("group.consumer.max.size"),
+            has_authorizer: values.has_authorizer(),
             consumer_enabled: values.list("group.coordinator.rebalance.protocols").contains(&"consumer"),
             assignors: if assignors.is_empty() {
                 vec![Assignor::Uniform, Assignor::Range]

@@ -162,7 +162,7 @@ impl Groups {
         let unchanged = self.entries.is_empty()
             || std::ptr::eq(old.topics(), new.topics())
             || old.topics().values().map(shape).eq(new.topics().values().map(shape));
-        if unchanged {
+        if unchanged && Arc::ptr_eq(old.acls(), new.acls()) {
             return;
         }
         self.topics_version += 1;

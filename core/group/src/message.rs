@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use minikafka_metadata::Requester;
 use minikafka_model::ErrorCode;
 use minikafka_model::group::{GroupType, Rebalance};
 use minikafka_wire::consumer_group_heartbeat::{
@@ -26,6 +27,8 @@ pub struct Caller {
     pub address: IpAddr,
     /// The API version of the request.
     pub version: i16,
+    /// The identity that ACLs are checked for, if the broker has an authorizer.
+    pub requester: Option<Requester>,
 }
 
 impl Caller {

@@ -26,7 +26,7 @@ pub(crate) struct Operation<'a, 'b> {
     pub(crate) config: &'a GroupConfig,
     pub(crate) rng: &'a mut fastrand::Rng,
     pub(crate) history: &'a mut VecDeque<Rebalance>,
-    /// Changes whenever a topic is created, deleted or given more partitions.
+    /// Changes whenever a topic is created, deleted or given more partitions, and when the ACLs change.
     pub(crate) topics_version: u64,
     /// When the group is next ticked. A group has a single timer, which may fire early.
     pub(crate) wake: Option<Mono>,

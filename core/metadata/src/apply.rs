@@ -106,6 +106,20 @@ impl Image {
             }
             Record::NoOp => {}
             Record::ClearElr { topic } => self.clear_elr(offset, *topic, delta)?,
+            Record::Acl(acl) => Arc::make_mut(&mut self.acls).insert(acl.clone()),
+            Record::RemoveAcl(acl) => Arc::make_mut(&mut self.acls).remove(acl),
+            Record::ScramCredential { user, mechanism, credential } => {
+                let users = Arc::make_mut(&mut self.scram_users);
+                users.entry(user.clone()).or_default().insert(*mechanism, credential.clone());
+            }
+            Record::RemoveScramCredential { user, mechanism } => {
+                let users = Arc::make_mut(&mut self.scram_users);
+                let credentials = users.entry(user.clone()).or_default();
+                credentials.remove(mechanism);
+                if credentials.is_empty() {
+                    users.remove(user);
+                }
+            }
         }
         Ok(())
     }

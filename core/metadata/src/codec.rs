@@ -92,6 +92,9 @@ fn payload(record: &Record) -> Vec<u8> {
         Record::ProducerIds { broker, epoch, next } => bytes_of(&(broker, epoch, next)),
         Record::NoOp => Vec::new(),
         Record::ClearElr { topic } => bytes_of(topic),
+        Record::Acl(acl) | Record::RemoveAcl(acl) => bytes_of(acl),
+        Record::ScramCredential { user, mechanism, credential } => bytes_of(&(user, mechanism, credential)),
+        Record::RemoveScramCredential { user, mechanism } => bytes_of(&(user, mechanism)),
     }
 }
 
@@ -122,7 +125,7 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
     let known = type_name_of(number);
     let name = known.unwrap_or("of an unknown kind");
     let unknown = CodecError::UnknownType { number, name, position };
-    if !matches!(number, 0..=5 | 9 | 12 | 15 | 17 | 20 | 28) {
+    if !matches!(number, 0..=5 | 9 | 11 | 12 | 15 | 17..=20 | 22 | 28) {
         return Err(unknown);
     }
     if version != VERSION {
@@ -150,6 +153,10 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
         }
         5 => Record::PartitionChange(value::<PartitionChange>(payload).ok_or(damaged)?),
         9 => Record::RemoveTopic { id: value::<TopicId>(payload).ok_or(damaged)? },
+        11 => {
+            let (user, mechanism, credential) = value(payload).ok_or(damaged)?;
+            Record::ScramCredential { user, mechanism, credential }
+        }
         12 => {
             let (name, level) = value::<(String, u16)>(payload).ok_or(damaged)?;
             Record::FeatureLevel { name, level }
@@ -160,8 +167,14 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
             Record::ProducerIds { broker, epoch, next }
         }
         17 => Record::BrokerChange(value::<BrokerChange>(payload).ok_or(damaged)?),
+        18 => Record::Acl(value(payload).ok_or(damaged)?),
+        19 => Record::RemoveAcl(value(payload).ok_or(damaged)?),
         20 if payload.is_empty() => Record::NoOp,
         20 => return Err(damaged),
+        22 => {
+            let (user, mechanism) = value(payload).ok_or(damaged)?;
+            Record::RemoveScramCredential { user, mechanism }
+        }
         28 => Record::ClearElr { topic: value::<Option<TopicId>>(payload).ok_or(damaged)? },
         _ => return Err(unknown),
     })
@@ -180,11 +193,11 @@ mod tests {
     #[test]
     fn an_unknown_type_is_named() {
         let mut bytes = BytesMut::new();
-        bytes.put_u16(18);
+        bytes.put_u16(14);
         bytes.put_u8(1);
         bytes.put_u32(0);
         let error = decode_records(&bytes.freeze()).unwrap_err();
-        assert!(error.to_string().contains("AccessControlEntryRecord (type 18)"), "{error}");
+        assert!(error.to_string().contains("ClientQuotaRecord (type 14)"), "{error}");
         let error = decode_records(&Bytes::from_static(&[9, 9, 1, 0, 0, 0, 0])).unwrap_err();
         assert!(error.to_string().contains("type 2313"), "{error}");
     }

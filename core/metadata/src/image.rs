@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
     BrokerId, ClusterId, MetadataOffset, PartitionIndex, ProducerId, Term, TopicId, TopicPartition,
 };
 
+use crate::authorizer::Acls;
 use crate::broker::BrokerRegistration;
 use crate::error::Violation;
 use crate::partition::PartitionState;
@@ -44,6 +46,8 @@ pub struct Image {
     pub(crate) names: Arc<BTreeMap<Arc<str>, TopicId>>,
     pub(crate) configs: Arc<BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
     pub(crate) next_producer_id: ProducerId,
+    pub(crate) acls: Arc<Acls>,
+    pub(crate) scram_users: Arc<BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>>,
 }
 
 impl Image {
@@ -58,6 +62,8 @@ impl Image {
             names: Arc::default(),
             configs: Arc::default(),
             next_producer_id: ProducerId(0),
+            acls: Arc::default(),
+            scram_users: Arc::default(),
         }
     }
 
@@ -171,6 +177,21 @@ impl Image {
     /// The first producer id that has not been allocated to a broker.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
+    }
+
+    /// Returns the ACLs. Images share the allocation until an ACL changes.
+    pub fn acls(&self) -> &Arc<Acls> {
+        &self.acls
+    }
+
+    /// Returns the SCRAM credentials by user name. Every listed user has at least one.
+    pub fn scram_users(&self) -> &BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>> {
+        &self.scram_users
+    }
+
+    /// Returns a user's credential for one mechanism.
+    pub fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
+        self.scram_users.get(user)?.get(&mechanism)
     }
 
     /// Checks the invariants of the entire image (docs/invariants.md, M2): every partition is valid, and no

@@ -8,6 +8,7 @@
 //! Topics are known by id in records; names exist in the [`Record::Topic`] record and in client requests.
 
 mod apply;
+mod authorizer;
 mod broker;
 mod codec;
 mod delta;
@@ -18,6 +19,7 @@ mod plan;
 mod record;
 mod snapshot;
 
+pub use authorizer::{Acls, Denial, Requester};
 pub use broker::{BrokerRegistration, Listener};
 pub use codec::{CodecError, MAX_RECORD_BYTES, decode_records, encode_records};
 pub use delta::{BrokerDelta, Delta, PartitionDelta};

@@ -1,5 +1,7 @@
 //! The records of the metadata log. Type numbers and names are Kafka's; the payload is our own.
 
+use minikafka_model::acl::Acl;
+use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
@@ -128,6 +130,26 @@ pub enum Record {
         /// The topic, or `None` for all topics.
         topic: Option<TopicId>,
     },
+    /// Creates an ACL.
+    Acl(Acl),
+    /// Deletes an ACL.
+    RemoveAcl(Acl),
+    /// Creates or replaces a SCRAM credential.
+    ScramCredential {
+        /// The user name, without `User:`.
+        user: String,
+        /// The mechanism that the credential is for.
+        mechanism: ScramMechanism,
+        /// The salt and the derived keys.
+        credential: ScramCredential,
+    },
+    /// Deletes a SCRAM credential.
+    RemoveScramCredential {
+        /// The user name, without `User:`.
+        user: String,
+        /// The mechanism that the credential is for.
+        mechanism: ScramMechanism,
+    },
 }
 
 impl Record {
@@ -141,10 +163,14 @@ impl Record {
             Record::Config { .. } => 4,
             Record::PartitionChange(_) => 5,
             Record::RemoveTopic { .. } => 9,
+            Record::ScramCredential { .. } => 11,
             Record::FeatureLevel { .. } => 12,
             Record::ProducerIds { .. } => 15,
             Record::BrokerChange(_) => 17,
+            Record::Acl(_) => 18,
+            Record::RemoveAcl(_) => 19,
             Record::NoOp => 20,
+            Record::RemoveScramCredential { .. } => 22,
             Record::ClearElr { .. } => 28,
         }
     }
@@ -172,6 +198,10 @@ impl Record {
             | Record::Config { .. }
             | Record::FeatureLevel { .. }
             | Record::ProducerIds { .. }
+            | Record::Acl(_)
+            | Record::RemoveAcl(_)
+            | Record::ScramCredential { .. }
+            | Record::RemoveScramCredential { .. }
             | Record::NoOp => None,
         }
     }

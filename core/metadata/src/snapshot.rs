@@ -130,5 +130,11 @@ fn records_of(image: &Image) -> Vec<Record> {
             next: image.next_producer_id(),
         });
     }
+    records.extend(image.acls().iter().cloned().map(Record::Acl));
+    for (user, credentials) in image.scram_users() {
+        for (mechanism, credential) in credentials.clone() {
+            records.push(Record::ScramCredential { user: user.clone(), mechanism, credential });
+        }
+    }
     records
 }

@@ -7,6 +7,8 @@ use minikafka_metadata::{
     Position, Record, Recovery, RegisterBroker, SnapshotError, Violation, decode_records, decode_snapshot,
     encode_records, encode_snapshot, local_plan,
 };
+use minikafka_model::acl::{Acl, Operation, ResourceType};
+use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,
     PartitionEpoch, PartitionIndex, ProducerId, Term, TopicId, TopicPartition, Uuid,
@@ -53,7 +55,9 @@ fn register(broker: i32, offset: i64) -> Record {
 fn records_for(image: &Image, offset: i64, choice: u8, a: u32, b: u32) -> Vec<Record> {
     let topics: Vec<TopicId> = image.topics().keys().copied().collect();
     let topic = topics.get(a as usize % topics.len().max(1)).copied();
-    match (choice % 8, topic) {
+    let (user, mechanism) = (format!("u{}", a % 2), ScramMechanism::VALUES[b as usize % 2]);
+    let acl = Acl::allow(&format!("User:{user}"), Operation::Read, ResourceType::Topic, &(b % 2).to_string());
+    match (choice % 10, topic) {
         (0, _) => vec![register(1 + (a % BROKERS as u32) as i32, offset)],
         (1 | 2, _) => {
             let active: Vec<BrokerId> = image.brokers().keys().copied().collect();
@@ -86,6 +90,12 @@ fn records_for(image: &Image, offset: i64, choice: u8, a: u32, b: u32) -> Vec<Re
                 next: ProducerId(image.next_producer_id().0 + 1000),
             },
         ],
+        (6, _) => {
+            let credential =
+                ScramCredential { salt: vec![1], stored_key: vec![2], server_key: vec![3], iterations: a };
+            vec![Record::Acl(acl), Record::ScramCredential { user, mechanism, credential }]
+        }
+        (7, _) => vec![Record::RemoveAcl(acl), Record::RemoveScramCredential { user, mechanism }],
         (_, Some(id)) => {
             let tp = TopicPartition { topic: id, partition: PartitionIndex(0) };
             let before = image.partition(tp).expect("every topic has a partition 0");

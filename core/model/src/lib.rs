@@ -1,6 +1,10 @@
 //! Types shared by all minikafka crates: ids, offsets, epochs, time, error codes, record batches,
 //! configuration and metric definitions.
 
+#[macro_use]
+mod coded_enum;
+
+pub mod acl;
 pub mod batch;
 pub mod config;
 mod error_code;
@@ -9,6 +13,7 @@ mod ids;
 pub mod metric;
 pub mod properties;
 mod reason;
+pub mod scram;
 mod time;
 mod trace;
 

@@ -171,7 +171,7 @@ pub struct AdminRequest {
     pub timeout_ms: i64,
     #[prost(
         oneof = "admin_request::Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
     )]
     pub command: ::core::option::Option<admin_request::Command>,
 }
@@ -201,13 +201,19 @@ pub mod admin_request {
         UpdateFeatures(super::UpdateFeatures),
         #[prost(message, tag = "20")]
         DescribeQuorum(super::DescribeQuorum),
+        #[prost(message, tag = "21")]
+        CreateAcls(super::CreateAcls),
+        #[prost(message, tag = "22")]
+        DeleteAcls(super::DeleteAcls),
+        #[prost(message, tag = "23")]
+        AlterScramCredentials(super::AlterScramCredentials),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdminResponse {
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<Status>,
-    #[prost(oneof = "admin_response::Answer", tags = "10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "admin_response::Answer", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
     pub answer: ::core::option::Option<admin_response::Answer>,
 }
 /// Nested message and enum types in `AdminResponse`.
@@ -228,6 +234,8 @@ pub mod admin_response {
         Reassignments(super::Reassignments),
         #[prost(message, tag = "16")]
         QuorumState(super::QuorumState),
+        #[prost(message, tag = "17")]
+        DeletedAcls(super::DeletedAcls),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -525,6 +533,73 @@ pub struct UpdateFeatures {
     pub updates: ::prost::alloc::vec::Vec<FeatureUpdate>,
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
+}
+/// An ACL or a filter, with Kafka's codes. In a filter, an absent string matches any value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Acl {
+    #[prost(int32, tag = "1")]
+    pub resource_type: i32,
+    #[prost(int32, tag = "2")]
+    pub pattern_type: i32,
+    #[prost(string, optional, tag = "3")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub principal: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub host: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(int32, tag = "6")]
+    pub operation: i32,
+    #[prost(int32, tag = "7")]
+    pub permission: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateAcls {
+    #[prost(message, repeated, tag = "1")]
+    pub acls: ::prost::alloc::vec::Vec<Acl>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteAcls {
+    #[prost(message, repeated, tag = "1")]
+    pub filters: ::prost::alloc::vec::Vec<Acl>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AclFilterOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub outcome: ::core::option::Option<Outcome>,
+    #[prost(message, repeated, tag = "2")]
+    pub deleted: ::prost::alloc::vec::Vec<Acl>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeletedAcls {
+    #[prost(message, repeated, tag = "1")]
+    pub filters: ::prost::alloc::vec::Vec<AclFilterOutcome>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScramCredential {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub salt: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub stored_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub server_key: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "4")]
+    pub iterations: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScramChange {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// Kafka's numbers: 1 SHA-256, 2 SHA-512
+    #[prost(int32, tag = "2")]
+    pub mechanism: i32,
+    /// absent: delete the credential
+    #[prost(message, optional, tag = "3")]
+    pub credential: ::core::option::Option<ScramCredential>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterScramCredentials {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<ScramChange>,
 }
 /// The request headers `last-term` and `last-checksum` describe the entry before from_offset. If the quorum
 /// does not have that entry, the feed is refused with OFFSET_OUT_OF_RANGE.

@@ -106,7 +106,8 @@ impl GroupClient {
                 Body::Commit(OffsetCommitRequest { topics, ..Default::default() })
             }
         };
-        let caller = Caller { client_id: "sim".into(), address: [127, 0, 0, 1].into(), version: 4 };
+        let caller =
+            Caller { client_id: "sim".into(), address: [127, 0, 0, 1].into(), version: 4, requester: None };
         let request = Box::new(Request { group_id: self.group.into(), caller, body });
         let (stream, expires) = (StreamId(cx.next_id()), cx.now().after(ms(1200)));
         self.call = Some(Call { stream, sent: cx.now(), expires });

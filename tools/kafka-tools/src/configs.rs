@@ -11,6 +11,7 @@ use crate::java::{Exception, hash_order};
 use crate::options::{Opt, ParsedOptions, flag, value};
 use crate::tool::{Stop, check_conflicts, err, finish, help_or_version, out};
 use crate::topic_filter::find;
+use crate::user_configs;
 
 const OPTIONS: &[Opt] = &[
     value("add-config", "String", "Configs to set: k1=v1,k2=[v1,v2]."),
@@ -83,7 +84,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
     };
     let result = help_or_version(&args, ABOUT).and_then(|()| run(&args)).map_err(|stop| match stop {
         Stop::Thrown(exception) | Stop::Caused(exception, _) => {
-            let words = arguments.join(" ");
+            let words = arguments.iter().map(|word| without_secrets(word)).collect::<Vec<_>>().join(" ");
             err(format_args!("Error while executing config command with args '{words}'"));
             err(exception);
             Stop::Exit(1)
@@ -91,6 +92,12 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         other => other,
     });
     finish(&args, result)
+}
+
+fn without_secrets(argument: &str) -> &str {
+    let lower = argument.to_lowercase();
+    let secret = ["password", "scram-", "jaas", "keystore.key"].iter().any(|word| lower.contains(word));
+    if secret && argument.contains('=') { "[hidden]" } else { argument }
 }
 
 fn terse<T>(line: impl Into<String>) -> Result<T, Stop> {
@@ -148,7 +155,7 @@ fn entity(args: &ParsedOptions) -> Result<Entity<'_>, Stop> {
     match kinds.as_slice() {
         [] => terse("At least one entity type must be specified"),
         [kind] => Ok(Entity { kind, name, default }),
-        ["users", "clients"] | ["clients", "users"] => Ok(Entity { kind: "users", name, default }),
+        ["users", "clients"] | ["clients", "users"] => Ok(Entity { kind: "clients", name, default }),
         _ => terse("Only 'users' and 'clients' entity types may be specified together"),
     }
 }
@@ -237,6 +244,13 @@ fn changes(args: &ParsedOptions) -> Result<Vec<(String, ConfigChange)>, Stop> {
     }
     if let Some(text) = args.value("add-config")? {
         for part in outside_brackets(text) {
+            // A credential's value has equals signs, and its password may have brackets.
+            if let Some((key, value)) = part.trim().split_once('=')
+                && key.starts_with("SCRAM-")
+            {
+                changes.push((key.trim().to_owned(), ConfigChange::Set(value.trim().to_owned())));
+                continue;
+            }
             let [key, value] = part.split('=').collect::<Vec<&str>>()[..] else {
                 return terse(
                     "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
@@ -278,6 +292,7 @@ async fn alter(
 ) -> Result<(), Exception> {
     let name = entity.name.unwrap_or_default();
     let altered = match entity.kind {
+        "users" => return user_configs::alter(admin, name, changes).await,
         "groups" => admin.alter_group_configs(name, changes, false).await,
         _ => admin.alter_configs(&entity.resource(name)?, changes, false).await,
     };
@@ -315,6 +330,7 @@ async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), E
             groups.dedup();
             groups
         }
+        "users" if !entity.default => return user_configs::describe(admin, entity.name).await,
         // Quotas are not supported, so there is nothing to list.
         "users" | "clients" | "ips" => return Ok(()),
         _ => Vec::new(),

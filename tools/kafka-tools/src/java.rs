@@ -35,6 +35,8 @@ const CLASSES: &[(ErrorCode, &str)] = &[
     (ErrorCode::NonEmptyGroup, "GroupNotEmptyException"),
     (ErrorCode::KafkaStorageError, "KafkaStorageException"),
     (ErrorCode::TopicAuthorizationFailed, "TopicAuthorizationException"),
+    (ErrorCode::GroupAuthorizationFailed, "GroupAuthorizationException"),
+    (ErrorCode::TransactionalIdAuthorizationFailed, "TransactionalIdAuthorizationException"),
     (ErrorCode::ClusterAuthorizationFailed, "ClusterAuthorizationException"),
 ];
 
@@ -58,6 +60,9 @@ const DEFAULT_MESSAGES: &[(ErrorCode, &str)] = &[
         ErrorCode::NotEnoughReplicasAfterAppend,
         "Messages are written to the log, but to fewer in-sync replicas than required.",
     ),
+    (ErrorCode::TopicAuthorizationFailed, "Topic authorization failed."),
+    (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
+    (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed."),
     (ErrorCode::NonEmptyGroup, "The group is not empty."),
     (ErrorCode::GroupIdNotFound, "The group id does not exist."),
     (
@@ -116,6 +121,10 @@ impl Exception {
         match error {
             Error::Broker { error, .. } if error.code == ErrorCode::BrokerNotAvailable => no_node(call),
             Error::Broker { error, .. } => Exception::of_broker(error),
+            Error::Authentication { code: Some(_), reason, .. } => {
+                Exception::kafka("SaslAuthenticationException", reason)
+            }
+            Error::Authentication { reason, .. } => Exception::kafka("SslAuthenticationException", reason),
             Error::Unreachable { .. } => no_node(call),
             Error::TimedOut { last: Some(last), .. } if is_unreachable(last) => no_node(call),
             // The Java client retries after a disconnect until it times out.

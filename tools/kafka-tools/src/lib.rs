@@ -3,6 +3,7 @@
 //! Run a tool as `minikafka kafka-topics.sh ...`, or through a link with the tool's name. Exceptions are
 //! printed as in Java, without stack frames.
 
+mod acls;
 mod broker_api_versions;
 mod cause;
 mod configs;
@@ -25,6 +26,7 @@ mod subcommands;
 mod tool;
 mod topic_filter;
 mod topics;
+mod user_configs;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -38,6 +40,7 @@ type Main = fn(&[String]) -> u8;
 
 /// The script name, Java class and entry point of each tool.
 const TOOLS: &[(&str, &str, Main)] = &[
+    ("kafka-acls", "AclCommand", acls::main),
     ("kafka-broker-api-versions", "BrokerApiVersionsCommand", broker_api_versions::main),
     ("kafka-cli", "KafkaCli", kafka_cli::main),
     ("kafka-configs", "ConfigCommand", configs::main),

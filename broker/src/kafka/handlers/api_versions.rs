@@ -81,8 +81,7 @@ mod tests {
     use super::*;
 
     fn call(request: ApiVersionsRequest, version: i16) -> (i16, usize) {
-        let mut client =
-            Client { address: ([127, 0, 0, 1], 1).into(), listener: "PLAINTEXT".into(), software: None };
+        let mut client = Client::anonymous(([127, 0, 0, 1], 1).into(), "PLAINTEXT".into());
         let image = Image::empty(ClusterId("ours".to_owned()));
         let response = handle(request, version, &mut client, BrokerId(1), &image);
         (response.error_code, response.api_keys.len())

@@ -9,12 +9,14 @@ use minikafka_wire::describe_topic_partitions::{
 };
 
 use super::metadata::TOPIC_OPERATIONS;
+use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
 
 /// `page_limit` (`max.request.partition.size.limit`) caps the page size that the client requests.
 pub(crate) fn handle(
     request: &DescribeTopicPartitionsRequest,
     view: &ClusterView<'_>,
+    access: Option<&Access>,
     page_limit: usize,
 ) -> DescribeTopicPartitionsResponse {
     let all = request.topics.is_empty();
@@ -30,7 +32,7 @@ pub(crate) fn handle(
     }
     let wanted = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let mut page = Page { topics: Vec::new(), left: wanted.clamp(1, page_limit.max(1)), next: None };
-    for name in names {
+    for name in names.into_iter().filter(|name| access.is_none_or(|access| access.can_see_topic(name))) {
         let first = match &request.cursor {
             Some(cursor) if cursor.topic_name == name => cursor.partition_index,
             _ => 0,

@@ -7,12 +7,10 @@ use minikafka_wire::{ApiKey, RequestFrame};
 
 use crate::explain::Explainer;
 
-/// Returns the query in a request, if it has one.
-pub(crate) fn query(frame: &RequestFrame) -> Option<DiagnosticRequest> {
-    if (frame.key, frame.version) != (ApiKey::ApiVersions, VERSION) {
-        return None;
-    }
-    frame.decode::<DiagnosticRequest>().ok().filter(|request| !request.route.is_empty())
+/// Whether a request carries a query.
+pub(crate) fn is_query(frame: &RequestFrame) -> bool {
+    (frame.key, frame.version) == (ApiKey::ApiVersions, VERSION)
+        && frame.decode::<DiagnosticRequest>().is_ok_and(|request| !request.route.is_empty())
 }
 
 pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> DiagnosticResponse {

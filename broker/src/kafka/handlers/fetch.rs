@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use minikafka_metadata::Image;
+use minikafka_model::acl::Operation;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::Clock;
 use minikafka_replication::{ConsumerFetch, NotServed, ReadLimit};
@@ -18,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::diagnostics::Diagnostics;
 use crate::error_code::HasErrorCode;
+use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::ClusterView;
 use crate::kafka::fetch_sessions::{Context, FetchSessions, RequestedPartition, by_topic};
 use crate::kafka::reply::{CloseReason, Reply, Responder};
@@ -58,6 +60,7 @@ struct Fetch {
     handler: Arc<FetchHandler>,
     request: FetchRequest,
     context: Context,
+    access: Option<Access>,
     /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     follower: Option<BrokerId>,
 }
@@ -77,6 +80,7 @@ pub(crate) fn handle(
     request: FetchRequest,
     responder: Responder,
     listener: &Arc<str>,
+    access: Option<&Access>,
     handler: &Arc<FetchHandler>,
 ) -> Result<Reply, CloseReason> {
     let refused = |code: ErrorCode| {
@@ -94,7 +98,9 @@ pub(crate) fn handle(
     let image = handler.metadata.image();
     let view = ClusterView { image: &image, listener };
     // The isolation level is validated only if a requested partition exists.
-    let readable = |it: &RequestedPartition| view.partition(&it.topic, it.params.partition).is_ok();
+    let readable = |it: &RequestedPartition| {
+        authorize(access, follower, it).is_ok() && view.partition(&it.topic, it.params.partition).is_ok()
+    };
     if !matches!(request.isolation_level, 0 | 1) && context.wanted().iter().any(readable) {
         return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
@@ -105,6 +111,7 @@ pub(crate) fn handle(
         handler: Arc::clone(handler),
         request,
         context,
+        access: access.cloned(),
     };
     let round = fetch.round();
     let wait = Duration::from_millis(u64::try_from(fetch.request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
@@ -131,12 +138,17 @@ impl Fetch {
         let limit = self.handler.max_bytes.min(unsent);
         let max = self.request.max_bytes.min(i32::try_from(limit).unwrap_or(i32::MAX));
         let mut round = Round { responses: Vec::new(), wait_at: Vec::new(), bytes: 0, immediate: false };
+        let access = self.access.as_ref().map(|access| access.in_image(&image));
         for wanted in self.context.wanted() {
-            if let Some(response) = self.redirect(&view, wanted, &mut round) {
+            let allowed = authorize(access.as_ref(), self.follower, wanted);
+            if allowed.is_ok()
+                && let Some(response) = self.redirect(&view, wanted, &mut round)
+            {
                 round.responses.push(response);
                 continue;
             }
-            let response = match view.partition(&wanted.topic, wanted.params.partition) {
+            let response = match allowed.and_then(|()| view.partition(&wanted.topic, wanted.params.partition))
+            {
                 Err(code) => {
                     round.immediate = true;
                     PartitionResponse { aborted_transactions: Some(Vec::new()), ..failed(code) }
@@ -357,6 +369,20 @@ impl Fetch {
         };
         // Followers get broker addresses from the metadata.
         leaders.into_iter().filter(|_| self.follower.is_none()).filter_map(endpoint).collect()
+    }
+}
+
+fn authorize(
+    access: Option<&Access>,
+    follower: Option<BrokerId>,
+    wanted: &RequestedPartition,
+) -> Result<(), ErrorCode> {
+    match (access, follower) {
+        (None, _) => Ok(()),
+        (Some(access), None) => access.topic_by_key(Operation::Read, &wanted.topic),
+        (Some(access), Some(_)) => {
+            access.cluster(Operation::ClusterAction).or(Err(ErrorCode::TopicAuthorizationFailed))
+        }
     }
 }
 

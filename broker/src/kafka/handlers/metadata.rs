@@ -14,6 +14,7 @@ use minikafka_wire::metadata::{
 
 use crate::controller_link::Forwarder;
 use crate::coordinator::GroupCoordinator;
+use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
 use crate::settings::BrokerSettings;
 
@@ -29,6 +30,7 @@ pub(crate) fn handle(
     request: &MetadataRequest,
     version: i16,
     view: &ClusterView<'_>,
+    access: Option<&Access>,
     settings: &BrokerSettings,
     groups: &GroupCoordinator,
     forwarder: &Forwarder,
@@ -42,7 +44,7 @@ pub(crate) fn handle(
             by_id(wanted, version, view)
         }
         Some(wanted) if version > 0 || !wanted.is_empty() => {
-            by_name(wanted, version, view, create, &mut missing)
+            by_name(wanted, version, view, access, create, &mut missing)
         }
         _ => view.image.topics_by_name().map(|topic| described(topic, version, view)).collect(),
     };
@@ -126,6 +128,7 @@ fn by_name(
     wanted: &[RequestTopic],
     version: i16,
     view: &ClusterView<'_>,
+    access: Option<&Access>,
     create: bool,
     missing: &mut Vec<String>,
 ) -> Vec<MetadataTopic> {
@@ -134,6 +137,9 @@ fn by_name(
     for name in wanted.iter().filter_map(|topic| topic.name.as_deref()).filter(|name| seen.insert(*name)) {
         if let Some(topic) = view.image.topic_by_name(name) {
             topics.push(described(topic, version, view));
+        } else if create && access.is_some_and(|it| !it.can_see_topic(name) || it.create_topic(name).is_err())
+        {
+            errors.push(failed(ErrorCode::TopicAuthorizationFailed, Some(name), Uuid::ZERO));
         } else if check_topic_name(name).is_err() {
             errors.push(failed(ErrorCode::InvalidTopicException, Some(name), Uuid::ZERO));
         } else {

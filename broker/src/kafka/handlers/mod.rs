@@ -1,5 +1,6 @@
 //! One module per Kafka API, or per set of related APIs. A handler receives only what it uses.
 
+pub(crate) mod acls;
 pub(crate) mod alter_configs;
 pub(crate) mod api_versions;
 mod config_warnings;
@@ -29,5 +30,7 @@ pub(crate) mod offset_for_leader_epoch;
 mod outcome;
 pub(crate) mod produce;
 pub(crate) mod reassignments;
+pub(crate) mod sasl;
+pub(crate) mod scram_credentials;
 pub(crate) mod unregister_broker;
 pub(crate) mod update_features;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use minikafka_model::acl::Operation;
 use minikafka_model::{BrokerId, ErrorCode, Offset, TopicPartition};
 use minikafka_node::Clock;
 use minikafka_replication::{Acks, ProduceDone, ProduceRefusal, Written};
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::diagnostics::{Diagnostics, FailedWrite};
 use crate::error_code::HasErrorCode;
+use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
 use crate::kafka::payload::{Payload, payload};
 use crate::kafka::reply::{CloseReason, Reply, Responder};
@@ -82,6 +84,7 @@ const fn reason(code: ErrorCode) -> &'static str {
             "there is no such topic or partition"
         }
         ErrorCode::InvalidTopicException => "clients cannot write to internal topics",
+        ErrorCode::TopicAuthorizationFailed => "the client has no Write permission on the topic",
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
         ErrorCode::InvalidRecord => "the payload is not exactly one v2 record batch",
         ErrorCode::UnsupportedCompressionType => "zstd needs version 7 of Produce",
@@ -98,6 +101,7 @@ pub(crate) fn handle(
     request: ProduceRequest,
     responder: Responder,
     listener: &str,
+    access: Option<&Access>,
     handler: &Arc<ProduceHandler>,
 ) -> Result<Reply, CloseReason> {
     let image = handler.metadata.image();
@@ -105,7 +109,7 @@ pub(crate) fn handle(
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     let names: Vec<(String, minikafka_model::Uuid)> =
         request.topic_data.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
-    let mut slots = validate(request, responder.version, &view);
+    let mut slots = validate(request, responder.version, &view, access);
     let acks = match acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -141,14 +145,20 @@ pub(crate) fn handle(
 }
 
 /// Runs the checks that need no replica, in Kafka's order.
-fn validate(request: ProduceRequest, version: i16, view: &ClusterView<'_>) -> Vec<Slot> {
+fn validate(
+    request: ProduceRequest,
+    version: i16,
+    view: &ClusterView<'_>,
+    access: Option<&Access>,
+) -> Vec<Slot> {
     let mut slots = Vec::new();
     let mut scan =
         TransactionScan { known_id: request.transactional_id.is_some(), open: true, refused: None };
     for (topic, data) in request.topic_data.into_iter().enumerate() {
         let key = topic_key(version >= BY_ID, &data.name, data.topic_id);
+        let allowed = access.map_or(Ok(()), |access| access.topic_by_key(Operation::Write, &key));
         for partition in data.partition_data {
-            let at = view.partition(&key, partition.index);
+            let at = allowed.and_then(|()| view.partition(&key, partition.index));
             let payload = payload(partition.records);
             scan.inspect(&payload);
             let state = match (at, payload) {

@@ -444,5 +444,6 @@ fn answer(answer: &Response) -> Vec<String> {
             results.iter().map(|it| format!("{} is at {}", it.name, it.level)).collect()
         }
         Response::Background(_) => Vec::new(),
+        other => panic!("no script command gets {other:?}"),
     }
 }

@@ -166,6 +166,9 @@ impl ConsumerGroup {
         let behind = old.is_some_and(|it| it.progress.epoch != request.member_epoch);
         let metadata = updated(old.map(|it| it.metadata.clone()).unwrap_or_default(), caller, request);
         let resubscribed = self.upsert(op, id, replaced.as_deref(), metadata)?;
+        if let Some(requester) = &caller.requester {
+            self.authorize_pattern(id, requester);
+        }
         self.update_target(op);
         let changed = self.reconcile(op, id, owned.as_ref(), resubscribed);
         let member = identify(&mut self.members, id, None)?;

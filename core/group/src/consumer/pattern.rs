@@ -1,8 +1,11 @@
 //! Matches a subscription's regular expression against the topics, a few new topics at a time.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use minikafka_metadata::Image;
+use minikafka_metadata::{Image, Requester};
+use minikafka_model::acl::Operation::Describe;
+use minikafka_model::acl::ResourceType::Topic;
 use minikafka_model::{ErrorCode, TopicId, Uuid};
 use minikafka_wire::consumer_offsets::ResolvedRegex;
 use regex::bytes::{Regex, RegexBuilder};
@@ -45,6 +48,9 @@ pub(crate) struct Pattern {
     /// The topics version and the metadata of the last complete pass.
     matched: Option<(u64, Image)>,
     pass: Option<Pass>,
+    /// With an authorizer, the id and identity of the member whose permissions limit the matches. It is not
+    /// stored, so after a load the topics stay as they are until a subscriber sends a heartbeat.
+    pub(super) subscriber: Option<(String, Requester)>,
 }
 
 #[derive(Debug)]
@@ -67,7 +73,15 @@ impl Pattern {
     }
 
     pub(super) fn is_current(&self, op: &Operation) -> bool {
-        self.matched.as_ref().is_some_and(|(version, _)| *version == op.topics_version)
+        (op.config.has_authorizer && self.subscriber.is_none())
+            || self.matched.as_ref().is_some_and(|(version, _)| *version == op.topics_version)
+    }
+
+    pub(super) fn set_subscriber(&mut self, id: &str, requester: &Requester) {
+        if self.subscriber.as_ref().is_none_or(|(_, old)| old != requester) {
+            (self.matched, self.pass) = (None, None);
+        }
+        self.subscriber = Some((id.to_owned(), requester.clone()));
     }
 
     /// Matches some of the topics that are new since the last pass. Returns whether `topics` changed.
@@ -79,6 +93,11 @@ impl Pattern {
             next: TopicId(Uuid::ZERO),
             found: BTreeSet::new(),
         });
+        let acls = pass.image.acls();
+        let previous = self.matched.as_ref().filter(|(_, image)| Arc::ptr_eq(image.acls(), acls));
+        let visible = |name: &str| {
+            self.subscriber.iter().all(|(_, it)| acls.authorize(it, Describe, Topic, name).is_ok())
+        };
         let mut cost = 0;
         for (id, topic) in pass.image.topics().range(pass.next..) {
             if cost >= REGEX_STEP_BYTES {
@@ -86,11 +105,12 @@ impl Pattern {
                 self.pass = Some(pass);
                 return false;
             }
-            let matches = if self.matched.as_ref().is_some_and(|(_, image)| image.topic(*id).is_some()) {
+            let matches = if previous.is_some_and(|(_, image)| image.topic(*id).is_some()) {
                 self.topics.contains(&*topic.name)
             } else {
                 cost += topic.name.len();
                 pass.regex.as_ref().is_some_and(|regex| regex.is_match(topic.name.as_bytes()))
+                    && visible(&topic.name)
             };
             if matches {
                 pass.found.insert(topic.name.to_string());

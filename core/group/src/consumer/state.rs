@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use minikafka_metadata::Requester;
 use minikafka_model::group::{GroupState, RebalanceCause};
 use minikafka_model::{ErrorCode, Mono};
 use minikafka_wire::consumer_offsets::{ConsumerGroupMetadata, MemberMetadata, TargetAssignmentMetadata};
@@ -142,6 +143,17 @@ impl ConsumerGroup {
         }
         for regex in used {
             self.patterns.entry(regex.clone()).or_default();
+        }
+    }
+
+    /// Matches a member's expression with its permissions, unless those of another subscriber are in use.
+    /// Keeping one subscriber prevents members with different ACLs from causing endless rebalances.
+    pub(super) fn authorize_pattern(&mut self, id: &str, requester: &Requester) {
+        let regex_of = |id: &str| self.members.get(id).and_then(Member::regex);
+        let Some(pattern) = regex_of(id).and_then(|regex| self.patterns.get_mut(regex)) else { return };
+        if pattern.subscriber.as_ref().is_none_or(|(other, _)| other == id || regex_of(other) != regex_of(id))
+        {
+            pattern.set_subscriber(id, requester);
         }
     }
 

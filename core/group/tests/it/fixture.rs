@@ -173,8 +173,12 @@ impl Fixture {
     }
 
     pub(crate) fn send(&mut self, body: Body) -> usize {
-        let caller =
-            Caller { client_id: "client".into(), address: [127, 0, 0, 1].into(), version: self.version };
+        let caller = Caller {
+            client_id: "client".into(),
+            address: [127, 0, 0, 1].into(),
+            version: self.version,
+            requester: None,
+        };
         let call = self.responses.len();
         self.responses.push(None);
         self.shard.submit(

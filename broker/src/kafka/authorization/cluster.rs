@@ -1,0 +1,155 @@
+//! The permissions of requests about the cluster as a whole.
+
+use std::collections::BTreeSet;
+
+use minikafka_model::acl::Operation::{Alter, Describe, DescribeConfigs};
+use minikafka_model::acl::{CLUSTER_NAME, ResourceType};
+use minikafka_wire::{
+    alter_partition_reassignments, alter_user_scram_credentials, api_versions, create_acls, delete_acls,
+    describe_acls, describe_cluster, describe_log_dirs, describe_quorum, describe_user_scram_credentials,
+    diagnostics, elect_leaders, list_config_resources, list_partition_reassignments, sasl_authenticate,
+    sasl_handshake, unregister_broker, update_features,
+};
+
+use super::access::Access;
+use super::verdict::{Authorize, Verdict, message};
+
+/// Declares requests that need one operation on the cluster and have a top-level error.
+macro_rules! on_cluster {
+    ($($request:ty: $operation:ident $(with $message:ident)?;)*) => {$(
+        impl Authorize for $request {
+            fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+                Verdict::require(access.cluster($operation), |response: &mut Self::Response, code| {
+                    response.error_code = code;
+                    $(response.$message = message(code);)?
+                })
+            }
+        }
+    )*};
+}
+
+on_cluster! {
+    describe_acls::DescribeAclsRequest: Describe with error_message;
+    describe_log_dirs::DescribeLogDirsRequest: Describe;
+    describe_quorum::DescribeQuorumRequest: Describe with error_message;
+    list_config_resources::ListConfigResourcesRequest: DescribeConfigs;
+    list_partition_reassignments::ListPartitionReassignmentsRequest: Describe with error_message;
+    unregister_broker::UnregisterBrokerRequest: Alter with error_message;
+    update_features::UpdateFeaturesRequest: Alter with error_message;
+}
+
+impl Authorize for api_versions::ApiVersionsRequest {
+    fn authorize(&mut self, _: &Access) -> Verdict<Self::Response> {
+        Verdict::Allow
+    }
+}
+
+impl Authorize for sasl_handshake::SaslHandshakeRequest {
+    fn authorize(&mut self, _: &Access) -> Verdict<Self::Response> {
+        Verdict::Allow
+    }
+}
+
+impl Authorize for sasl_authenticate::SaslAuthenticateRequest {
+    fn authorize(&mut self, _: &Access) -> Verdict<Self::Response> {
+        Verdict::Allow
+    }
+}
+
+impl Authorize for diagnostics::DiagnosticRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        Verdict::require(access.cluster(Describe), |response: &mut Self::Response, _| {
+            let text = "CLUSTER_AUTHORIZATION_FAILED: explain and trace need Describe on the cluster";
+            response.invalid = diagnostics::TaggedBytes(text.into());
+        })
+    }
+}
+
+/// Every client may list the brokers.
+impl Authorize for describe_cluster::DescribeClusterRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        Verdict::Allow.filter(access, |response: &mut Self::Response, access| {
+            access.narrow(&mut response.cluster_authorized_operations, ResourceType::Cluster, CLUSTER_NAME);
+        })
+    }
+}
+
+impl Authorize for elect_leaders::ElectLeadersRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        use elect_leaders::{ElectionResult, PartitionResult};
+        Verdict::require(access.cluster(Alter), |response: &mut Self::Response, error_code| {
+            response.error_code = error_code;
+            let failed = |partition_id| PartitionResult {
+                partition_id,
+                error_code,
+                error_message: message(error_code),
+            };
+            for it in self.topic_partitions.take().unwrap_or_default() {
+                let partition_result = it.partitions.into_iter().map(failed).collect();
+                response.replica_election_results.push(ElectionResult { topic: it.topic, partition_result });
+            }
+        })
+    }
+}
+
+impl Authorize for alter_partition_reassignments::AlterPartitionReassignmentsRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        use alter_partition_reassignments::{PartitionResponse, TopicResponse};
+        Verdict::require(access.cluster(Alter), |response: &mut Self::Response, error_code| {
+            (response.error_code, response.error_message) = (error_code, message(error_code));
+            for topic in self.topics.drain(..) {
+                let partitions = topic.partitions.iter().map(|it| PartitionResponse {
+                    partition_index: it.partition_index,
+                    error_code,
+                    error_message: message(error_code),
+                });
+                response.responses.push(TopicResponse { name: topic.name, partitions: partitions.collect() });
+            }
+        })
+    }
+}
+
+impl Authorize for create_acls::CreateAclsRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        Verdict::require(access.cluster(Alter), |response: &mut Self::Response, error_code| {
+            let result = create_acls::AclCreationResult { error_code, error_message: message(error_code) };
+            response.results = vec![result; self.creations.len()];
+        })
+    }
+}
+
+impl Authorize for delete_acls::DeleteAclsRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        Verdict::require(access.cluster(Alter), |response: &mut Self::Response, error_code| {
+            let result = delete_acls::DeleteAclsFilterResult {
+                error_code,
+                error_message: message(error_code),
+                matching_acls: Vec::new(),
+            };
+            response.filter_results = vec![result; self.filters.len()];
+        })
+    }
+}
+
+impl Authorize for describe_user_scram_credentials::DescribeUserScramCredentialsRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        use describe_user_scram_credentials::DescribeUserScramCredentialsResult as UserResult;
+        Verdict::require(access.cluster(Describe), |response: &mut Self::Response, error_code| {
+            response.error_code = error_code;
+            let failed = |_| UserResult { error_code, ..Default::default() };
+            response.results = self.users.iter().flatten().map(failed).collect();
+        })
+    }
+}
+
+impl Authorize for alter_user_scram_credentials::AlterUserScramCredentialsRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        use alter_user_scram_credentials::AlterUserScramCredentialsResult as UserResult;
+        Verdict::require(access.cluster(Alter), |response: &mut Self::Response, error_code| {
+            let mut users: BTreeSet<String> = self.deletions.drain(..).map(|it| it.name).collect();
+            users.extend(self.upsertions.drain(..).map(|it| it.name));
+            let failed = |user| UserResult { user, error_code, error_message: message(error_code) };
+            response.results = users.into_iter().map(failed).collect();
+        })
+    }
+}

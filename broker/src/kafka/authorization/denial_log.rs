@@ -1,0 +1,138 @@
+//! Logs each denied operation with the command that would allow it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_metadata::{Denial, Requester};
+use minikafka_model::Mono;
+use minikafka_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use minikafka_node::Clock;
+use minikafka_wire::ApiKey;
+use parking_lot::Mutex;
+
+/// Clients retry, so a line is not repeated within a period. The limits below apply to each period.
+const PERIOD: Duration = Duration::from_secs(10);
+const MAX_PRINCIPALS: usize = 200;
+const MAX_LINES_PER_PRINCIPAL: usize = 50;
+/// Longer names are truncated. Every valid topic name fits.
+const MAX_NAME_CHARS: usize = 255;
+
+#[derive(Debug)]
+pub(super) struct DenialLog {
+    clock: Clock,
+    period: Mutex<Period>,
+}
+
+#[derive(Debug, Default)]
+struct Period {
+    start: Mono,
+    lines: BTreeMap<Arc<str>, BTreeSet<String>>,
+}
+
+impl DenialLog {
+    pub(super) fn new(clock: Clock) -> DenialLog {
+        DenialLog { clock, period: Mutex::default() }
+    }
+
+    pub(super) fn record(&self, denied: &Denied<'_>) {
+        let principal = &denied.requester.principal;
+        let count = self.period.lock().admit(self.clock.mono(), principal, denied);
+        if count.is_some() {
+            tracing::warn!("{denied}");
+        }
+        if count == Some(MAX_LINES_PER_PRINCIPAL) {
+            tracing::warn!("Further denials of {} are not logged for up to {PERIOD:?}", quoted(principal));
+        }
+    }
+}
+
+impl Period {
+    /// If the line should be logged, returns how many the principal has had in this period.
+    fn admit(&mut self, now: Mono, principal: &Arc<str>, line: &dyn fmt::Display) -> Option<usize> {
+        if self.lines.is_empty() || now.since(self.start) >= PERIOD {
+            *self = Period { start: now, lines: BTreeMap::new() };
+        }
+        if self.lines.len() >= MAX_PRINCIPALS && !self.lines.contains_key(principal) {
+            return None;
+        }
+        let lines = self.lines.entry(Arc::clone(principal)).or_default();
+        (lines.len() < MAX_LINES_PER_PRINCIPAL && lines.insert(line.to_string())).then_some(lines.len())
+    }
+}
+
+pub(super) struct Denied<'a> {
+    pub(super) requester: &'a Requester,
+    pub(super) api: ApiKey,
+    pub(super) operation: Operation,
+    pub(super) kind: ResourceType,
+    pub(super) name: &'a str,
+    pub(super) denial: Denial<'a>,
+}
+
+impl fmt::Display for Denied<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Denied { requester, api, operation, kind, name, denial } = *self;
+        let (principal, address) = (quoted(&requester.principal), requester.address.to_canonical());
+        write!(f, "Denied {operation} on {kind} {} to {principal} from {address} ({api}). ", quoted(name))?;
+        f.write_str("To allow it: ")?;
+        if let Denial::DeniedBy(acl) = denial {
+            write_command(f, "remove", acl)?;
+            f.write_str("; ")?;
+        }
+        write_command(f, "add", &Acl::allow(&requester.principal, operation, kind, name))
+    }
+}
+
+fn write_command(f: &mut fmt::Formatter<'_>, action: &str, acl: &Acl) -> fmt::Result {
+    let side = if acl.permission == Permission::Allow { "allow" } else { "deny" };
+    write!(f, "kafka-acls.sh --{action} --{side}-principal {}", quoted(&acl.principal))?;
+    if acl.host != WILDCARD {
+        write!(f, " --{side}-host {}", quoted(&acl.host))?;
+    }
+    write!(f, " --operation {} --{}", acl.operation, acl.resource_type.option())?;
+    if acl.resource_type != ResourceType::Cluster {
+        write!(f, " {}", quoted(&acl.name))?;
+    }
+    if acl.pattern_type == PatternType::Prefixed {
+        f.write_str(" --resource-pattern-type prefixed")?;
+    }
+    Ok(())
+}
+
+/// Makes a client's text safe for one log line and for pasting into a shell.
+fn quoted(text: &str) -> String {
+    let mut word = String::new();
+    for letter in text.chars().take(MAX_NAME_CHARS) {
+        match letter {
+            '\'' => word.push_str(r"'\''"),
+            '\\' | '"' => word.push(letter),
+            _ => word.extend(letter.escape_debug()),
+        }
+    }
+    let plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "._-:/".contains(it));
+    if plain { word } else { format!("'{word}'") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_one_word_on_one_line() {
+        assert_eq!(quoted("User:alice"), "User:alice");
+        assert_eq!(quoted("it's $HOME\n"), r"'it'\''s $HOME\n'");
+        assert_eq!(quoted(&"x".repeat(9999)).len(), MAX_NAME_CHARS);
+    }
+
+    #[test]
+    fn a_noisy_principal_does_not_hide_another() {
+        let (mut period, noisy, start) = (Period::default(), "noisy".into(), Mono::default());
+        let logged = (0..1000).filter_map(|line| period.admit(start, &noisy, &line));
+        assert_eq!(logged.count(), MAX_LINES_PER_PRINCIPAL);
+        assert_eq!(period.admit(start, &"other".into(), &0), Some(1));
+        assert_eq!(period.admit(start, &"other".into(), &0), None);
+        assert_eq!(period.admit(start.after(PERIOD), &noisy, &0), Some(1));
+    }
+}

@@ -1,0 +1,106 @@
+//! Decodes and authorizes a request before its handler runs.
+//!
+//! The frame is private to this module and decoding requires [`Authorize`], so an API that declares no
+//! permissions does not compile.
+
+use futures::FutureExt;
+use minikafka_wire::RequestFrame;
+
+use super::authorization::{Access, Amendment, Authorize, Verdict};
+use super::item_limit::{Items, limited};
+use super::reply::{CloseReason, Reply, Responder};
+
+/// A request that has not been authorized yet. `R` is the frame, and then the decoded body.
+pub(super) struct Call<'a, R = RequestFrame> {
+    request: R,
+    pub(super) responder: Responder,
+    /// `None` without an authorizer.
+    pub(super) access: Option<&'a Access>,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new(frame: RequestFrame, access: Option<&'a Access>) -> Self {
+        let responder = Responder { correlation_id: frame.correlation_id, version: frame.version };
+        Call { request: frame, responder, access }
+    }
+
+    pub(super) fn take_client_id(&mut self) -> String {
+        self.request.client_id.take().unwrap_or_default()
+    }
+
+    /// Decodes the body and drops the frame, so that a record batch in it can be modified in place.
+    pub(super) fn read<R: Authorize>(self) -> Result<Call<'a, R>, CloseReason> {
+        Ok(Call { request: self.request.decode()?, responder: self.responder, access: self.access })
+    }
+
+    /// Like [`Call::read`], with a limit on the number of items.
+    pub(super) fn read_limited<R: Authorize + Items>(self) -> Result<Call<'a, R>, CloseReason> {
+        let call = self.read()?;
+        Ok(Call { request: limited(call.request)?, ..call })
+    }
+}
+
+impl<R: Authorize> Call<'_, R> {
+    /// Runs a handler that responds immediately.
+    pub(super) fn now(self, handler: impl FnOnce(R) -> R::Response) -> Result<Reply, CloseReason> {
+        self.run(|request, responder, amendment| responder.now(&amended(handler(request), amendment)))
+    }
+
+    /// Runs an asynchronous handler as [`Responder::later`] does.
+    pub(super) fn later<F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, CloseReason>
+    where
+        F: Future<Output = R::Response> + Send + 'static,
+    {
+        self.run(|request, responder, amendment| {
+            Ok(responder.later(amended_later(handler(request), amendment)))
+        })
+    }
+
+    /// Runs an asynchronous handler as [`Responder::when_ready`] does.
+    pub(super) fn when_ready<F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, CloseReason>
+    where
+        F: Future<Output = R::Response> + Send + 'static,
+    {
+        self.run(|request, responder, amendment| {
+            responder.when_ready(amended_later(handler(request), amendment))
+        })
+    }
+
+    /// Runs a handler that encodes its own reply.
+    pub(super) fn reply(
+        self,
+        handler: impl FnOnce(R, Responder) -> Result<Reply, CloseReason>,
+    ) -> Result<Reply, CloseReason> {
+        self.run(|request, responder, amendment| {
+            assert!(amendment.is_none(), "an encoded {} response cannot be amended", R::KEY);
+            handler(request, responder)
+        })
+    }
+
+    fn run(
+        mut self,
+        handler: impl FnOnce(R, Responder, Option<Amendment<R::Response>>) -> Result<Reply, CloseReason>,
+    ) -> Result<Reply, CloseReason> {
+        let restricted = self.access.filter(|access| !access.requester.is_super_user);
+        let amendment = match restricted.map(|access| self.request.authorize(access)) {
+            None | Some(Verdict::Allow) => None,
+            Some(Verdict::Amend(amendment)) => Some(amendment),
+            Some(Verdict::Deny(response)) => return self.responder.now(&response),
+        };
+        handler(self.request, self.responder, amendment)
+    }
+}
+
+fn amended<T>(mut response: T, amendment: Option<Amendment<T>>) -> T {
+    if let Some(amend) = amendment {
+        amend(&mut response);
+    }
+    response
+}
+
+fn amended_later<T>(
+    response: impl Future<Output = T>,
+    amendment: Option<Amendment<T>>,
+) -> impl Future<Output = T> {
+    response.map(|response| amended(response, amendment))
+}

@@ -1,0 +1,98 @@
+//! DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554).
+
+use std::collections::BTreeMap;
+
+use minikafka_metadata::Image;
+use minikafka_model::ErrorCode;
+use minikafka_model::scram::ScramMechanism;
+use minikafka_proto::cluster::{AlterScramCredentials, ScramChange, ScramCredential};
+use minikafka_security::scram;
+use minikafka_wire::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
+    ScramCredentialUpsertion,
+};
+use minikafka_wire::describe_user_scram_credentials::{
+    CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    DescribeUserScramCredentialsResult,
+};
+
+use super::outcome::of_items;
+use crate::controller_link::Forwarder;
+
+const REPEATED: &str = "Cannot describe SCRAM credentials for the same user twice in a single request";
+const MISSING: &str = "Attempt to describe a user credential that does not exist";
+
+/// Returns mechanisms and iteration counts, and never a salt or a key.
+pub(crate) fn describe(
+    request: DescribeUserScramCredentialsRequest,
+    image: &Image,
+) -> DescribeUserScramCredentialsResponse {
+    let mut counts = BTreeMap::new();
+    for user in request.users.into_iter().flatten() {
+        *counts.entry(user.name).or_insert(0) += 1;
+    }
+    if counts.is_empty() {
+        counts.extend(image.scram_users().keys().map(|user| (user.clone(), 1)));
+    }
+    let results = counts.into_iter().map(|(user, count)| {
+        let found = image.scram_users().get(&user).filter(|_| count == 1);
+        let (code, message) = match found {
+            Some(_) => (ErrorCode::None, String::new()),
+            None if count > 1 => (ErrorCode::DuplicateResource, format!("{REPEATED}: {user:.255}")),
+            None => (ErrorCode::ResourceNotFound, format!("{MISSING}: {user:.255}")),
+        };
+        let infos = found.into_iter().flatten().map(|(mechanism, credential)| CredentialInfo {
+            mechanism: mechanism.code(),
+            iterations: credential.iterations.cast_signed(),
+        });
+        DescribeUserScramCredentialsResult {
+            user,
+            error_code: code.code(),
+            error_message: Some(message),
+            credential_infos: infos.collect(),
+        }
+    });
+    DescribeUserScramCredentialsResponse {
+        error_message: Some(String::new()),
+        results: results.collect(),
+        ..Default::default()
+    }
+}
+
+/// The controller does all validation.
+pub(crate) async fn alter(
+    request: AlterUserScramCredentialsRequest,
+    forwarder: Forwarder,
+) -> AlterUserScramCredentialsResponse {
+    let deletions = request.deletions.into_iter().map(|it| ScramChange {
+        user: it.name,
+        mechanism: it.mechanism.into(),
+        credential: None,
+    });
+    let changes: Vec<_> = deletions.chain(request.upsertions.into_iter().map(upsertion)).collect();
+    let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
+    let outcomes =
+        of_items(users.len(), forwarder.forward_with_max_timeout(AlterScramCredentials { changes }).await);
+    let by_user: BTreeMap<_, _> = users.into_iter().zip(outcomes).collect();
+    let results = by_user.into_iter().map(|(user, (code, error_message))| AlterUserScramCredentialsResult {
+        user,
+        error_code: code.code(),
+        error_message,
+    });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}
+
+/// Derives the stored keys. The salted password is enough to log in, so it does not leave this broker.
+fn upsertion(it: ScramCredentialUpsertion) -> ScramChange {
+    let iterations = u32::try_from(it.iterations).unwrap_or(0);
+    let credential = ScramMechanism::from_code(it.mechanism).map(|mechanism| {
+        let keys = scram::credential(mechanism, &it.salted_password, it.salt.to_vec(), iterations);
+        ScramCredential {
+            salt: keys.salt.into(),
+            stored_key: keys.stored_key.into(),
+            server_key: keys.server_key.into(),
+            iterations,
+        }
+    });
+    ScramChange { user: it.name, mechanism: it.mechanism.into(), credential }
+}

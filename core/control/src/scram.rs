@@ -1,0 +1,56 @@
+//! Sets and deletes SCRAM credentials (KIP-554).
+
+use std::collections::BTreeSet;
+
+use minikafka_metadata::Record;
+use minikafka_model::ErrorCode;
+use minikafka_model::scram::ITERATIONS;
+
+use crate::command::ScramChange;
+use crate::draft::Draft;
+use crate::response::{Refusal, Response};
+
+/// The longest user name and salt. Both must fit in a frame that is sent before authentication.
+const MAX_FIELD_BYTES: usize = 4096;
+
+impl Draft<'_> {
+    pub(crate) fn alter_scram_credentials(&mut self, changes: Vec<ScramChange>) -> Response {
+        let mut seen = BTreeSet::new();
+        let repeated: BTreeSet<String> =
+            changes.iter().map(|it| &it.user).filter(|user| !seen.insert(*user)).cloned().collect();
+        let alter = |change: ScramChange| {
+            if repeated.contains(&change.user) {
+                let message = "A user credential cannot be altered twice in the same request";
+                return Err(Refusal::new(ErrorCode::DuplicateResource, message));
+            }
+            self.scram_record(change).map(|record| self.put(record))
+        };
+        Response::AlteredScramCredentials(changes.into_iter().map(alter).collect())
+    }
+
+    fn scram_record(&self, change: ScramChange) -> Result<Record, Refusal> {
+        let ScramChange { user, mechanism, credential } = change;
+        let unacceptable = |message: &str| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
+        if user.is_empty() {
+            return unacceptable("Username must not be empty");
+        }
+        let Some(mechanism) = mechanism else {
+            return Err(Refusal::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"));
+        };
+        match credential {
+            Some(it) if it.iterations < *ITERATIONS.start() => unacceptable("Too few iterations"),
+            Some(it) if it.iterations > *ITERATIONS.end() => unacceptable("Too many iterations"),
+            Some(it) if it.salt.len().max(user.len()) > MAX_FIELD_BYTES => {
+                unacceptable(&format!("The username and salt may each have at most {MAX_FIELD_BYTES} bytes"))
+            }
+            Some(credential) => Ok(Record::ScramCredential { user, mechanism, credential }),
+            None if self.image.scram_credential(&user, mechanism).is_some() => {
+                Ok(Record::RemoveScramCredential { user, mechanism })
+            }
+            None => {
+                let message = "Attempt to delete a user credential that does not exist";
+                Err(Refusal::new(ErrorCode::ResourceNotFound, message))
+            }
+        }
+    }
+}

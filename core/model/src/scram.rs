@@ -1,0 +1,88 @@
+//! Stored SCRAM credentials (RFC 5802, KIP-554).
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+/// The iteration counts that a credential may have.
+pub const ITERATIONS: RangeInclusive<u32> = 4096..=16384;
+
+coded_enum! {
+    /// The hash function of a credential.
+    pub enum ScramMechanism {
+        Sha256 = 1 "SCRAM-SHA-256",
+        Sha512 = 2 "SCRAM-SHA-512",
+    }
+}
+
+/// What a server stores in place of a password. `Debug` omits the keys.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScramCredential {
+    /// The salt of the password hash.
+    pub salt: Vec<u8>,
+    /// Verifies the client's proof.
+    pub stored_key: Vec<u8>,
+    /// Signs the server's final message.
+    pub server_key: Vec<u8>,
+    /// The iteration count of the password hash.
+    pub iterations: u32,
+}
+
+impl fmt::Debug for ScramCredential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
+    }
+}
+
+/// The text of a credential is malformed. The message never repeats it, because it holds a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidPasswordSpec {
+    /// A field is unknown or has no value.
+    #[error("expected the fields name, iterations and password, as in [iterations=8192,password=secret]")]
+    Syntax,
+    /// There is no password.
+    #[error("the password is missing or empty")]
+    NoPassword,
+    /// The iteration count is out of range.
+    #[error("iterations must be a number from {} to {}", ITERATIONS.start(), ITERATIONS.end())]
+    Iterations,
+}
+
+/// The text between the brackets of `SCRAM-SHA-256=[name=alice,iterations=8192,password=secret]`.
+#[derive(Clone, Copy)]
+#[allow(missing_debug_implementations, reason = "it holds a password")]
+pub struct PasswordSpec<'a> {
+    /// The user, or an empty string if the text names none.
+    pub name: &'a str,
+    /// The password in clear text.
+    pub password: &'a str,
+    /// The iteration count, by default the lowest allowed.
+    pub iterations: u32,
+}
+
+impl<'a> PasswordSpec<'a> {
+    /// Parses the fields in any order. A comma that no field name follows is part of the value.
+    ///
+    /// # Errors
+    /// A field is unknown, missing or out of range.
+    pub fn parse(mut text: &'a str) -> Result<PasswordSpec<'a>, InvalidPasswordSpec> {
+        let mut spec = PasswordSpec { name: "", password: "", iterations: *ITERATIONS.start() };
+        while !text.is_empty() {
+            let fields = [",name=", ",iterations=", ",password=", ",salt=", ",saltedpassword="];
+            let end = fields.iter().filter_map(|field| text.find(field)).min().unwrap_or(text.len());
+            match text[..end].split_once('=') {
+                Some(("name", name)) => spec.name = name,
+                Some(("password", password)) => spec.password = password,
+                Some(("iterations", count)) => {
+                    let count = count.parse().ok().filter(|count| ITERATIONS.contains(count));
+                    spec.iterations = count.ok_or(InvalidPasswordSpec::Iterations)?;
+                }
+                _ => return Err(InvalidPasswordSpec::Syntax),
+            }
+            text = text.get(end + 1..).unwrap_or_default();
+        }
+        if spec.password.is_empty() { Err(InvalidPasswordSpec::NoPassword) } else { Ok(spec) }
+    }
+}

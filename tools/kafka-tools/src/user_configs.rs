@@ -1,0 +1,54 @@
+//! `kafka-configs.sh --entity-type users`, which manages SCRAM credentials.
+
+use minikafka_client::{Admin, ConfigChange};
+use minikafka_model::scram::{PasswordSpec, ScramMechanism};
+
+use crate::java::Exception;
+use crate::tool::out;
+
+/// Validates all changes, then sends one request for each, because a request may name a user only once.
+pub(crate) async fn alter(
+    admin: &Admin,
+    user: &str,
+    changes: &[(String, ConfigChange)],
+) -> Result<(), Exception> {
+    let mut parsed = Vec::new();
+    for (key, change) in changes {
+        let only_scram =
+            "A user has only the configs SCRAM-SHA-256 and SCRAM-SHA-512. Quotas are not supported.";
+        let mechanism =
+            ScramMechanism::from_name(key).ok_or_else(|| Exception::illegal_argument(only_scram))?;
+        let invalid =
+            |problem| Exception::illegal_argument(format!("Invalid credential property {key}: {problem}"));
+        let spec = match change {
+            ConfigChange::Set(text) => {
+                let fields = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(text);
+                Some(PasswordSpec::parse(fields).map_err(invalid)?)
+            }
+            _ => None,
+        };
+        parsed.push((mechanism, spec));
+    }
+    for (mechanism, spec) in parsed {
+        let result = match spec {
+            Some(spec) => admin.set_scram_credential(user, mechanism, spec.password, spec.iterations).await,
+            None => admin.delete_scram_credential(user, mechanism).await,
+        };
+        result.map_err(|error| Exception::of_call("alterUserScramCredentials", &error).in_a_future())?;
+    }
+    out(format_args!("Completed updating config for user {user}."));
+    Ok(())
+}
+
+pub(crate) async fn describe(admin: &Admin, user: Option<&str>) -> Result<(), Exception> {
+    let found = admin.describe_scram_credentials(user).await;
+    let found =
+        found.map_err(|error| Exception::of_call("describeUserScramCredentials", &error).in_a_future())?;
+    for credentials in found.chunk_by(|a, b| a.user == b.user) {
+        let list: Vec<_> =
+            credentials.iter().map(|it| format!("{}=iterations={}", it.mechanism, it.iterations)).collect();
+        let user = &credentials[0].user;
+        out(format_args!("SCRAM credential configs for user-principal '{user}' are {}", list.join(", ")));
+    }
+    Ok(())
+}
