@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::admin::Admin;
 use crate::config::{ClientConfig, ConfigError, Settings};
+use crate::connection::Connector;
 use crate::consumer::ConsumerBuilder;
 use crate::error::Error;
 use crate::group::GroupConsumerBuilder;
@@ -109,8 +110,17 @@ impl ClientBuilder {
         if let Some(problem) = self.problem {
             return Err(problem);
         }
+        let connector = self.connector()?;
         let config = Arc::new(self.settings.finish()?);
-        Ok(Client { shared: Arc::new(Shared::start(config)) })
+        Ok(Client { shared: Arc::new(Shared::start(config, connector)) })
+    }
+
+    /// Loads only the TLS and SASL settings.
+    ///
+    /// # Errors
+    /// They are incomplete, invalid or unsupported, or a store cannot be read.
+    pub fn connector(&self) -> Result<Connector, ConfigError> {
+        self.settings.security().map(Connector)
     }
 
     fn set_deferred(mut self, key: &str, value: &str) -> ClientBuilder {
@@ -135,7 +145,7 @@ impl Client {
     /// Connects now, trying each bootstrap server once, to detect an unreachable cluster early.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] with the reason for every address.
+    /// [`Error::Unreachable`] with the reason for every address, or [`Error::Authentication`].
     pub async fn connect(&self) -> Result<(), Error> {
         self.shared.metadata_cache.any().await.map(|_| ())
     }

@@ -167,6 +167,17 @@ pub enum Error {
         /// The partition.
         partition: i32,
     },
+    /// The broker or this client rejected the other's certificate, credentials or security protocol.
+    #[error("authentication with {address} failed: {reason}")]
+    #[non_exhaustive]
+    Authentication {
+        /// The broker's address.
+        address: Address,
+        /// The cause of the failure.
+        reason: String,
+        /// The broker's error code, if SASL failed.
+        code: Option<ErrorCode>,
+    },
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
@@ -223,6 +234,7 @@ impl Error {
     pub fn kafka_code(&self) -> Option<ErrorCode> {
         match self {
             Error::Broker { error, .. } => Some(error.code),
+            Error::Authentication { code, .. } => *code,
             Error::TimedOut { last: Some(last), .. } => last.kafka_code(),
             Error::OffsetOutOfRange { .. } => Some(ErrorCode::OffsetOutOfRange),
             _ => None,

@@ -46,20 +46,22 @@ pub use admin::{
     ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange, FeatureUpdate,
     FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica, MorePartitions,
     NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, Reassignment, ResetTo,
-    TopicDescription, VoterEndpoint,
+    ScramCredentialInfo, TopicDescription, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
 pub use config::{
     Acks, Address, ClientConfig, Compression, ConfigError, ConfigKey, GroupProtocol, IsolationLevel, KEYS,
     OffsetReset,
 };
-pub use connection::OfferedVersions;
+pub use connection::{Connector, OfferedVersions};
 pub use consumer::{Consumer, ConsumerBuilder, ConsumerRecord, Positions, Start};
 pub use coordinator::{CommittedOffset, TopicPartition};
 pub use error::{BrokerError, Error};
 pub use group::{Group, GroupConsumer, GroupConsumerBuilder, Rebalance, RebalanceKind};
 pub use metadata::{Broker, ClusterView, PartitionView, TopicView};
+pub use minikafka_model::acl;
 pub use minikafka_model::batch::Header;
+pub use minikafka_model::scram::ScramMechanism;
 pub use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMs};
 pub use producer::{
     Attempt, AttemptOutcome, CloseReport, Delivery, EnqueueError, GaveUp, PartitionState, Persisted,

@@ -8,7 +8,7 @@ use minikafka_model::{BrokerId, PartitionIndex};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::ClientConfig;
-use crate::connection::{Connection, Lane, Pool};
+use crate::connection::{Connection, Connector, Lane, Pool};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{Broker, ClusterView, Interest, MetadataCache, PartitionView};
 
@@ -24,8 +24,8 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// Spawns the metadata task, which stops when the returned value is dropped.
-    pub(crate) fn start(config: Arc<ClientConfig>) -> Shared {
-        let pool = Arc::new(Pool::new(config.clone()));
+    pub(crate) fn start(config: Arc<ClientConfig>, connector: Connector) -> Shared {
+        let pool = Arc::new(Pool::new(config.clone(), connector));
         let metadata_cache = MetadataCache::new(config.clone(), pool.clone());
         let stop = CancellationToken::new();
         tokio::spawn(metadata_cache.clone().run(stop.clone()));

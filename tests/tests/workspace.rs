@@ -18,23 +18,34 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("group", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
     ("watch", &["model", "metadata", "explain"]),
     ("lab", &["model", "metadata", "explain", "watch"]),
-    ("ui", &["model", "metadata", "explain", "watch", "lab", "wire", "storage", "node", "client", "cluster"]),
+    (
+        "ui",
+        &[
+            "model", "security", "metadata", "explain", "watch", "lab", "wire", "storage", "node", "client",
+            "cluster",
+        ],
+    ),
     ("quorum", &["model", "storage", "metadata", "control", "raft"]),
     ("log-manager", &["model", "storage", "metadata", "replication"]),
-    ("cluster", &["model", "storage", "node"]),
-    ("chaos", &["model", "wire", "storage", "node", "client", "cluster", "history"]),
-    ("command", &["model", "wire", "storage", "node", "client", "cluster"]),
-    ("bench", &["model", "wire", "storage", "node", "client", "cluster", "command"]),
+    ("cluster", &["model", "security", "storage", "node"]),
+    ("chaos", &["model", "security", "wire", "storage", "node", "client", "cluster", "history"]),
+    ("command", &["model", "security", "wire", "storage", "node", "client", "cluster"]),
+    ("bench", &["model", "security", "wire", "storage", "node", "client", "cluster", "command"]),
     (
         "kafka-tools",
-        &["model", "wire", "storage", "metadata", "control", "node", "client", "cluster", "command"],
+        &[
+            "model", "security", "wire", "storage", "metadata", "control", "node", "client", "cluster",
+            "command",
+        ],
     ),
-    ("node", &["model", "storage"]),
-    ("proto", &["model", "metadata", "explain"]),
+    ("security", &["model"]),
+    ("node", &["model", "security", "storage"]),
+    ("proto", &["model", "storage", "node", "security", "metadata", "explain"]),
     (
         "broker",
         &[
             "model",
+            "security",
             "explain",
             "watch",
             "proto",
@@ -50,13 +61,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "controller",
-        &["model", "explain", "watch", "proto", "node", "storage", "metadata", "control", "raft", "quorum"],
+        &[
+            "model", "security", "explain", "watch", "proto", "node", "storage", "metadata", "control",
+            "raft", "quorum",
+        ],
     ),
-    ("client", &["model", "wire"]),
+    ("client", &["model", "security", "wire"]),
     (
         "cli",
         &[
             "model",
+            "security",
             "explain",
             "client",
             "broker",
@@ -74,7 +89,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kafka-tools",
         ],
     ),
-    ("testing", &["model", "wire", "node", "broker", "controller", "client"]),
+    ("testing", &["model", "security", "wire", "node", "broker", "controller", "client"]),
     (
         "sim",
         &[

@@ -32,6 +32,14 @@ pub(crate) struct Client {
     pub(crate) listener: Arc<str>,
     /// The software name and version from ApiVersions v3 or later.
     pub(crate) software: Option<(String, String)>,
+    /// The authenticated identity, such as `User:alice`.
+    pub(crate) principal: Arc<str>,
+}
+
+impl Client {
+    pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>) -> Client {
+        Client { address, listener, software: None, principal: "User:ANONYMOUS".into() }
+    }
 }
 
 impl std::fmt::Display for Client {
@@ -207,7 +215,7 @@ async fn write_frame<W: AsyncWrite + Unpin>(to: &mut W, frame: &mut Frame) -> io
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
-    Ok(())
+    to.flush().await
 }
 
 #[cfg(test)]
@@ -271,7 +279,7 @@ mod tests {
     const MAX_BYTES: usize = 1000;
 
     fn client() -> Client {
-        Client { address: ([127, 0, 0, 1], 9).into(), listener: "PLAINTEXT".into(), software: None }
+        Client::anonymous(([127, 0, 0, 1], 9).into(), "PLAINTEXT".into())
     }
 
     fn request(kind: u8, id: u8) -> Vec<u8> {

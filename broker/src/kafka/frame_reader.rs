@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use minikafka_security::tls::is_tls_record;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Read-ahead size. Small requests that arrive together cost one system call.
@@ -23,6 +24,8 @@ pub(crate) enum FrameEnd {
          the client may be using another protocol"
     )]
     Length { length: i32, max: usize },
+    #[error("protocol mismatch: the client uses TLS, but the listener does not; check its security.protocol")]
+    UnexpectedTls,
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }
@@ -40,10 +43,15 @@ pub(crate) struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// `already` holds the bytes consumed during protocol detection.
+    /// `already` holds the bytes that were read ahead during authentication.
     pub(crate) fn new(from: R, already: &[u8], max_bytes: usize) -> FrameReader<R> {
         let ahead = BytesMut::from(already);
         FrameReader { from, ahead, max_bytes, largest: 0, arrived: Instant::now() }
+    }
+
+    /// Returns the bytes that were read beyond the last frame.
+    pub(crate) fn into_unread(self) -> BytesMut {
+        self.ahead
     }
 
     /// Returns an upper bound on when the last frame was fully received.
@@ -58,10 +66,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.fill().await?;
         }
         let length = self.ahead.get_i32();
-        let wanted = usize::try_from(length)
-            .ok()
-            .filter(|wanted| *wanted <= self.max_bytes)
-            .ok_or(FrameEnd::Length { length, max: self.max_bytes })?;
+        let wanted =
+            usize::try_from(length).ok().filter(|wanted| *wanted <= self.max_bytes).ok_or_else(|| {
+                if is_tls_record(&length.to_be_bytes()) {
+                    FrameEnd::UnexpectedTls
+                } else {
+                    FrameEnd::Length { length, max: self.max_bytes }
+                }
+            })?;
         if self.ahead.len() >= wanted {
             let frame = Bytes::copy_from_slice(&self.ahead[..wanted]);
             self.ahead.advance(wanted);

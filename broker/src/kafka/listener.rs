@@ -1,5 +1,5 @@
 //! Accepts connections. Every listener serves the Kafka protocol. Only the inter-broker listener also serves
-//! gRPC, which it detects by the HTTP/2 preface.
+//! gRPC, which it detects by the HTTP/2 preface or by ALPN.
 //!
 //! Ports are bound at start-up, but connections are refused until the metadata has caught up. Otherwise the
 //! broker would report an empty cluster to its clients.
@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_node::{IdleTimeout, Shutdown};
+use minikafka_security::Stream;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use super::authentication::{ListenerSecurity, serve_secured};
 use super::connection::{Client, ConnectionEnd, serve};
 use super::connection_quota::{ConnectionQuota, Permit};
 use super::dispatch::KafkaApis;
 use super::frame_reader::FrameEnd;
-use super::preface::{Protocol, Rewound, detect_protocol};
 use crate::settings::ListenerSettings;
 
 /// A listener that is bound but does not accept connections yet.
@@ -68,8 +69,9 @@ pub(crate) struct OpenListener {
 /// What the connections of one listener share.
 pub(crate) struct Acceptor {
     dispatch: Arc<KafkaApis>,
-    grpc: Option<mpsc::Sender<io::Result<Rewound>>>,
+    grpc: Option<mpsc::Sender<Stream>>,
     quota: ConnectionQuota,
+    security: Option<ListenerSecurity>,
 }
 
 /// Accepts connections until `stop`.
@@ -84,7 +86,7 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
         };
         let permit = acceptor.quota.try_acquire();
         let (acceptor, stop) = (Arc::clone(&acceptor), stop.clone());
-        let client = Client { address, listener: Arc::clone(&name), software: None };
+        let client = Client::anonymous(address, Arc::clone(&name));
         tokio::spawn(disk.isolate(async move {
             tokio::select! {
                 () = acceptor.handle(stream, client, permit) => {}
@@ -96,42 +98,53 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
 
 impl Acceptor {
     /// `grpc` receives the gRPC connections. Only the inter-broker listener has one.
-    pub(crate) fn new(dispatch: Arc<KafkaApis>, grpc: Option<mpsc::Sender<io::Result<Rewound>>>) -> Acceptor {
+    pub(crate) fn new(
+        dispatch: Arc<KafkaApis>,
+        grpc: Option<mpsc::Sender<Stream>>,
+        security: Option<ListenerSecurity>,
+    ) -> Acceptor {
         let quota = ConnectionQuota::new(
             Arc::clone(&dispatch.settings),
             Arc::clone(&dispatch.metadata),
             Arc::clone(&dispatch.diagnostics.metrics.connections),
             grpc.is_some(),
         );
-        Acceptor { dispatch, grpc, quota }
+        Acceptor { dispatch, grpc, quota, security }
     }
 
     async fn handle(&self, stream: TcpStream, client: Client, permit: Option<Permit>) {
-        let Some(grpc) = &self.grpc else { return self.serve_kafka(stream, &[], client, permit).await };
-        let protocol = tokio::select! {
+        let Some(grpc) = &self.grpc else { return self.serve_kafka(stream, client, permit).await };
+        let transport = &self.dispatch.explainer.security.brokers;
+        let is_grpc = tokio::select! {
             biased;
-            protocol = detect_protocol(stream) => protocol,
+            is_grpc = transport.is_grpc(&stream, client.address) => is_grpc,
             () = self.quota.grace_period(), if permit.is_none() => return self.log_rejection(&client),
             () = sleep(self.dispatch.settings.connection_idle) => return,
         };
-        match protocol {
-            Ok(Protocol::Http2(stream)) => {
+        match is_grpc {
+            Ok(true) => {
                 drop(permit);
+                let Some(stream) = transport.accept(stream, client.address).await else { return };
                 // The gRPC server is gone only when the broker stops.
-                let _stopping = grpc.send(Ok(stream)).await;
+                let _stopping = grpc.send(stream).await;
             }
-            Ok(Protocol::Kafka(stream, first)) => self.serve_kafka(stream, &first, client, permit).await,
+            Ok(false) => self.serve_kafka(stream, client, permit).await,
             Err(error) => tracing::debug!("{client}: {error}"),
         }
     }
 
-    async fn serve_kafka(&self, stream: TcpStream, first: &[u8], mut client: Client, permit: Option<Permit>) {
+    async fn serve_kafka(&self, stream: TcpStream, mut client: Client, permit: Option<Permit>) {
         let Some(_permit) = permit.or_else(|| self.quota.try_acquire()) else {
             return self.log_rejection(&client);
         };
         let settings = &self.dispatch.settings;
-        let stream = IdleTimeout::new(stream, settings.connection_idle);
-        let end = serve(stream, first, settings.request_max_bytes, &mut client, &*self.dispatch).await;
+        let end = match &self.security {
+            Some(security) => Box::pin(serve_secured(security, stream, &mut client, &self.dispatch)).await,
+            None => {
+                let stream = IdleTimeout::new(stream, settings.connection_idle);
+                serve(stream, &[], settings.request_max_bytes, &mut client, &*self.dispatch).await
+            }
+        };
         match &end {
             ConnectionEnd::Frame(FrameEnd::Io(error)) | ConnectionEnd::Write(error)
                 if error.kind() == io::ErrorKind::TimedOut =>
@@ -141,7 +154,9 @@ impl Acceptor {
             ConnectionEnd::Frame(FrameEnd::Closed | FrameEnd::Io(_)) | ConnectionEnd::Write(_) => {
                 tracing::debug!("{client}: {end}");
             }
-            ConnectionEnd::Frame(FrameEnd::Truncated { .. } | FrameEnd::Length { .. })
+            ConnectionEnd::Frame(
+                FrameEnd::Truncated { .. } | FrameEnd::Length { .. } | FrameEnd::UnexpectedTls,
+            )
             | ConnectionEnd::Closed(_) => {
                 tracing::warn!("closed the connection of {client}: {end}");
             }

@@ -28,6 +28,9 @@ pub(crate) enum CloseReason {
     /// A Produce with acks=0 failed, and closing is the only way to signal that.
     #[error("a write with acks=0 failed: {0}")]
     AcksZero(String),
+    /// A TLS or SASL handshake failed, or the session has ended.
+    #[error("authentication on listener {listener} failed: {reason}")]
+    Unauthenticated { listener: String, reason: String },
     /// The response cannot be encoded.
     #[error("cannot encode a response: {0}")]
     Unwritable(String),

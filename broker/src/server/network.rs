@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::components::Components;
 use super::error::StartError;
 use crate::explain::Explainer;
-use crate::kafka::{Acceptor, BoundListener, KafkaApis, accept_all};
+use crate::kafka::{Acceptor, BoundListener, KafkaApis, ListenerSecurity, SecuredListeners, accept_all};
 use crate::rpc::{CONNECTIONS, ReplicaService, serve_grpc};
 use crate::status::ListenerState;
 
@@ -25,6 +25,7 @@ pub(super) struct NetworkThread {
 /// Binds the listeners and starts the network runtime, which has one thread on small machines.
 pub(super) fn start_network(
     components: &Components,
+    mut secured: SecuredListeners,
     dispatch: Arc<KafkaApis>,
     metadata_ready: watch::Receiver<bool>,
     stop: &Shutdown,
@@ -32,9 +33,9 @@ pub(super) fn start_network(
     let settings = &components.settings;
     let mut bound = Vec::new();
     for listener in &settings.listeners {
-        bound.push(BoundListener::bind(listener)?);
+        bound.push((BoundListener::bind(listener)?, secured.remove(&listener.name)));
     }
-    let listeners = bound.iter().map(|it| (it.name.clone(), it.address)).collect();
+    let listeners = bound.iter().map(|(it, _)| (it.name.clone(), it.address)).collect();
     let (sender, listener_state) = watch::channel(ListenerState::Closed);
     let (service, explainer) = (components.replica_service(), components.explainer());
     let open = open_listeners(bound, dispatch, service, explainer, metadata_ready, sender, stop.clone());
@@ -56,7 +57,7 @@ pub(super) fn start_network(
 
 /// Opens the listeners once the metadata has caught up.
 async fn open_listeners(
-    bound: Vec<BoundListener>,
+    bound: Vec<(BoundListener, Option<ListenerSecurity>)>,
     dispatch: Arc<KafkaApis>,
     service: ReplicaService,
     explainer: Explainer,
@@ -70,9 +71,10 @@ async fn open_listeners(
     }
     let (grpc, connections) = tokio::sync::mpsc::channel(CONNECTIONS);
     tokio::spawn(serve_grpc(service, explainer, connections, stop.clone()));
-    for listener in bound {
+    for (listener, security) in bound {
         let inter_broker = listener.name == dispatch.settings.inter_broker_listener;
-        let acceptor = Arc::new(Acceptor::new(Arc::clone(&dispatch), inter_broker.then(|| grpc.clone())));
+        let acceptor =
+            Arc::new(Acceptor::new(Arc::clone(&dispatch), inter_broker.then(|| grpc.clone()), security));
         let (name, address) = (listener.name.clone(), listener.address);
         match listener.open() {
             Ok(listener) => drop(tokio::spawn(accept_all(listener, acceptor, stop.clone()))),

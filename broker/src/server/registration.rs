@@ -47,7 +47,7 @@ fn advertised(settings: &BrokerSettings, bound: &BTreeMap<String, SocketAddr>) -
             name: name.clone(),
             host,
             port: u32::from(port),
-            security_protocol: "PLAINTEXT".to_owned(),
+            security_protocol: settings.config.listener_protocol(name).to_string(),
         }
     };
     bound.iter().map(|(name, at)| one(name, at)).collect()

@@ -32,7 +32,7 @@ impl FromStr for Address {
     fn from_str(text: &str) -> Result<Address, String> {
         let scheme = text.split_once("://").map(|(scheme, _)| scheme.trim().to_ascii_uppercase());
         if let Some(scheme @ ("SSL" | "SASL_SSL" | "SASL_PLAINTEXT")) = scheme.as_deref() {
-            return Err(format!("'{text}' uses {scheme}; only PLAINTEXT is supported"));
+            return Err(format!("'{text}' uses {scheme}, which must be set as security.protocol"));
         }
         match split_address(text) {
             Some((host, port @ 1..)) if !host.is_empty() => Ok(Address { host: host.to_owned(), port }),

@@ -2,11 +2,12 @@
 
 mod address;
 mod keys;
+mod security;
 mod value;
 
 use std::collections::BTreeSet;
 
-use minikafka_model::config::{is_key_like, misspelled_key};
+use minikafka_model::config::{check_pem_value, is_key_like, misspelled_key};
 use minikafka_model::properties;
 
 pub use address::Address;
@@ -14,6 +15,8 @@ pub use keys::{ClientConfig, ConfigKey, KEYS};
 pub use value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset};
 
 use keys::WITHOUT_EFFECT;
+use security::SecuritySettings;
+pub(crate) use security::{Login, Security};
 pub(crate) use value::Value;
 
 /// An invalid configuration.
@@ -55,24 +58,18 @@ fn did_you_mean(nearest: Option<&str>) -> String {
 pub(crate) struct Settings {
     config: ClientConfig,
     given: BTreeSet<String>,
+    security: SecuritySettings,
 }
 
 /// Key prefixes that request an unsupported feature which would be unsafe to ignore.
-const UNSUPPORTED: [(&str, &str); 7] = [
-    ("sasl.jaas.", "authentication"),
-    ("sasl.mechanism", "authentication"),
-    ("sasl.username", "authentication"),
-    ("ssl.ca.", "encryption"),
-    ("ssl.keystore.location", "encryption"),
-    ("ssl.truststore.location", "encryption"),
-    ("transactional.id", "transactions"),
-];
+const UNSUPPORTED: [(&str, &str); 1] = [("transactional.id", "transactions")];
 
 impl Settings {
     /// Sets one key by its Kafka name.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let key = key.trim();
-        match self.config.set_known(key, value.trim()) {
+        let servers = (key == "bootstrap.servers").then(|| self.security.take_schemes(value));
+        match self.config.set_known(key, servers.as_deref().unwrap_or(value).trim()) {
             Some(Ok(())) => {
                 self.given.insert(key.to_owned());
                 Ok(())
@@ -85,21 +82,16 @@ impl Settings {
     }
 
     fn set_other(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        if key == "security.protocol" {
-            return if value.eq_ignore_ascii_case("PLAINTEXT") {
-                Ok(())
-            } else {
-                let problem = "only PLAINTEXT is supported".to_owned();
-                Err(ConfigError::BadValue { key: key.to_owned(), value: value.to_owned(), problem })
-            };
+        check_pem_value(key, value).map_err(ConfigError::Conflict)?;
+        if self.security.set(key, value) {
+            return Ok(());
         }
         if let Some((_, reason)) = WITHOUT_EFFECT.iter().find(|(known, _)| *known == key) {
             tracing::warn!("{key} has no effect here: {reason}");
             return Ok(());
         }
         if let Some((_, what)) = UNSUPPORTED.iter().find(|(prefix, _)| key.starts_with(prefix)) {
-            // Java's default values do not request the feature.
-            if matches!(value, "" | "GSSAPI") {
+            if value.is_empty() {
                 return Ok(());
             }
             return Err(ConfigError::Conflict(format!("{key}: this client has no {what} yet")));
@@ -124,6 +116,11 @@ impl Settings {
             self.set(&key, &value).map_err(named)?;
         }
         Ok(())
+    }
+
+    /// Loads the TLS and SASL settings.
+    pub(crate) fn security(&self) -> Result<Security, ConfigError> {
+        self.security.load().map_err(|error| ConfigError::Conflict(error.to_string()))
     }
 
     /// Validates ranges and combinations of settings.
@@ -228,8 +225,6 @@ mod tests {
     fn a_misspelled_key_gets_a_suggestion() {
         let error = settings(&[("linger.msec", "1")]).expect_err("unknown");
         assert_eq!(error.to_string(), "unknown key linger.msec; did you mean linger.ms?");
-        let error = settings(&[("sasl.mechanism", "PLAIN")]).expect_err("not there");
-        assert_eq!(error.to_string(), "sasl.mechanism: this client has no authentication yet");
         let error = settings(&[("{", "")]).expect_err("unknown");
         assert_eq!(error.to_string(), "unknown key {");
     }
@@ -238,7 +233,6 @@ mod tests {
     fn an_invalid_value_reports_what_is_expected() {
         let error = settings(&[("acks", "2")]).expect_err("no such acks");
         assert_eq!(error.to_string(), "acks=2: expected one of all, 1, 0");
-        settings(&[("security.protocol", "SSL")]).expect_err("not there");
         settings(&[("batch.size", "2147483648")]).expect_err("out of range");
     }
 

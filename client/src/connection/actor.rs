@@ -9,18 +9,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use minikafka_model::ErrorCode;
+use minikafka_security::Stream;
 use minikafka_wire::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use minikafka_wire::{ApiKey, Frame, Versions, decode_response, encode_request, peek_correlation_id};
-use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
-use super::socket;
+use super::connector::{Connector, read_start, rejection};
+use super::sasl::{self, RoundTrip};
 use super::throttle::{Request, Throttle};
 use super::versions::OfferedVersions;
-use crate::config::{Address, ClientConfig};
+use crate::config::{Address, ClientConfig, Login};
 use crate::error::{BrokerError, Error};
 
 /// The maximum number of pipelined requests. Further callers wait.
@@ -32,6 +34,8 @@ const WRITE_BURST: usize = 32;
 
 /// The client software name sent in ApiVersions.
 const SOFTWARE_NAME: &str = "minikafka";
+
+const CLOSED: &str = "closed by the broker";
 
 /// A request waiting to be written.
 struct Outgoing {
@@ -58,6 +62,10 @@ struct Shared {
     address: Address,
     /// Why the connection ended; set once.
     ended: OnceLock<String>,
+    /// Why the broker rejected the TLS settings, which shows only at the first read.
+    rejected: OnceLock<String>,
+    /// Without SASL, the correlation id of the request at which a SASL listener would disconnect.
+    first_request: OnceLock<i32>,
     stop: CancellationToken,
     throttle: Throttle,
 }
@@ -69,6 +77,9 @@ impl Shared {
     }
 
     fn lost(&self) -> Error {
+        if let Some(reason) = self.rejected.get().cloned() {
+            return Error::Authentication { address: self.address.clone(), reason, code: None };
+        }
         let reason = self.ended.get().cloned().unwrap_or_else(|| "closed".to_owned());
         Error::Disconnected { address: self.address.clone(), reason }
     }
@@ -91,20 +102,34 @@ impl Drop for Connection {
 
 impl Connection {
     /// Connects and negotiates API versions.
-    pub(crate) async fn open(address: &Address, config: &ClientConfig) -> Result<Connection, Error> {
-        let unreachable = |reason| Error::Unreachable { attempts: vec![(address.clone(), reason)] };
-        let stream = socket::open(address, config.connection_setup_timeout).await.map_err(unreachable)?;
-        let (read, write) = stream.into_split();
+    pub(crate) async fn open(
+        address: &Address,
+        config: &ClientConfig,
+        connector: &Connector,
+    ) -> Result<Connection, Error> {
+        let (stream, renew_at) = connector.open(address, config.connection_setup_timeout).await?;
         let (requests, queue) = mpsc::channel(MAX_PIPELINED);
         let (pending, waiting) = mpsc::channel(MAX_PIPELINED);
         let shared = Arc::new(Shared {
             address: address.clone(),
             ended: OnceLock::new(),
+            rejected: OnceLock::new(),
+            first_request: OnceLock::new(),
             stop: CancellationToken::new(),
             throttle: Throttle::default(),
         });
-        tokio::spawn(write_all(shared.clone(), write, queue, pending));
-        tokio::spawn(read_all(shared.clone(), read, waiting, config.fetch_max_bytes + RESPONSE_MARGIN));
+        let renewal = renew_at.zip(connector.0.login.clone());
+        let max_bytes = config.fetch_max_bytes + RESPONSE_MARGIN;
+        if let Stream::Plain(tcp) = stream {
+            // Unlike the halves of a TLS stream, these need no lock.
+            let (read, socket) = tcp.into_split();
+            tokio::spawn(write_all(shared.clone(), Writer { socket, pending }, queue, renewal));
+            tokio::spawn(read_all(shared.clone(), read, waiting, max_bytes));
+        } else {
+            let (read, socket) = tokio::io::split(stream);
+            tokio::spawn(write_all(shared.clone(), Writer { socket, pending }, queue, renewal));
+            tokio::spawn(read_all(shared.clone(), read, waiting, max_bytes));
+        }
         let mut connection = Connection {
             shared,
             requests,
@@ -114,6 +139,9 @@ impl Connection {
         };
         connection.offered =
             connection.request_versions(config.request_timeout.min(config.connection_setup_timeout)).await?;
+        if connector.0.login.is_none() {
+            connection.shared.first_request.get_or_init(|| *connection.next_correlation_id.get_mut());
+        }
         Ok(connection)
     }
 
@@ -274,32 +302,58 @@ impl<R: Request> Begun<R> {
     }
 }
 
+struct Writer<W> {
+    socket: W,
+    pending: mpsc::Sender<Pending>,
+}
+
+impl<W: AsyncWrite + Unpin> Writer<W> {
+    async fn write(&mut self, Outgoing { mut frame, correlation_id, response }: Outgoing) -> io::Result<()> {
+        // Register the request before its response can arrive.
+        let written = match response {
+            ResponseSlot::Awaited(response) => {
+                let registered = self.pending.send(Pending { correlation_id, response }).await;
+                registered.map_err(|_| io::ErrorKind::BrokenPipe)?;
+                None
+            }
+            ResponseSlot::None(written) => Some(written),
+        };
+        self.socket.write_all_buf(&mut frame).await?;
+        self.socket.flush().await?;
+        if let Some(written) = written {
+            // The caller may have stopped waiting.
+            let _ = written.send(());
+        }
+        Ok(())
+    }
+}
+
+impl<W: AsyncWrite + Unpin> RoundTrip for Writer<W> {
+    async fn round_trip(&mut self, frame: Frame) -> io::Result<Bytes> {
+        let (sender, receiver) = oneshot::channel();
+        let response = ResponseSlot::Awaited(sender);
+        self.write(Outgoing { frame, correlation_id: sasl::CORRELATION_ID, response }).await?;
+        receiver.await.map_err(io::Error::other)
+    }
+}
+
+/// Writes the queued requests, and renews the SASL session between two of them when that is due.
 async fn write_all(
     shared: Arc<Shared>,
-    mut socket: OwnedWriteHalf,
+    mut writer: Writer<impl AsyncWrite + Unpin>,
     mut queue: mpsc::Receiver<Outgoing>,
-    pending: mpsc::Sender<Pending>,
+    mut renewal: Option<(Instant, Arc<Login>)>,
 ) {
     let work = async {
         let mut burst = Vec::with_capacity(WRITE_BURST);
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
             shared.throttle.over_for(Duration::ZERO).await;
-            for Outgoing { mut frame, correlation_id, response } in burst.drain(..) {
-                // Register the request before its response can arrive.
-                let written = match response {
-                    ResponseSlot::Awaited(response) => {
-                        if pending.send(Pending { correlation_id, response }).await.is_err() {
-                            return Ok(());
-                        }
-                        None
-                    }
-                    ResponseSlot::None(written) => Some(written),
-                };
-                socket.write_all_buf(&mut frame).await?;
-                if let Some(written) = written {
-                    // The caller may have stopped waiting.
-                    let _ = written.send(());
+            for outgoing in burst.drain(..) {
+                if let Some((_, login)) = renewal.take_if(|(due, _)| *due <= Instant::now()) {
+                    let due = sasl::log_in(&mut writer, &login).await.map_err(io::Error::other)?;
+                    renewal = due.map(|due| (due, login));
                 }
+                writer.write(outgoing).await?;
             }
         }
         io::Result::Ok(())
@@ -315,13 +369,24 @@ async fn write_all(
 
 async fn read_all(
     shared: Arc<Shared>,
-    socket: OwnedReadHalf,
+    socket: impl AsyncRead + Unpin,
     mut waiting: mpsc::Receiver<Pending>,
     max_bytes: usize,
 ) {
     let codec = LengthDelimitedCodec::builder().max_frame_length(max_bytes).new_codec();
     let mut frames = FramedRead::new(socket, codec);
     let work = async {
+        match read_start(frames.get_mut()).await {
+            Ok(start) => frames.read_buffer_mut().extend_from_slice(&start),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return CLOSED.to_owned(),
+            Err(error) => {
+                if let Some(reason) = rejection(&error) {
+                    shared.rejected.get_or_init(|| reason);
+                }
+                return format!("reading failed: {error}");
+            }
+        }
+        let mut next_response = 0;
         while let Some(frame) = frames.next().await {
             let frame = match frame {
                 Ok(frame) => frame.freeze(),
@@ -332,6 +397,7 @@ async fn read_all(
             };
             match peek_correlation_id(&frame) {
                 Ok(found) if found == in_flight.correlation_id => {
+                    next_response = found.wrapping_add(1);
                     // The caller may have stopped waiting.
                     let _ = in_flight.response.send(frame);
                 }
@@ -342,7 +408,10 @@ async fn read_all(
                 Err(error) => return error.to_string(),
             }
         }
-        "closed by the broker".to_owned()
+        if !waiting.is_empty() && shared.first_request.get() == Some(&next_response) {
+            return format!("{CLOSED} at the first request; it may require SASL (security.protocol)");
+        }
+        CLOSED.to_owned()
     };
     tokio::select! {
         reason = work => shared.end(|| reason),

@@ -1,12 +1,15 @@
 //! Broker connections, with pipelined requests and in-order responses.
 
 mod actor;
+mod connector;
 mod pool;
+mod sasl;
 mod socket;
 mod throttle;
 mod versions;
 
 pub(crate) use actor::{Begun, Connection};
+pub use connector::Connector;
 pub(crate) use pool::{Lane, OwnLane, Pool};
 pub(crate) use throttle::Request;
 pub use versions::OfferedVersions;

@@ -9,6 +9,7 @@ use minikafka_model::BrokerId;
 use tokio::time::Instant;
 
 use super::actor::Connection;
+use super::connector::Connector;
 use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
 use crate::error::Error;
@@ -59,6 +60,7 @@ struct Slot {
 /// All connections of one client.
 pub(crate) struct Pool {
     config: Arc<ClientConfig>,
+    connector: Connector,
     backoff: Backoff,
     slots: Mutex<BTreeMap<(Peer, Lane), SharedSlot>>,
     next_lane: AtomicU32,
@@ -68,9 +70,9 @@ pub(crate) struct Pool {
 type SharedSlot = Arc<tokio::sync::Mutex<Slot>>;
 
 impl Pool {
-    pub(crate) fn new(config: Arc<ClientConfig>) -> Pool {
+    pub(crate) fn new(config: Arc<ClientConfig>, connector: Connector) -> Pool {
         let backoff = Backoff::new(config.reconnect_backoff, config.reconnect_backoff_max);
-        Pool { config, backoff, slots: Mutex::default(), next_lane: AtomicU32::new(0) }
+        Pool { config, connector, backoff, slots: Mutex::default(), next_lane: AtomicU32::new(0) }
     }
 
     /// Allocates a dedicated lane.
@@ -130,7 +132,7 @@ impl Pool {
         if let Some(moment) = slot.not_before {
             tokio::time::sleep_until(moment).await;
         }
-        match Connection::open(address, &self.config).await {
+        match Connection::open(address, &self.config, &self.connector).await {
             Ok(connection) => {
                 tracing::debug!("connected to {address} for {lane:?}");
                 let connection = Arc::new(connection);

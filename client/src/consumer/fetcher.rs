@@ -174,7 +174,7 @@ impl Fetcher {
                 None,
             )
             .map(|error| Error::broker(format!("partition {}-{}", place.0, place.1), error)),
-            Err(why) => why,
+            Err(why) => self.shared.metadata_cache.authentication_failure().or(why),
         };
         // The cache may be older than the partition.
         if let Some(error) = missing

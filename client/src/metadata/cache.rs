@@ -80,6 +80,11 @@ impl MetadataCache {
         self.known.borrow().view.clone()
     }
 
+    /// The error of the last refresh, if the brokers rejected this client.
+    pub(crate) fn authentication_failure(&self) -> Option<Error> {
+        self.known.borrow().error.clone().filter(|error| matches!(error, Error::Authentication { .. }))
+    }
+
     /// Subscribes to metadata updates and failed refreshes.
     pub(crate) fn subscribe(&self) -> watch::Receiver<CacheState> {
         self.known.subscribe()
@@ -154,6 +159,9 @@ impl MetadataCache {
                         return Err(why);
                     }
                     Err(why) => last = known.error.clone().or(why),
+                }
+                if let (Some(error @ Error::Authentication { .. }), true) = (&last, known.tries > tries) {
+                    return Err(error.clone());
                 }
             }
             self.refresh();
@@ -334,7 +342,7 @@ impl MetadataCache {
                 Err(reason) => attempts.push((address.clone(), reason)),
             }
         }
-        Err(Error::Unreachable { attempts })
+        Err(no_connection(attempts))
     }
 }
 
@@ -348,16 +356,26 @@ fn is_final(why: &Error, is_fresh: bool) -> bool {
     }
 }
 
-/// Applies the per-broker timeout and reduces the error to its reason.
+/// Applies the per-broker timeout. The error is `None` if it expires.
 async fn with_attempt_timeout(
     connecting: impl Future<Output = Result<Arc<Connection>, Error>>,
-) -> Result<Arc<Connection>, String> {
-    match tokio::time::timeout(ATTEMPT_TIMEOUT, connecting).await {
-        Ok(Ok(connection)) => Ok(connection),
-        Ok(Err(Error::Unreachable { mut attempts })) if attempts.len() == 1 => Err(attempts.remove(0).1),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} ms", ATTEMPT_TIMEOUT.as_millis())),
+) -> Result<Arc<Connection>, Option<Error>> {
+    tokio::time::timeout(ATTEMPT_TIMEOUT, connecting).await.map_err(|_| None)?.map_err(Some)
+}
+
+/// Combines the failures of all addresses. An authentication failure wins, since retries cannot fix it.
+fn no_connection(failures: Vec<(Address, Option<Error>)>) -> Error {
+    let mut attempts = Vec::new();
+    for (address, failure) in failures {
+        let reason = match failure {
+            Some(error @ Error::Authentication { .. }) => return error,
+            Some(Error::Unreachable { mut attempts }) if attempts.len() == 1 => attempts.remove(0).1,
+            Some(error) => error.to_string(),
+            None => format!("no answer within {} ms", ATTEMPT_TIMEOUT.as_millis()),
+        };
+        attempts.push((address, reason));
     }
+    Error::Unreachable { attempts }
 }
 
 fn shuffled<T>(mut list: Vec<T>) -> Vec<T> {

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use crate::connect::run;
-use crate::diagnostics::query;
+use crate::diagnostics::{Brokers, query};
 use crate::failure::{Failure, Outcome, Report, Subject};
+use crate::flags::Connection;
 
 /// The timeout per broker. It is short because the user's own timeout has already passed.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,13 +30,38 @@ impl Finding {
 impl Failure {
     /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
     pub fn explained_by(self, bootstrap: &str) -> Failure {
-        let report = self.subjects().and_then(|subjects| run(find(bootstrap, subjects)).ok()?);
+        self.explained_by_brokers(&Brokers::plaintext(bootstrap))
+    }
+
+    /// Like [`Failure::explained_by`], for brokers that may be secured.
+    pub fn explained_by_brokers(self, brokers: &Brokers) -> Failure {
+        let report = self.subjects().and_then(|subjects| run(find(brokers, subjects)).ok()?);
         self.with_report(report)
     }
 
     /// Returns what the cluster reports, if a fault in the cluster may explain the failure.
     pub async fn ask_cluster(&self, bootstrap: &str) -> Option<Report> {
-        find(bootstrap, self.subjects()?).await.ok()?
+        self.ask_brokers(&Brokers::plaintext(bootstrap)).await
+    }
+
+    /// Like [`Failure::ask_cluster`], for brokers that may be secured.
+    pub async fn ask_brokers(&self, brokers: &Brokers) -> Option<Report> {
+        find(brokers, self.subjects()?).await.ok()?
+    }
+}
+
+impl Connection {
+    /// Like [`Failure::explained_by`], with the servers and security settings of these flags.
+    pub fn explain(&self, failure: Failure) -> Failure {
+        if failure.subjects().is_none() {
+            return failure;
+        }
+        // A pipe cannot be read again.
+        let command_config = self.command_config.clone().filter(|file| file.is_file());
+        match (Connection { command_config, bootstrap: self.servers(), ..self.clone() }).brokers() {
+            Ok(brokers) => failure.explained_by_brokers(&brokers),
+            Err(_) => failure,
+        }
     }
 }
 
@@ -50,28 +76,28 @@ pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
     }
 }
 
-async fn find(bootstrap: &str, subjects: &[Subject]) -> Outcome<Option<Report>> {
+async fn find(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Report>> {
     for subject in subjects {
-        if let Some(Finding { cause, text }) = problem_of(bootstrap, subject).await? {
+        if let Some(Finding { cause, text }) = problem_of(brokers, subject).await? {
             return Ok(Some(Report { cause: Some(cause), text }));
         }
     }
-    let cluster = explain(bootstrap, &[("cluster", String::new())]).await?;
+    let cluster = explain(brokers, &[("cluster", String::new())]).await?;
     // A problem that affects none of the subjects may be unrelated.
     Ok(cluster
         .is_problem()
         .then(|| Report { cause: subjects.is_empty().then_some(cluster.cause), text: cluster.text }))
 }
 
-async fn problem_of(bootstrap: &str, subject: &Subject) -> Outcome<Option<Finding>> {
+async fn problem_of(brokers: &Brokers, subject: &Subject) -> Outcome<Option<Finding>> {
     let finding = match subject {
-        Subject::Write(params) => explain(bootstrap, params).await?,
-        Subject::Group(group) => explain(bootstrap, &[("group", group.clone())]).await?,
+        Subject::Write(params) => explain(brokers, params).await?,
+        Subject::Group(group) => explain(brokers, &[("group", group.clone())]).await?,
         Subject::Read { topic, partitions } if partitions.is_empty() => {
-            return read_problem(bootstrap, topic, 0..).await;
+            return read_problem(brokers, topic, 0..).await;
         }
         Subject::Read { topic, partitions } => {
-            return read_problem(bootstrap, topic, partitions.iter().copied()).await;
+            return read_problem(brokers, topic, partitions.iter().copied()).await;
         }
     };
     Ok(Some(finding).filter(Finding::is_problem))
@@ -79,7 +105,7 @@ async fn problem_of(bootstrap: &str, subject: &Subject) -> Outcome<Option<Findin
 
 /// Checks partitions until one has a problem or does not exist, or the time is up.
 async fn read_problem(
-    bootstrap: &str,
+    brokers: &Brokers,
     topic: &str,
     partitions: impl Iterator<Item = i32>,
 ) -> Outcome<Option<Finding>> {
@@ -88,7 +114,7 @@ async fn read_problem(
         // Like an acks=1 write, a read needs only the leader.
         let params =
             [("topic", topic.to_owned()), ("partition", partition.to_string()), ("acks", "1".to_owned())];
-        let finding = explain(bootstrap, &params).await?;
+        let finding = explain(brokers, &params).await?;
         if finding.is_problem() {
             return Ok(Some(finding));
         }
@@ -99,6 +125,6 @@ async fn read_problem(
     Ok(None)
 }
 
-async fn explain(bootstrap: &str, params: &[(&str, String)]) -> Outcome<Finding> {
-    query(bootstrap, "explain", params, TIMEOUT).await
+async fn explain(brokers: &Brokers, params: &[(&str, String)]) -> Outcome<Finding> {
+    query(brokers, "explain", params, TIMEOUT).await
 }

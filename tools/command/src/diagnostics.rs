@@ -3,19 +3,18 @@
 use std::io;
 use std::time::Duration;
 
-use minikafka_client::Address;
+use minikafka_client::{Address, Connector, Error};
 use minikafka_model::properties;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
 use minikafka_wire::{Frame, decode_response, encode_request};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::connect::run;
+use crate::connect::{builder, run};
 use crate::failure::{Failure, Kind, Outcome};
-use crate::flags::{BOOTSTRAP, Connection};
+use crate::flags::{BOOTSTRAP, Connection, bare_address};
 use crate::input::read_text;
 
 /// The timeout per broker of a query that the user asked for.
@@ -32,10 +31,42 @@ pub fn query_brokers<T: DeserializeOwned>(
     route: &str,
     params: &[(&str, String)],
 ) -> Outcome<T> {
-    run(query(bootstrap, route, params, TIMEOUT))
+    Brokers::plaintext(bootstrap).query(route, params)
+}
+
+/// The brokers to query, and the security settings that they require.
+#[derive(Debug, Clone, Default)]
+pub struct Brokers {
+    servers: String,
+    connector: Connector,
+}
+
+impl Brokers {
+    /// `servers` is a comma-separated list of addresses.
+    pub fn new(servers: &str, connector: Connector) -> Brokers {
+        Brokers { servers: servers.split(',').map(bare_address).collect::<Vec<_>>().join(","), connector }
+    }
+
+    pub(crate) fn plaintext(servers: &str) -> Brokers {
+        Brokers { servers: servers.to_owned(), connector: Connector::default() }
+    }
+
+    /// Like [`query_brokers`], with the security settings.
+    pub fn query<T: DeserializeOwned>(&self, route: &str, params: &[(&str, String)]) -> Outcome<T> {
+        run(query(self, route, params, TIMEOUT))
+    }
 }
 
 impl Connection {
+    /// Like [`query_brokers`], with the servers and security settings of these flags.
+    pub fn query<T: DeserializeOwned>(&self, route: &str, params: &[(&str, String)]) -> Outcome<T> {
+        self.brokers()?.query(route, params)
+    }
+
+    pub(crate) fn brokers(&self) -> Outcome<Brokers> {
+        Ok(Brokers::new(&self.servers(), builder(self, &[])?.connector().map_err(Failure::usage)?))
+    }
+
     /// Returns the bootstrap servers in effect: from `-X`, `-b`, the configuration file or the default. The
     /// list is empty if the file cannot be read again, as with a pipe.
     pub fn servers(&self) -> String {
@@ -53,7 +84,7 @@ impl Connection {
 }
 
 pub(crate) async fn query<T: DeserializeOwned>(
-    bootstrap: &str,
+    brokers: &Brokers,
     route: &str,
     params: &[(&str, String)],
     limit: Duration,
@@ -68,7 +99,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
             .collect(),
     };
     let frame = encode_request(CORRELATION_ID, Some(CLIENT), VERSION, &request).map_err(Failure::usage)?;
-    let (address, response) = first_response(addresses(bootstrap)?, &frame, limit).await?;
+    let (address, response) = first_response(brokers, &frame, limit).await?;
     if !response.invalid.0.is_empty() {
         return Err(Failure::usage(String::from_utf8_lossy(&response.invalid.0)));
     }
@@ -92,15 +123,17 @@ fn addresses(bootstrap: &str) -> Outcome<Vec<Address>> {
 }
 
 async fn first_response(
-    addresses: Vec<Address>,
+    brokers: &Brokers,
     frame: &Frame,
     limit: Duration,
 ) -> Outcome<(Address, DiagnosticResponse)> {
+    let addresses = addresses(&brokers.servers)?;
     let (mut untried, mut attempts, mut errors) = (addresses.into_iter(), JoinSet::new(), Vec::new());
     loop {
         if let Some(address) = untried.next() {
-            let frame = frame.clone();
-            attempts.spawn(async move { (timeout(limit, exchange(&address, frame)).await, address) });
+            let (frame, connector) = (frame.clone(), brokers.connector.clone());
+            attempts
+                .spawn(async move { (timeout(limit, exchange(&connector, &address, frame)).await, address) });
         }
         let attempt = tokio::select! {
             attempt = attempts.join_next() => attempt,
@@ -118,10 +151,21 @@ async fn first_response(
     }
 }
 
-async fn exchange(address: &Address, mut frame: Frame) -> io::Result<DiagnosticResponse> {
-    let mut stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
+async fn exchange(
+    connector: &Connector,
+    address: &Address,
+    mut frame: Frame,
+) -> io::Result<DiagnosticResponse> {
+    let mut stream = connector.connect(address, 2 * TIMEOUT).await.map_err(|error| match error {
+        Error::Unreachable { mut attempts } if attempts.len() == 1 => io::Error::other(attempts.remove(0).1),
+        other => io::Error::other(other),
+    })?;
     stream.write_all_buf(&mut frame).await?;
-    let length = stream.read_u32().await.map_err(|_| io::Error::other("it closed the connection"))?;
+    stream.flush().await?;
+    let length = stream
+        .read_u32()
+        .await
+        .map_err(|_| io::Error::other("it closed the connection, and may require authentication"))?;
     if length > MAX_RESPONSE_BYTES {
         return Err(io::Error::other("it is not a plaintext Kafka listener"));
     }

@@ -261,6 +261,9 @@ impl From<Error> for Failure {
             ..Failure::of(kind, &error)
         };
         match kind {
+            _ if matches!(error, Error::Authentication { .. }) => {
+                failure.hint("TLS and SASL settings are read from the file that --command-config names")
+            }
             Kind::CannotConnect => {
                 failure.hint("is the cluster running? `minikafka up` starts one; -b names its brokers")
             }

@@ -28,8 +28,8 @@ pub struct Connection {
     /// Set a client config
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub set: Vec<(String, String)>,
-    /// Client configuration file (.properties)
-    #[arg(long, value_name = "FILE")]
+    /// Client configuration file (.properties), including TLS and SASL settings
+    #[arg(long, value_name = "FILE", env = "MINIKAFKA_COMMAND_CONFIG")]
     pub command_config: Option<PathBuf>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t = Output::Table)]

@@ -12,7 +12,7 @@ pub mod reassignment;
 
 pub use cause::explained;
 pub use connect::{connect, run};
-pub use diagnostics::query_brokers;
+pub use diagnostics::{Brokers, query_brokers};
 pub use failure::{Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};

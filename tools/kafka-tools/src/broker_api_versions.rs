@@ -108,7 +108,11 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         let settings = Settings::admin(args, "admin-1")?;
         block_on(async {
             let client = settings.client()?;
-            let Ok(offers) = client.admin().api_versions().await else {
+            let offers = client.admin().api_versions().await;
+            if let Err(error @ minikafka_client::Error::Authentication { .. }) = &offers {
+                return Err(Exception::of_call("metadata", error).into());
+            }
+            let Ok(offers) = offers else {
                 cause::record_timeout();
                 let servers = settings.servers.split(',').zip(1..);
                 let servers: Vec<String> = servers

@@ -6,7 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use minikafka_command::{Failure, Kind};
+use minikafka_command::{Brokers, Failure, Kind};
 
 use crate::tool::err;
 
@@ -14,7 +14,7 @@ use crate::tool::err;
 const INTERVAL: Duration = Duration::from_secs(10);
 
 struct State {
-    servers: String,
+    brokers: Option<Brokers>,
     groups: Vec<String>,
     timed_out: bool,
     last_query: Option<Instant>,
@@ -22,13 +22,13 @@ struct State {
 
 fn state() -> MutexGuard<'static, State> {
     static STATE: Mutex<State> =
-        Mutex::new(State { servers: String::new(), groups: Vec::new(), timed_out: false, last_query: None });
+        Mutex::new(State { brokers: None, groups: Vec::new(), timed_out: false, last_query: None });
     STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Sets the brokers to query.
-pub(crate) fn set_servers(servers: &str) {
-    servers.clone_into(&mut state().servers);
+pub(crate) fn set_brokers(brokers: Brokers) {
+    state().brokers = Some(brokers);
 }
 
 /// Sets the groups that the tool works on.
@@ -56,15 +56,15 @@ fn timeout() -> Failure {
 
 /// Prints what the cluster reports about a failure.
 pub(crate) async fn print(failure: Failure) {
-    let servers = {
+    let brokers = {
         let mut state = state();
         if state.last_query.is_some_and(|last| last.elapsed() < INTERVAL) {
             return;
         }
         state.last_query = Some(Instant::now());
-        state.servers.clone()
+        state.brokers.clone().unwrap_or_default()
     };
-    if let Some(report) = failure.ask_cluster(&servers).await {
+    if let Some(report) = failure.ask_brokers(&brokers).await {
         err(format_args!("minikafka: {report}"));
     }
 }
@@ -72,8 +72,8 @@ pub(crate) async fn print(failure: Failure) {
 /// Explains why no record arrived. That is also how a read normally ends, so unrelated problems are omitted.
 pub(crate) async fn print_for_idle_read(topic: Option<&str>, partition: Option<i32>) {
     let failure = topic.map_or_else(timeout, |topic| timeout().about_read(topic, partition.as_slice()));
-    let servers = state().servers.clone();
-    if let Some(report) = failure.ask_cluster(&servers).await.filter(|report| report.cause().is_some()) {
+    let brokers = state().brokers.clone().unwrap_or_default();
+    if let Some(report) = failure.ask_brokers(&brokers).await.filter(|report| report.cause().is_some()) {
         err(format_args!("minikafka: {report}"));
     }
 }

@@ -5,7 +5,7 @@ use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 use minikafka_client::{Client, ConfigError};
-use minikafka_command::{bare_address, read_text};
+use minikafka_command::{Brokers, bare_address, read_text};
 use minikafka_model::properties::parse;
 
 use crate::cause;
@@ -63,7 +63,7 @@ pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
         let port: u16 = port.parse().map_err(|_| bad("port"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         if (host, port).to_socket_addrs().is_ok_and(|mut addresses| addresses.next().is_some()) {
-            // The scheme stays, so that the client rejects `SSL://` instead of connecting in plaintext.
+            // The scheme stays, so that the client can check it against `security.protocol`.
             known.push(
                 if server.contains("SSL://") || server.starts_with("SASL_") {
                     server
@@ -120,7 +120,7 @@ impl Settings {
         // Java accepts port 0 and then fails to connect.
         let servers: Vec<&str> = servers.iter().map(String::as_str).filter(|s| !s.ends_with(":0")).collect();
         let servers = if servers.is_empty() { "127.0.0.1:1".to_owned() } else { servers.join(",") };
-        cause::set_servers(&servers);
+        cause::set_brokers(Brokers::new(&servers, builder.connector().map_err(wrong)?));
         builder.set("bootstrap.servers", servers).map_err(wrong)?.build().map_err(wrong)
     }
 

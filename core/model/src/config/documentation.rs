@@ -10,6 +10,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("advertised.listeners",
      "The addresses given to clients and other brokers, each NAME://host:port. Defaults to listeners, with \
       the machine's host name for an empty host."),
+    ("allow.everyone.if.no.acl.found", "Whether a resource without any ACL is open to every principal."),
+    ("authorizer.class.name",
+     "org.apache.kafka.metadata.authorizer.StandardAuthorizer enforces ACLs. No other class is built in."),
     ("auto.create.topics.enable", "Whether a Metadata request may create a missing topic."),
     ("auto.leader.rebalance.enable",
      "Whether the controller returns leadership to each partition's preferred replica once it is in sync."),
@@ -29,8 +32,12 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The codec of stored batches. producer keeps the producer's codec; any other value converts batches \
       that use a different one."),
     ("compression.zstd.level", "The level used when the broker recompresses a batch with zstd."),
+    ("connection.failed.authentication.delay.ms",
+     "How long a broker delays its response to a failed SASL authentication."),
     ("connections.max.idle.ms",
      "A client connection is closed after this long without a request; -1 keeps it open."),
+    ("connections.max.reauth.ms",
+     "A SASL client must authenticate again within this time (KIP-368); 0 for no limit."),
     ("controlled.shutdown.enable",
      "Whether a broker transfers leadership of its partitions before it stops."),
     ("controller.listener.names", "The names of the listeners that controllers use."),
@@ -107,7 +114,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("leader.replication.throttled.replicas",
      "The replicas throttled as leaders: partition:broker pairs, or * for all."),
     ("listener.security.protocol.map",
-     "The protocol of each listener, as NAME:PROTOCOL. Only PLAINTEXT is supported. Read at start only."),
+     "The protocol of each listener, as NAME:PROTOCOL with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
     ("listeners",
      "The addresses to bind, each NAME://host:port. An empty host binds all interfaces; port 0 picks a \
       free port. Read at start only."),
@@ -193,6 +200,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.http.listen",
      "The address of the HTTP server (health, state, events, metrics): host:port, or :port for all \
       interfaces. If unset, there is none."),
+    ("minikafka.http.ssl.enable", "Whether the HTTP server uses TLS."),
+    ("minikafka.http.token", "The bearer token that the HTTP routes require."),
+    ("minikafka.initial.scram.credentials",
+     "The SCRAM users that a controller creates in a new cluster, separated by semicolons, each as in \
+      `SCRAM-SHA-256=[name=admin,password=secret]`."),
     ("minikafka.lab.faults.enable",
      "Enables /v1/faults, which cuts or delays links and slows disks. For exercises and tests only."),
     ("minikafka.log.format", "The format of log lines: text in Kafka's style, or one JSON object per line."),
@@ -202,6 +214,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.log.scrub.interval.ms",
      "The time from the end of one scrub of all logs to the start of the next. The first begins shortly \
       after start."),
+    ("minikafka.node.subjects",
+     "The certificate subjects, separated by semicolons, that count as nodes of this cluster in addition \
+      to the node's own."),
     ("minikafka.ready.file", "A file to which the node writes its bound addresses once it is ready."),
     ("minikafka.replica.fetch.max.outstanding",
      "How many fetches of one partition a follower may have in flight; 1 matches Kafka."),
@@ -257,6 +272,15 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
       may take this long or one minute, whichever is longer."),
     ("retention.bytes", "The partition size above which the oldest segments are deleted; -1 for no limit."),
     ("retention.ms", "A segment is deleted when its newest record is older than this; -1 for no limit."),
+    ("sasl.enabled.mechanisms",
+     "The mechanisms of SASL listeners: any of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512."),
+    ("sasl.jaas.config",
+     "The users of the PLAIN mechanism, as user_NAME options of a PlainLoginModule. Usually has the prefix \
+      listener.name.NAME.plain."),
+    ("sasl.server.max.receive.size",
+     "The maximum size of a request before SASL authentication. Values above 65536 count as 65536."),
+    ("security.inter.broker.protocol",
+     "Selects the listener of this name if inter.broker.listener.name is not set."),
     ("segment.bytes", "The maximum size of a segment file."),
     ("segment.index.bytes", "The maximum size of each index file. The log rolls when an index is full."),
     ("segment.jitter.ms",
@@ -264,6 +288,31 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("segment.ms",
      "The log rolls when the active segment spans more than this time, even if it is not full."),
     ("socket.request.max.bytes", "The maximum size of a request. A larger one closes the connection."),
+    ("ssl.cipher.suites", "The allowed cipher suites by their IANA names; empty for all that are built in."),
+    ("ssl.client.auth",
+     "Whether clients present a certificate. A SASL_SSL listener uses only a value with its own prefix."),
+    ("ssl.enabled.protocols", "The allowed TLS versions. Versions before TLSv1.2 are never used."),
+    ("ssl.endpoint.identification.algorithm",
+     "https checks that another node's certificate names its host; empty disables the check."),
+    ("ssl.key.password", "The password of an encrypted PEM key."),
+    ("ssl.keystore.certificate.chain", "The certificate chain as PEM text, for ssl.keystore.key."),
+    ("ssl.keystore.key", "The private key as PEM text, instead of ssl.keystore.location."),
+    ("ssl.keystore.location", "A PEM or PKCS#12 file with the private key and its certificate chain."),
+    ("ssl.keystore.password", "The password of a PKCS#12 key store."),
+    ("ssl.keystore.type",
+     "PEM, PKCS12 or JKS. The format is detected from the content, and a file in JKS format must be \
+      converted."),
+    ("ssl.principal.mapping.rules",
+     "Rules that map a client certificate's subject to a user name, each RULE:pattern/replacement/[LU] or \
+      DEFAULT."),
+    ("ssl.protocol", "The highest TLS version of outgoing connections."),
+    ("ssl.truststore.certificates",
+     "The trusted certificates as PEM text, instead of ssl.truststore.location."),
+    ("ssl.truststore.location", "A PEM or PKCS#12 file with the trusted certificates."),
+    ("ssl.truststore.password", "The password of a PKCS#12 trust store."),
+    ("ssl.truststore.type", "As ssl.keystore.type, for the trust store."),
+    ("super.users",
+     "The principals that ACLs do not restrict, separated by semicolons: User:alice;User:bob."),
     ("unclean.leader.election.enable",
      "Whether the controller may elect an out-of-sync replica as a last resort, which can lose \
       acknowledged records. Per-broker values are ignored."),
@@ -302,6 +351,7 @@ A node ignores the keys of a role that it does not have, so brokers and controll
 
 Setting a key or value that has no effect gives a warning with the reason: in the node's log at start, in the
 log of the broker that handles the request, and on stderr of `minikafka topic create` and `configs set`.
+On a node that uses TLS, SASL or ACLs, an unsupported [security setting](authentication.md) stops the start.
 ";
 
 /// Generates `docs/configuration.md`.
@@ -369,10 +419,10 @@ mod tests {
         for (name, _) in DESCRIPTIONS {
             assert!(broker_keys().chain(topic_keys()).any(|key| key.name == *name), "{name} is no key");
         }
-        let key = broker_key("sasl.enabled.mechanisms").expect("a key");
+        let key = broker_key("sasl.kerberos.service.name").expect("a key");
         assert_eq!(
             documentation(key),
-            "A Kafka setting. No effect in minikafka: authentication is not implemented."
+            "A Kafka setting. No effect in minikafka: Kerberos is not implemented."
         );
     }
 }

@@ -2,11 +2,14 @@
 //!
 //! `tests/e2e/test_config_coverage.py` requires a behavioural test for every implemented key.
 
+use super::syntax::ListenerKey;
 use super::{broker_key, topic_key};
 
 /// The implemented broker and controller keys, apart from `minikafka.*`.
 const IMPLEMENTED: &[&str] = &[
     "advertised.listeners",
+    "allow.everyone.if.no.acl.found",
+    "authorizer.class.name",
     "auto.create.topics.enable",
     "auto.leader.rebalance.enable",
     "broker.heartbeat.interval.ms",
@@ -16,7 +19,9 @@ const IMPLEMENTED: &[&str] = &[
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
+    "connection.failed.authentication.delay.ms",
     "connections.max.idle.ms",
+    "connections.max.reauth.ms",
     "controlled.shutdown.enable",
     "controller.listener.names",
     "controller.quorum.bootstrap.servers",
@@ -115,7 +120,28 @@ const IMPLEMENTED: &[&str] = &[
     "replica.lag.time.max.ms",
     "replica.selector.class",
     "request.timeout.ms",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    "sasl.server.max.receive.size",
+    "security.inter.broker.protocol",
     "socket.request.max.bytes",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.principal.mapping.rules",
+    "ssl.protocol",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+    "super.users",
     "unclean.leader.election.enable",
     "unclean.leader.election.interval.ms",
 ];
@@ -127,7 +153,10 @@ const READ_AT_START: &[&str] =
 /// The only implemented value of `replica.selector.class`.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-const AUTHENTICATION: &str = "authentication is not implemented";
+/// The only implemented value of `authorizer.class.name`.
+pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+const JAVA_PROVIDERS: &str = "TLS uses rustls instead of Java's security providers";
 const QUOTAS: &str = "client quotas are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
@@ -139,13 +168,17 @@ const OTHERWISE: &str = "this Kafka feature is not implemented";
 /// Why a key has no effect, by a part of its name. The first match applies. A topic key that matches no
 /// entry is implemented.
 const REASONS: &[(&str, &str)] = &[
-    ("sasl.", AUTHENTICATION),
-    ("ssl.", "TLS is not implemented"),
-    ("security", AUTHENTICATION),
-    ("authorizer", "ACLs are not implemented"),
-    ("auth", AUTHENTICATION),
+    ("sasl.kerberos.", "Kerberos is not implemented"),
+    ("gssapi.", "Kerberos is not implemented"),
+    ("oauthbearer.", "OAUTHBEARER is not implemented"),
+    ("sasl.mechanism.", "nodes authenticate each other with certificates"),
+    ("sasl.login.", "PLAIN and SCRAM need no login service"),
+    ("ssl.allow.", "key stores are read only at start"),
+    ("manager.algorithm", JAVA_PROVIDERS),
+    ("ssl.provider", JAVA_PROVIDERS),
+    ("ssl.secure.random", JAVA_PROVIDERS),
+    ("security.providers", JAVA_PROVIDERS),
     ("delegation.token", "delegation tokens are not implemented"),
-    ("principal.builder", AUTHENTICATION),
     ("remote.", TIERED_STORAGE),
     ("local.retention", TIERED_STORAGE),
     ("tiered", TIERED_STORAGE),
@@ -180,7 +213,7 @@ const REASONS: &[(&str, &str)] = &[
     ("replica.socket", "followers fetch over gRPC"),
     ("buffer.bytes", "the kernel sizes the socket buffers"),
     (".class", "Java plugins cannot be loaded"),
-    ("listener.name.", "per-listener settings are not implemented"),
+    ("listener.name.", "only the implemented ssl.* and sasl.* keys can be set per listener"),
 ];
 
 /// Where a setting is made.
@@ -200,11 +233,29 @@ fn reason(key: &str) -> Option<&'static str> {
     REASONS.iter().find(|(part, _)| key.contains(part)).map(|(_, reason)| *reason)
 }
 
+/// Whether a key, known or not, concerns encryption, authentication or authorization.
+pub fn is_security_key(key: &str) -> bool {
+    const PARTS: &[&str] =
+        &["ssl.", "sasl.", "security.", "auth", "principal.", "delegation.token.", "super.user", ".acl."];
+    let key = ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key);
+    // These configure other components.
+    let is_foreign = ["minikafka.", "zookeeper.", "confluent.metrics."].iter().any(|it| key.starts_with(it));
+    !is_foreign && key != "listener.security.protocol.map" && PARTS.iter().any(|part| key.contains(part))
+}
+
+fn works_per_listener(ListenerKey { has_mechanism, key, .. }: ListenerKey<'_>) -> bool {
+    matches!(key, "sasl.jaas.config" | "connections.max.reauth.ms")
+        || (!has_mechanism
+            && (key.starts_with("ssl.") || key.starts_with("sasl."))
+            && IMPLEMENTED.contains(&key))
+}
+
 /// Returns why a broker key has no effect, or `None` if it is implemented.
 pub(super) fn no_effect(key: &str) -> Option<&'static str> {
     match broker_key(key) {
         Some(_) if key.starts_with("minikafka.") || IMPLEMENTED.contains(&key) => None,
         Some(_) => reason(key).or(Some(OTHERWISE)),
+        None if ListenerKey::parse(key).is_some_and(works_per_listener) => None,
         None => reason(key).or(Some("there is no broker key with this name")),
     }
 }
@@ -218,6 +269,9 @@ pub fn topic_no_effect(key: &str) -> Option<&'static str> {
 pub(super) fn ignored_value(key: &str, value: &str) -> Option<&'static str> {
     if key == "replica.selector.class" && !["", RACK_AWARE_SELECTOR].contains(&value.trim()) {
         return Some("only org.apache.kafka.common.replica.RackAwareReplicaSelector is built in");
+    }
+    if key == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&value.trim()) {
+        return Some("only org.apache.kafka.metadata.authorizer.StandardAuthorizer is built in");
     }
     let must_be_positive = matches!(
         key,
@@ -239,6 +293,9 @@ pub fn setting_warning(scope: Scope, key: &str, value: &str) -> Option<String> {
         Scope::Topic => topic_no_effect(key),
         Scope::Broker | Scope::ClusterDefault if READ_AT_START.contains(&key) => {
             Some("it cannot be changed at run time; set it in the broker's configuration file and restart")
+        }
+        Scope::Broker | Scope::ClusterDefault if is_security_key(key) && no_effect(key).is_none() => {
+            Some("TLS, SASL and authorizer settings are read from the configuration file at start")
         }
         Scope::Broker if key == "unclean.leader.election.enable" => {
             Some("the controller ignores per-broker values; set it on the topic or for all brokers")

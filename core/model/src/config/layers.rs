@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::effect::{Scope, setting_warning};
+use super::effect::{Scope, no_effect, setting_warning};
 use super::key::BadValue;
 use super::resolved::{Resolved, Value};
-use super::syntax::{is_key_like, misspelled_key};
+use super::syntax::{ListenerKey, check_pem_value, is_key_like, misspelled_key};
 use super::topic_keys::SYNONYMS;
 use super::{broker_key, broker_keys, topic_key, topic_keys};
 
@@ -114,7 +114,7 @@ pub struct Resolution {
 
 /// Keys that Kafka has renamed.
 const RENAMED: &[(&str, &str)] = &[("broker.id", "node.id")];
-/// The prefix of per-listener settings, which are not implemented.
+/// The prefix of per-listener settings.
 const PER_LISTENER: &str = "listener.name.";
 
 /// Merges and validates settings. The source with the higher precedence wins; within a source, the later
@@ -125,7 +125,13 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
     let mut problems = Vec::new();
     let mut notes = Vec::new();
     let mut ids = BTreeMap::new();
+    // The settings whose keys are not in the table.
+    let mut others: BTreeMap<String, Value> = BTreeMap::new();
     for Given { key, value, source } in given {
+        if let Err(problem) = check_pem_value(&key, &value) {
+            problems.push(Problem::Conflict(format!("{source}: {problem}")));
+            break;
+        }
         let renamed = RENAMED.iter().find(|(old, _)| *old == key);
         if let Some((old, new)) = renamed {
             notes.push(Note(format!("{source}: {old} is now called {new}")));
@@ -135,8 +141,12 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
             ids.insert(key.clone(), value.trim().to_owned());
         }
         let Some(definition) = broker_key(name) else {
+            let name = name.to_ascii_lowercase();
+            if others.get(&name).is_none_or(|known| takes_precedence(&source, known.source())) {
+                others.insert(name.clone(), Value::given(value.trim().to_owned(), source.clone()));
+            }
             if name.starts_with(PER_LISTENER) {
-                notes.extend(warning(name, &value, &source));
+                notes.extend(warning(&name, &value, &source));
             } else {
                 unknown(key, source, &mut problems, &mut notes);
             }
@@ -153,6 +163,7 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
         }
     }
     let mut resolved = Resolved::new(values);
+    resolved.per_listener.extend(others.clone().into_iter().filter(|(key, _)| no_effect(key).is_none()));
     for (key, value) in resolved.entries().filter(|(key, _)| resolved.is_given(key.name)) {
         notes.extend(warning(key.name, value.text().unwrap_or_default(), value.source()));
     }
@@ -169,8 +180,34 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
             resolved.set("controller.quorum.voters", Value::given(voter.to_string(), source));
         }
         problems.extend(resolved.conflicts().into_iter().map(Problem::Conflict));
+        check_security(&resolved, &others, &mut problems, &mut notes);
     }
     Resolution { resolved, problems, notes }
+}
+
+/// Reports the security settings that would be ignored: as problems on a secured node, else as warnings.
+fn check_security(
+    resolved: &Resolved,
+    others: &BTreeMap<String, Value>,
+    problems: &mut Vec<Problem>,
+    notes: &mut Vec<Note>,
+) {
+    let is_secured = resolved.is_secured();
+    let known = resolved.entries().map(|(key, value)| (key.name, value));
+    let given = known.filter(|(key, _)| resolved.is_given(key));
+    for (key, value) in given.chain(others.iter().map(|(key, value)| (key.as_str(), value))) {
+        let (text, source) = (value.text().unwrap_or_default(), value.source());
+        let overridden = ListenerKey::parse(key).and_then(|prefixed| broker_key(prefixed.key));
+        if is_secured && let Some(Err(error)) = overridden.map(|definition| definition.check(text)) {
+            problems.push(Problem::BadValue { error, source: source.clone() });
+        } else if is_secured && let Some(reason) = resolved.unsupported_security(key, text) {
+            problems.push(Problem::Conflict(format!(
+                "{source}: the security setting {key} cannot be applied: {reason}; correct or remove it"
+            )));
+        } else if let Some(reason) = resolved.unused_security(key, text) {
+            notes.push(Note(format!("{source}: {key} has no effect: {reason}")));
+        }
+    }
 }
 
 fn warning(key: &str, value: &str, source: &Source) -> Option<Note> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::resolved::Resolved;
+use super::security::SecurityProtocol;
 use super::syntax::split_address;
 use crate::ControllerId;
 
@@ -55,9 +56,6 @@ impl fmt::Display for Voter {
         host_and_port(&self.host, self.port, f)
     }
 }
-
-const PLAINTEXT: &str = "PLAINTEXT";
-const PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// Returns the first listener that repeats an address. Port 0 never conflicts.
 fn same_address(listeners: &[Listener]) -> Option<String> {
@@ -164,9 +162,14 @@ impl Resolved {
     }
 
     /// The name of the listener that brokers use among themselves: `inter.broker.listener.name`, else
-    /// PLAINTEXT. Names of listeners are compared in capitals, as Kafka does.
+    /// the one that `security.inter.broker.protocol` names, else PLAINTEXT. As in Kafka, it is in capitals.
     pub fn inter_broker_listener(&self) -> String {
-        self.text("inter.broker.listener.name").unwrap_or("PLAINTEXT").to_ascii_uppercase()
+        let exists = |name: &&str| self.listeners().unwrap_or_default().iter().any(|it| it.name == *name);
+        let by_protocol = || self.text("security.inter.broker.protocol").filter(exists);
+        self.text("inter.broker.listener.name")
+            .or_else(by_protocol)
+            .unwrap_or("PLAINTEXT")
+            .to_ascii_uppercase()
     }
 
     /// `controller.listener.names`, in capitals.
@@ -176,23 +179,22 @@ impl Resolved {
 
     /// `listener.security.protocol.map`, names in capitals. Where it is not given, controller listeners speak
     /// PLAINTEXT.
-    fn protocols(&self) -> Result<BTreeMap<String, String>, String> {
+    pub(super) fn protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, String> {
         const MAP: &str = "listener.security.protocol.map";
         let mut protocols = BTreeMap::new();
         for entry in self.list(MAP) {
             let (name, protocol) =
                 entry.split_once(':').ok_or_else(|| format!("{MAP}: {entry} is not NAME:PROTOCOL"))?;
-            let (name, protocol) = (name.trim().to_ascii_uppercase(), protocol.trim().to_ascii_uppercase());
-            if !PROTOCOLS.contains(&protocol.as_str()) {
-                return Err(format!("{MAP}: {protocol} is not one of {}", PROTOCOLS.join(", ")));
-            }
-            if protocols.insert(name, protocol).is_some() {
+            let protocol = SecurityProtocol::from_name(protocol).ok_or_else(|| {
+                format!("{MAP}: {} is not one of {}", protocol.trim(), SecurityProtocol::NAMES)
+            })?;
+            if protocols.insert(name.trim().to_ascii_uppercase(), protocol).is_some() {
                 return Err(format!("{MAP}: a listener name appears twice ({entry})"));
             }
         }
         if !self.is_given(MAP) {
             for name in self.controller_listeners() {
-                protocols.entry(name).or_insert_with(|| PLAINTEXT.to_owned());
+                protocols.entry(name).or_default();
             }
         }
         Ok(protocols)
@@ -273,23 +275,17 @@ impl Resolved {
         }
     }
 
-    /// Rejects every protocol but PLAINTEXT, so that a listener meant to be secure is never left open.
     fn protocol_conflicts(&self, listeners: &[Listener], controllers: &[String], found: &mut Vec<String>) {
         let protocols = match self.protocols() {
             Ok(protocols) => protocols,
             Err(problem) => return found.push(problem),
         };
         let names: BTreeSet<&String> = listeners.iter().map(|l| &l.name).chain(controllers).collect();
-        for name in names {
-            match protocols.get(name).map(String::as_str) {
-                Some(PLAINTEXT) => {}
-                Some(other) => found.push(format!(
-                    "listener.security.protocol.map: {name} uses {other}; only {PLAINTEXT} is supported"
-                )),
-                None => found.push(format!(
-                    "listener.security.protocol.map has no entry for {name}; add {name}:{PLAINTEXT}"
-                )),
-            }
+        for name in names.into_iter().filter(|name| !protocols.contains_key(*name)) {
+            found.push(format!(
+                "listener.security.protocol.map has no entry for {name}; add {name}:PLAINTEXT or another \
+                 protocol"
+            ));
         }
     }
 
@@ -431,7 +427,6 @@ mod tests {
             (("broker.heartbeat.interval.ms", "9001"), "broker.session.timeout.ms"),
             (("log.dirs", "/a,/b"), "one directory"),
             (("listeners", "PLAINTEXT://h:1,controller://h:2"), "is a controller listener"),
-            (("listeners", "PLAINTEXT://h:1,SSL://h:2"), "SSL uses SSL"),
             (("listeners", "PLAINTEXT://h:1,INSIDE://h:2"), "add INSIDE:PLAINTEXT"),
             (("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"), "add CONTROLLER:PLAINTEXT"),
             (("listener.security.protocol.map", "PLAINTEXT:TLS"), "TLS is not one of"),

@@ -12,19 +12,24 @@ mod key;
 mod layers;
 mod listeners;
 mod resolved;
+mod security;
 mod syntax;
 mod topic;
 mod topic_keys;
 
 pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags};
 pub use documentation::{documentation, reference};
-pub use effect::{RACK_AWARE_SELECTOR, Scope, min_isr_warning, setting_warning, topic_no_effect};
+pub use effect::{
+    RACK_AWARE_SELECTOR, STANDARD_AUTHORIZER, Scope, is_security_key, min_isr_warning, setting_warning,
+    topic_no_effect,
+};
 pub use group_keys::GroupKey;
 pub use key::{BadValue, Check, KeyDef, Kind, Update};
 pub use layers::{Given, Note, Problem, Resolution, Source, nearest_key, resolve};
 pub use listeners::{Listener, Roles, Voter};
 pub use resolved::{Resolved, Value};
-pub use syntax::{is_key_like, misspelled_key, split_address};
+pub use security::SecurityProtocol;
+pub use syntax::{check_pem_value, is_key_like, misspelled_key, split_address};
 pub use topic::{ConfigSource, Dynamic, Synonym, TopicRefusal, TopicValue, check_topic};
 
 /// Returns the broker and controller keys: Kafka's, then minikafka's, each sorted by name.
@@ -43,6 +48,12 @@ pub fn broker_key(name: &str) -> Option<&'static KeyDef> {
         table.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &table[index])
     };
     find(broker_keys::BROKER_KEYS).or_else(|| find(broker_keys::OWN_KEYS))
+}
+
+/// Whether the value of a broker or topic key must not be shown. As in Kafka, this includes unknown keys.
+pub fn is_secret(name: &str) -> bool {
+    let name = syntax::ListenerKey::parse(name).map_or(name, |prefixed| prefixed.key);
+    broker_key(name).or_else(|| topic_key(name)).is_none_or(KeyDef::is_secret)
 }
 
 /// Looks up a topic key.

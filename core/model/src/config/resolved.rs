@@ -1,11 +1,13 @@
 //! One value per key, with its source.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use super::effect::{Scope, setting_warning};
-use super::key::{KeyDef, Kind, items};
+use super::key::{KeyDef, items};
 use super::layers::{Note, Source};
+use super::syntax::ListenerKey;
 use super::topic::Dynamic;
 use super::{broker_key, broker_keys};
 
@@ -38,14 +40,22 @@ impl Value {
 
 /// The validated configuration of a node. The accessors panic on an unknown key or the wrong type, which are
 /// programming errors.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Resolved {
     values: BTreeMap<&'static str, Value>,
+    /// The `listener.name.*` settings by their full name in lower case.
+    pub(super) per_listener: BTreeMap<String, Value>,
+}
+
+impl fmt::Debug for Resolved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.lines()).finish()
+    }
 }
 
 impl Resolved {
     pub(super) fn new(values: BTreeMap<&'static str, Value>) -> Resolved {
-        Resolved { values }
+        Resolved { values, per_listener: BTreeMap::new() }
     }
 
     pub(super) fn set(&mut self, key: &'static str, value: Value) {
@@ -150,22 +160,28 @@ impl Resolved {
         broker_keys().map(|key| (key, self.value(key.name)))
     }
 
-    /// The explicitly set values by key, including secrets.
+    /// The `listener.name.*` settings in effect, each with the definition of the key that it overrides.
+    pub fn listener_entries(&self) -> impl Iterator<Item = (&str, &'static KeyDef, &Value)> {
+        let entries = self.per_listener.iter();
+        entries.filter_map(|(name, value)| Some((&**name, broker_key(ListenerKey::parse(name)?.key)?, value)))
+    }
+
+    /// The name, printable value and source of each explicit setting.
+    fn shown(&self) -> impl Iterator<Item = (&str, &str, &Source)> {
+        let all = self.entries().map(|(key, value)| (key.name, key, value)).chain(self.listener_entries());
+        all.filter(|(.., value)| value.source != Source::Default).map(|(name, key, value)| {
+            (name, if key.is_secret() { "[hidden]" } else { value.text().unwrap_or("null") }, &value.source)
+        })
+    }
+
+    /// The explicitly set values by key. Secrets are hidden.
     pub fn given(&self) -> BTreeMap<String, String> {
-        let given = self.values.iter().filter(|(_, value)| value.source != Source::Default);
-        given.filter_map(|(key, value)| Some(((*key).to_owned(), value.text.clone()?))).collect()
+        self.shown().map(|(name, text, _)| (name.to_owned(), text.to_owned())).collect()
     }
 
     /// The lines that a node logs at start: each explicitly set value with its source. Secrets are hidden.
     pub fn lines(&self) -> Vec<String> {
-        self.entries()
-            .filter(|(_, value)| value.source != Source::Default)
-            .map(|(key, value)| {
-                let text =
-                    if key.kind == Kind::Password { "[hidden]" } else { value.text().unwrap_or("null") };
-                format!("{} = {text} ({})", key.name, value.source())
-            })
-            .collect()
+        self.shown().map(|(name, text, source)| format!("{name} = {text} ({source})")).collect()
     }
 
     /// The built-in default of a key.

@@ -46,3 +46,31 @@ pub fn split_address(text: &str) -> Option<(&str, u16)> {
     };
     Some((host, port.parse().ok()?))
 }
+
+/// Checks that a PEM value is complete. Otherwise its other lines, which may hold a private key, would be
+/// reported as unknown keys.
+///
+/// # Errors
+/// A message that does not quote the value.
+pub fn check_pem_value(key: &str, value: &str) -> Result<(), String> {
+    if value.matches("-----BEGIN ").count() > value.matches("-----END ").count() {
+        return Err(format!("{key} has no -----END line; end each line but the last with a backslash"));
+    }
+    Ok(())
+}
+
+/// The parts of `listener.name.LISTENER.[MECHANISM.]KEY`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ListenerKey<'a> {
+    pub(super) listener: &'a str,
+    pub(super) has_mechanism: bool,
+    pub(super) key: &'a str,
+}
+
+impl ListenerKey<'_> {
+    pub(super) fn parse(name: &str) -> Option<ListenerKey<'_>> {
+        let (listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
+        let key = ["plain.", "scram-sha-256.", "scram-sha-512."].iter().find_map(|it| rest.strip_prefix(it));
+        Some(ListenerKey { listener, has_mechanism: key.is_some(), key: key.unwrap_or(rest) })
+    }
+}

@@ -1,0 +1,167 @@
+//! Runs the TLS and SASL handshakes of a new connection, and then serves its requests.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Instant;
+
+use bytes::{Bytes, BytesMut};
+use minikafka_node::IdleTimeout;
+use minikafka_security::{Abandoned, HandshakeError, Stream, tls};
+use parking_lot::Mutex;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+use super::principal_mapping;
+use super::sasl_session::{SaslSession, SessionError, Step};
+use super::settings::ListenerSecurity;
+use crate::kafka::connection::{Client, ConnectionEnd, RequestHandler, serve};
+use crate::kafka::dispatch::KafkaApis;
+use crate::kafka::frame_reader::{FrameEnd, FrameReader};
+use crate::kafka::reply::{CloseReason, Reply};
+use crate::metrics::Stopwatch;
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Tls(#[from] HandshakeError),
+    #[error("no rule of {key} matches its certificate {0:?}", key = principal_mapping::KEY)]
+    Unmapped(String),
+    #[error(transparent)]
+    Sasl(#[from] SessionError),
+    #[error("its request of {length} bytes exceeds {max} (sasl.server.max.receive.size)")]
+    TooLarge { length: i32, max: usize },
+    #[error(transparent)]
+    Frame(FrameEnd),
+    #[error(transparent)]
+    Write(#[from] io::Error),
+    #[error(transparent)]
+    Abandoned(#[from] Abandoned),
+}
+
+/// Serves one connection of a secured listener until it ends.
+pub(in crate::kafka) async fn serve_secured(
+    security: &ListenerSecurity,
+    tcp: TcpStream,
+    client: &mut Client,
+    apis: &KafkaApis,
+) -> ConnectionEnd {
+    let mut session = security.sasl.as_ref().map(|settings| SaslSession::new(settings, &apis.metadata));
+    let peer = client.address.ip();
+    let handshake = Box::pin(authenticate(security, session.as_mut(), tcp, client, apis));
+    let result = security.pending.run(peer, handshake).await;
+    let (stream, ahead) = match result.unwrap_or_else(|abandoned| Err(abandoned.into())) {
+        Ok(authenticated) => authenticated,
+        // A health check that only connects is not worth a warning.
+        Err(Failure::Tls(HandshakeError::Closed)) => return FrameEnd::Closed.into(),
+        Err(Failure::Frame(end)) => return end.into(),
+        Err(failure) => return unauthenticated(client, &failure).into(),
+    };
+    let stream = IdleTimeout::new(stream, apis.settings.connection_idle);
+    let handler = Authenticated { apis, session: session.map(Mutex::new) };
+    serve(stream, &ahead, apis.settings.request_max_bytes, client, &handler).await
+}
+
+fn unauthenticated(client: &Client, error: &dyn std::error::Error) -> CloseReason {
+    CloseReason::Unauthenticated { listener: client.listener.to_string(), reason: error.to_string() }
+}
+
+/// Sets the client's principal. Returns the stream and the bytes that were read beyond the handshake.
+async fn authenticate(
+    security: &ListenerSecurity,
+    session: Option<&mut SaslSession<'_>>,
+    tcp: TcpStream,
+    client: &mut Client,
+    apis: &KafkaApis,
+) -> Result<(Stream, BytesMut), Failure> {
+    let mut stream = match &security.tls {
+        Some(config) => tls::accept(Arc::clone(config), tcp).await?,
+        None => Stream::Plain(tcp),
+    };
+    let (user, ahead) = match (session, stream.peer_certificate().map(tls::subject)) {
+        (Some(session), _) => exchange_sasl(session, &mut stream, client, apis).await?,
+        (None, Some(subject)) => {
+            let user = subject.as_deref().and_then(|subject| security.mapping.user(subject));
+            (user.ok_or_else(|| Failure::Unmapped(subject.unwrap_or_default()))?, BytesMut::new())
+        }
+        (None, None) => return Ok((stream, BytesMut::new())),
+    };
+    client.principal = format!("User:{user}").into();
+    tracing::debug!("{client} authenticated as {:?}", client.principal);
+    Ok((stream, ahead))
+}
+
+/// Handles one small request at a time until the session has a user.
+async fn exchange_sasl(
+    session: &mut SaslSession<'_>,
+    stream: &mut Stream,
+    client: &mut Client,
+    apis: &KafkaApis,
+) -> Result<(String, BytesMut), Failure> {
+    let (read, mut write) = tokio::io::split(stream);
+    let mut frames = FrameReader::new(read, &[], session.settings.max_request_bytes);
+    loop {
+        if let Some(user) = session.user() {
+            return Ok((user.to_owned(), frames.into_unread()));
+        }
+        let frame = frames.next().await.map_err(|end| match end {
+            FrameEnd::Length { length, max } => Failure::TooLarge { length, max },
+            other => Failure::Frame(other),
+        })?;
+        let (response, failure) = match session.receive(frame) {
+            Ok(Step::Dispatch(frame)) => match apis.begin(client, frame).map_err(SessionError::from)? {
+                Reply::Now(response) => (response.to_bytes(), None),
+                _ => return Err(SessionError::Malformed.into()),
+            },
+            Ok(Step::Respond(response)) => (response.to_bytes(), None),
+            Ok(Step::BareToken(token)) => {
+                ([&(token.len() as u32).to_be_bytes(), token.as_bytes()].concat().into(), None)
+            }
+            Ok(Step::Reject(response, error)) => (response.to_bytes(), Some(error)),
+            Err(error) => (Bytes::new(), Some(error)),
+        };
+        if failure.is_some() {
+            sleep(session.settings.failure_delay).await;
+        }
+        let written = write.write_all(&response).await.and(write.flush().await);
+        failure.map_or(Ok(()), Err)?;
+        written?;
+    }
+}
+
+/// Passes requests to the handlers for as long as the SASL session, if any, is valid.
+struct Authenticated<'a> {
+    apis: &'a KafkaApis,
+    session: Option<Mutex<SaslSession<'a>>>,
+}
+
+impl RequestHandler for Authenticated<'_> {
+    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {
+        let Some(mut session) = self.session.as_ref().map(Mutex::lock) else {
+            return self.apis.begin(client, frame);
+        };
+        match session.receive(frame).map_err(|error| unauthenticated(client, &error))? {
+            Step::Dispatch(frame) => self.apis.begin(client, frame),
+            Step::Respond(response) => Ok(Reply::Now(response)),
+            // Re-authentication requires SaslHandshake v1.
+            Step::BareToken(_) => Err(unauthenticated(client, &SessionError::Malformed)),
+            Step::Reject(response, error) => {
+                tracing::warn!("{client}: {}", unauthenticated(client, &error));
+                let delay = sleep(session.settings.failure_delay);
+                Ok(Reply::Later(Box::pin(async move {
+                    delay.await;
+                    Ok(response)
+                })))
+            }
+        }
+    }
+
+    fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_> {
+        self.apis.watch(frame, arrived)
+    }
+
+    fn unsent(&self) -> &AtomicUsize {
+        self.apis.unsent()
+    }
+}

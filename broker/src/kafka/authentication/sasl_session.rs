@@ -1,0 +1,192 @@
+//! The SASL state of one connection. Every frame passes through it before it can reach a handler.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use minikafka_model::ErrorCode;
+use minikafka_security::sasl::{Mechanism, SaslError, plain, scram};
+use minikafka_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use minikafka_wire::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use minikafka_wire::{ApiKey, Frame, RequestFrame, RequestRefusal};
+
+use super::settings::SaslSettings;
+use crate::kafka::handlers::diagnostics;
+use crate::kafka::reply::{CloseReason, Responder};
+use crate::metadata_cache::MetadataCache;
+
+/// Why a client is not authenticated.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SessionError {
+    #[error("protocol mismatch: it sent {0} without completing SASL; check its security.protocol")]
+    Unexpected(ApiKey),
+    #[error("it sent an invalid request before completing SASL")]
+    Malformed,
+    #[error("its SASL mechanism {0:?} is not in sasl.enabled.mechanisms")]
+    Mechanism(String),
+    #[error(transparent)]
+    Sasl(#[from] SaslError),
+    #[error("it authenticated again with another user or mechanism")]
+    IdentityChanged,
+    #[error("its SASL session has expired (connections.max.reauth.ms)")]
+    Expired,
+    #[error(transparent)]
+    Closed(#[from] CloseReason),
+}
+
+/// What to do with a frame. An error closes the connection without a response.
+pub(super) enum Step {
+    /// Pass it to the request handlers.
+    Dispatch(Bytes),
+    Respond(Frame),
+    /// Send a token without a response header, as SaslHandshake v0 requires.
+    BareToken(String),
+    /// Send an error response. The session accepts no further frame.
+    Reject(Frame, SessionError),
+}
+
+enum State {
+    Start,
+    Exchanging(Box<Exchange>),
+    Authenticated { expires: Option<Instant> },
+    Failed,
+}
+
+struct Exchange {
+    mechanism: Mechanism,
+    lifetime: Option<Duration>,
+    bare_tokens: bool,
+    scram: Option<scram::Server>,
+}
+
+pub(super) struct SaslSession<'a> {
+    pub(super) settings: &'a SaslSettings,
+    metadata: &'a MetadataCache,
+    state: State,
+    /// Set by the first authentication. A re-authentication (KIP-368) must arrive at the same.
+    identity: Option<(String, Mechanism)>,
+}
+
+impl<'a> SaslSession<'a> {
+    pub(super) fn new(settings: &'a SaslSettings, metadata: &'a MetadataCache) -> SaslSession<'a> {
+        SaslSession { settings, metadata, state: State::Start, identity: None }
+    }
+
+    /// The user, once the first authentication has succeeded.
+    pub(super) fn user(&self) -> Option<&str> {
+        self.identity.as_ref().map(|(user, _)| user.as_str())
+    }
+
+    pub(super) fn receive(&mut self, frame: Bytes) -> Result<Step, SessionError> {
+        if let State::Authenticated { expires } = self.state
+            && !frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes())
+        {
+            let is_valid = expires.is_none_or(|expires| Instant::now() < expires);
+            return if is_valid { Ok(Step::Dispatch(frame)) } else { Err(SessionError::Expired) };
+        }
+        let parsed = RequestFrame::parse(frame.clone());
+        if matches!(self.state, State::Start) && is_version_negotiation(&parsed) {
+            return Ok(Step::Dispatch(frame));
+        }
+        // Only a successful step leaves the failed state again.
+        match (std::mem::replace(&mut self.state, State::Failed), parsed) {
+            (State::Exchanging(exchange), _) if exchange.bare_tokens => {
+                self.evaluate(exchange, &frame).map(Step::BareToken)
+            }
+            (State::Exchanging(exchange), Ok(request)) if request.key == ApiKey::SaslAuthenticate => {
+                self.authenticate(exchange, &request)
+            }
+            (State::Start | State::Authenticated { .. }, Ok(request))
+                if request.key == ApiKey::SaslHandshake =>
+            {
+                self.handshake(&request)
+            }
+            (_, Ok(request)) => Err(SessionError::Unexpected(request.key)),
+            (_, Err(_)) => Err(SessionError::Malformed),
+        }
+    }
+
+    fn handshake(&mut self, request: &RequestFrame) -> Result<Step, SessionError> {
+        let SaslHandshakeRequest { mechanism: name } =
+            request.decode().map_err(|_| SessionError::Malformed)?;
+        let enabled = &self.settings.mechanisms;
+        let mechanisms = enabled.iter().map(|(mechanism, _)| mechanism.name().to_owned()).collect();
+        let respond =
+            |error_code| responder(request).frame(&SaslHandshakeResponse { error_code, mechanisms });
+        let Some(&(mechanism, lifetime)) = enabled.iter().find(|(it, _)| it.name() == name) else {
+            let error = SessionError::Mechanism(name.chars().take(20).collect());
+            return Ok(Step::Reject(respond(ErrorCode::UnsupportedSaslMechanism.code())?, error));
+        };
+        let exchange = Exchange { mechanism, lifetime, bare_tokens: request.version == 0, scram: None };
+        self.state = State::Exchanging(Box::new(exchange));
+        Ok(Step::Respond(respond(0)?))
+    }
+
+    fn authenticate(
+        &mut self,
+        exchange: Box<Exchange>,
+        request: &RequestFrame,
+    ) -> Result<Step, SessionError> {
+        let SaslAuthenticateRequest { auth_bytes } = request.decode().map_err(|_| SessionError::Malformed)?;
+        let (mechanism, lifetime) = (exchange.mechanism, exchange.lifetime);
+        let mut response = SaslAuthenticateResponse::default();
+        match self.evaluate(exchange, &auth_bytes) {
+            Ok(token) => {
+                response.auth_bytes = token.into();
+                if let (State::Authenticated { .. }, Some(lifetime)) = (&self.state, lifetime) {
+                    response.session_lifetime_ms = lifetime.as_millis() as i64;
+                }
+                Ok(Step::Respond(responder(request).frame(&response)?))
+            }
+            Err(error) => {
+                response.error_code = ErrorCode::SaslAuthenticationFailed.code();
+                // Kafka's messages. The exact reason is only logged.
+                response.error_message = Some(match mechanism {
+                    Mechanism::Plain => "Authentication failed: Invalid username or password".to_owned(),
+                    Mechanism::Scram(scram) => format!(
+                        "Authentication failed during authentication due to invalid credentials with SASL \
+                         mechanism {}",
+                        scram.name()
+                    ),
+                });
+                Ok(Step::Reject(responder(request).frame(&response)?, error))
+            }
+        }
+    }
+
+    /// Passes the client's token to the mechanism, and returns the server's.
+    fn evaluate(&mut self, mut exchange: Box<Exchange>, token: &[u8]) -> Result<String, SessionError> {
+        if token.len() > self.settings.max_request_bytes {
+            return Err(SessionError::Malformed);
+        }
+        let (user, last) = match (exchange.mechanism, exchange.scram.take()) {
+            (Mechanism::Plain, _) => (plain::verify(token, &self.settings.plain_users)?, String::new()),
+            (Mechanism::Scram(_), Some(server)) => server.finish(token)?,
+            (Mechanism::Scram(mechanism), None) => {
+                let lookup = |user: &str| self.metadata.image().scram_credential(user, mechanism).cloned();
+                let (server, challenge) = scram::Server::start(mechanism, token, lookup)?;
+                exchange.scram = Some(server);
+                self.state = State::Exchanging(exchange);
+                return Ok(challenge);
+            }
+        };
+        let identity = (user, exchange.mechanism);
+        if *self.identity.get_or_insert_with(|| identity.clone()) != identity {
+            return Err(SessionError::IdentityChanged);
+        }
+        let expires = exchange.lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+        self.state = State::Authenticated { expires };
+        Ok(last)
+    }
+}
+
+/// Whether the request is ApiVersions without a diagnostic query in it.
+fn is_version_negotiation(parsed: &Result<RequestFrame, RequestRefusal>) -> bool {
+    match parsed {
+        Ok(request) => request.key == ApiKey::ApiVersions && !diagnostics::is_query(request),
+        Err(refusal) => matches!(refusal, RequestRefusal::ApiVersionsFallback { .. }),
+    }
+}
+
+fn responder(request: &RequestFrame) -> Responder {
+    Responder { correlation_id: request.correlation_id, version: request.version }
+}

@@ -1,0 +1,113 @@
+//! The security settings of each listener, loaded once at start.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_model::config::Resolved;
+use minikafka_security::rustls::ServerConfig;
+use minikafka_security::sasl::{LoginModule, Mechanism};
+use minikafka_security::tls::{ClientAuth, TlsSettings};
+use minikafka_security::{PendingHandshakes, Secret, SetupError};
+
+use super::principal_mapping::{self, PrincipalMapping};
+use crate::settings::{BrokerSettings, SettingsError};
+
+/// Caps `sasl.server.max.receive.size`, whose default allows for Kerberos tickets.
+const MAX_SASL_REQUEST_BYTES: usize = 64 << 10;
+
+/// The listeners that are not PLAINTEXT, by name.
+pub(crate) type SecuredListeners = BTreeMap<String, ListenerSecurity>;
+
+/// How one listener encrypts and authenticates.
+pub(crate) struct ListenerSecurity {
+    pub(super) tls: Option<Arc<ServerConfig>>,
+    pub(super) sasl: Option<SaslSettings>,
+    pub(super) mapping: PrincipalMapping,
+    pub(super) pending: PendingHandshakes,
+}
+
+pub(super) struct SaslSettings {
+    /// The enabled mechanisms, each with the lifetime of its sessions.
+    pub(super) mechanisms: Vec<(Mechanism, Option<Duration>)>,
+    pub(super) plain_users: BTreeMap<String, Secret>,
+    pub(super) max_request_bytes: usize,
+    pub(super) failure_delay: Duration,
+}
+
+impl ListenerSecurity {
+    pub(crate) fn load_all(settings: &BrokerSettings) -> Result<SecuredListeners, SettingsError> {
+        let mut secured = BTreeMap::new();
+        for name in settings.listeners.iter().map(|listener| &listener.name) {
+            let security = ListenerSecurity::load(&settings.config, name)
+                .map_err(|error| SettingsError(format!("listener {name}: {error}")))?;
+            secured.extend(security.map(|security| (name.clone(), security)));
+        }
+        Ok(secured)
+    }
+
+    fn load(config: &Resolved, listener: &str) -> Result<Option<ListenerSecurity>, SetupError> {
+        let protocol = config.listener_protocol(listener);
+        if !protocol.uses_tls() && !protocol.uses_sasl() {
+            return Ok(None);
+        }
+        let tls = || TlsSettings::of_listener(config, listener)?.server_config(client_auth(config, listener));
+        let rules = config.listener_text(listener, principal_mapping::KEY);
+        Ok(Some(ListenerSecurity {
+            tls: protocol.uses_tls().then(tls).transpose()?.map(Arc::new),
+            sasl: protocol.uses_sasl().then(|| SaslSettings::load(config, listener)).transpose()?,
+            mapping: PrincipalMapping::parse(rules.unwrap_or("DEFAULT"))?,
+            pending: PendingHandshakes::default(),
+        }))
+    }
+}
+
+fn client_auth(config: &Resolved, listener: &str) -> ClientAuth {
+    const KEY: &str = "ssl.client.auth";
+    let mode = match config.listener_text(listener, KEY) {
+        Some("required") => ClientAuth::Required,
+        Some("requested") => ClientAuth::Requested,
+        _ => return ClientAuth::None,
+    };
+    // KIP-684.
+    if config.listener_protocol(listener).uses_sasl() && config.listener_override(listener, KEY).is_none() {
+        let name = listener.to_ascii_lowercase();
+        tracing::warn!(
+            "as in Kafka, {KEY} applies to a SASL_SSL listener only as listener.name.{name}.{KEY}"
+        );
+        return ClientAuth::None;
+    }
+    mode
+}
+
+impl SaslSettings {
+    fn load(config: &Resolved, listener: &str) -> Result<SaslSettings, SetupError> {
+        const MECHANISMS: &str = "sasl.enabled.mechanisms";
+        let (mut mechanisms, mut plain_users) = (Vec::new(), BTreeMap::new());
+        for name in config.listener_text(listener, MECHANISMS).unwrap_or_default().split(',').map(str::trim) {
+            let mechanism = Mechanism::parse(MECHANISMS, name)?;
+            let get = |key: &str| {
+                let own = config.listener_override(listener, &format!("{name}.{key}"));
+                own.or_else(|| config.listener_text(listener, key))
+            };
+            let key = format!("listener.name.{listener}.{name}.sasl.jaas.config").to_ascii_lowercase();
+            let module = get("sasl.jaas.config").map(|text| LoginModule::parse(&key, text)).transpose()?;
+            if mechanism == Mechanism::Plain {
+                let remedy = "PLAIN needs a PlainLoginModule with a user_NAME=\"PASSWORD\" option for each \
+                              user; a separate JAAS file is not read";
+                let users = module.map(LoginModule::users).filter(|users| !users.is_empty());
+                plain_users = users.ok_or_else(|| SetupError::missing(key, remedy))?;
+            }
+            let lifetime = get("connections.max.reauth.ms").and_then(|millis| millis.parse().ok());
+            mechanisms.push((mechanism, lifetime.filter(|millis| *millis > 0).map(Duration::from_millis)));
+        }
+        let size =
+            config.listener_text(listener, "sasl.server.max.receive.size").and_then(|it| it.parse().ok());
+        Ok(SaslSettings {
+            mechanisms,
+            plain_users,
+            max_request_bytes: size.unwrap_or(usize::MAX).min(MAX_SASL_REQUEST_BYTES),
+            failure_delay: config.millis("connection.failed.authentication.delay.ms"),
+        })
+    }
+}

@@ -1,0 +1,173 @@
+//! The `security.protocol`, `ssl.*` and `sasl.*` keys. They are kept apart from
+//! [`ClientConfig`](super::ClientConfig), whose values may be printed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minikafka_model::config::{Resolved, SecurityProtocol, misspelled_key};
+use minikafka_security::rustls;
+use minikafka_security::sasl::{LoginModule, Mechanism};
+use minikafka_security::tls::TlsSettings;
+use minikafka_security::{Secret, SetupError};
+
+const PROTOCOL: &str = "security.protocol";
+const JAAS: &str = "sasl.jaas.config";
+const MECHANISM: &str = "sasl.mechanism";
+
+/// The supported keys of the Java client and of librdkafka.
+const SECURITY_KEYS: &[&str] = &[
+    JAAS,
+    MECHANISM,
+    "sasl.password",
+    "sasl.username",
+    PROTOCOL,
+    "ssl.certificate.location",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.location",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.protocol",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+
+/// librdkafka's names for keys of the Java client.
+const ALIASES: &[(&str, &str)] = &[
+    ("sasl.mechanisms", MECHANISM),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.ca.pem", "ssl.truststore.certificates"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.key.pem", "ssl.keystore.key"),
+];
+
+/// Keys that show that the user expects a secured connection.
+const NEED_PROTOCOL: &[&str] = &[
+    JAAS,
+    "sasl.username",
+    "ssl.keystore.location",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+];
+
+/// What a client authenticates with.
+#[derive(Debug)]
+pub(crate) struct Login {
+    pub(crate) mechanism: Mechanism,
+    pub(crate) user: String,
+    pub(crate) password: Secret,
+}
+
+/// The loaded settings. The default is plaintext.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Security {
+    pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    pub(crate) login: Option<Arc<Login>>,
+}
+
+/// The settings as given.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SecuritySettings {
+    values: BTreeMap<&'static str, Secret>,
+    /// Security keys that this client does not implement.
+    unsupported: Vec<String>,
+    /// The protocols that `bootstrap.servers` names, as in `SSL://host:9093`.
+    schemes: Vec<SecurityProtocol>,
+}
+
+impl SecuritySettings {
+    /// Returns whether the key is a supported security key.
+    pub(super) fn set(&mut self, key: &str, value: &str) -> bool {
+        let key = ALIASES.iter().find(|(alias, _)| *alias == key).map_or(key, |(_, name)| name);
+        if let Some(key) = SECURITY_KEYS.iter().find(|known| **known == key) {
+            self.values.insert(key, Secret::new(value));
+            return true;
+        }
+        let is_default = value.is_empty() || Resolved::default_of(key) == Some(value);
+        // The settings of other mechanisms do not apply to PLAIN or SCRAM.
+        let is_unused = key.starts_with("sasl.kerberos.") || key.starts_with("sasl.oauthbearer.");
+        if ["ssl.", "sasl.", "security."].iter().any(|it| key.starts_with(it)) && !is_default && !is_unused {
+            self.unsupported.push(key.to_owned());
+        }
+        false
+    }
+
+    /// Removes the security protocols from a list of addresses, and records them.
+    pub(super) fn take_schemes(&mut self, servers: &str) -> String {
+        self.schemes.clear();
+        let bare = servers.split(',').map(|server| {
+            let Some((scheme, address)) = server.split_once("://") else { return server };
+            let protocol = SecurityProtocol::from_name(scheme);
+            self.schemes.extend(protocol);
+            if protocol.is_some() { address } else { server }
+        });
+        bare.collect::<Vec<_>>().join(",")
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(Secret::expose).filter(|value| !value.is_empty())
+    }
+
+    /// Validates the settings and reads the stores.
+    pub(super) fn load(&self) -> Result<Security, SetupError> {
+        let protocol = self.protocol()?;
+        if let Some(key) = self.unsupported.first().filter(|_| protocol != SecurityProtocol::Plaintext) {
+            let nearest = misspelled_key(key, SECURITY_KEYS.iter().copied());
+            let advice = nearest.map_or("remove it".to_owned(), |nearest| format!("did you mean {nearest}?"));
+            return Err(SetupError::invalid(
+                key,
+                format!("this security setting is not supported; {advice}"),
+            ));
+        }
+        let lookup = |key: &str| self.values.get(key).map(|value| value.expose().to_owned());
+        let tls = protocol.uses_tls().then(|| TlsSettings::load(&lookup)?.client_config()).transpose()?;
+        let login = protocol.uses_sasl().then(|| self.login()).transpose()?;
+        Ok(Security { tls: tls.map(Arc::new), login: login.map(Arc::new) })
+    }
+
+    fn protocol(&self) -> Result<SecurityProtocol, SetupError> {
+        let expected = format!("expected one of {}", SecurityProtocol::NAMES);
+        let protocol = match (self.text(PROTOCOL), NEED_PROTOCOL.iter().find(|key| self.text(key).is_some()))
+        {
+            (Some(name), _) => SecurityProtocol::from_name(name)
+                .ok_or_else(|| SetupError::invalid(&format!("{PROTOCOL}={name}"), expected))?,
+            (None, Some(key)) => {
+                return Err(SetupError::missing(PROTOCOL, format!("{key} needs it; {expected}")));
+            }
+            (None, None) => SecurityProtocol::Plaintext,
+        };
+        let is_unmet = |scheme: &&SecurityProtocol| {
+            (scheme.uses_tls() && !protocol.uses_tls()) || (scheme.uses_sasl() && !protocol.uses_sasl())
+        };
+        self.schemes.iter().find(is_unmet).map_or(Ok(protocol), |scheme| {
+            let problem = format!("an address uses {scheme}, but {PROTOCOL} is {protocol}");
+            Err(SetupError::invalid("bootstrap.servers", problem))
+        })
+    }
+
+    fn login(&self) -> Result<Login, SetupError> {
+        let missing = || SetupError::missing(MECHANISM, "set it to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512");
+        let mechanism = Mechanism::parse(MECHANISM, self.text(MECHANISM).ok_or_else(missing)?)?;
+        let module = self.text(JAAS).map(|text| LoginModule::parse(JAAS, text)).transpose()?;
+        if module
+            .as_ref()
+            .and_then(|module| module.option("tokenauth"))
+            .is_some_and(|it| !it.matches(b"false"))
+        {
+            return Err(SetupError::invalid(JAAS, "delegation tokens (tokenauth) are not supported"));
+        }
+        let get = |option: &str| {
+            let key = format!("sasl.{option}");
+            let value = self.text(&key).or_else(|| module.as_ref()?.option(option).map(Secret::expose));
+            value.ok_or_else(|| SetupError::missing(key, format!("set it, or the {option} option of {JAAS}")))
+        };
+        Ok(Login { mechanism, user: get("username")?.to_owned(), password: Secret::new(get("password")?) })
+    }
+}

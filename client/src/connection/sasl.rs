@@ -1,0 +1,77 @@
+//! The client's side of SASL authentication and re-authentication (KIP-368).
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use minikafka_model::ErrorCode;
+use minikafka_security::sasl::{Mechanism, SaslError, plain, scram};
+use minikafka_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use minikafka_wire::sasl_handshake::SaslHandshakeRequest;
+use minikafka_wire::{Frame, Request, decode_response, encode_request};
+use tokio::time::Instant;
+
+use crate::config::Login;
+use crate::error::BrokerError;
+
+pub(super) const CORRELATION_ID: i32 = i32::MAX;
+/// The version of both SASL APIs. Every broker since Kafka 2.2 has it.
+const VERSION: i16 = 1;
+
+/// Sends one request and returns its response.
+pub(super) trait RoundTrip {
+    async fn round_trip(&mut self, request: Frame) -> io::Result<Bytes>;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoginError {
+    #[error("{0}")]
+    Refused(BrokerError),
+    #[error(transparent)]
+    Exchange(#[from] SaslError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Authenticates, and returns when to do so again if the broker limits the session.
+pub(super) async fn log_in(
+    channel: &mut impl RoundTrip,
+    login: &Login,
+) -> Result<Option<Instant>, LoginError> {
+    let (started, name) = (Instant::now(), login.mechanism.name());
+    let response = call(channel, SaslHandshakeRequest { mechanism: name.to_owned() }).await?;
+    let message = if response.error_code == ErrorCode::IllegalSaslState.code() {
+        "protocol mismatch: the listener does not use SASL; check security.protocol".to_owned()
+    } else {
+        format!("sasl.mechanism is {name}, but the listener enables {}", response.mechanisms.join(", "))
+    };
+    BrokerError::check(response.error_code, Some(message)).map_err(LoginError::Refused)?;
+    let last = match login.mechanism {
+        Mechanism::Plain => send_token(channel, plain::token(&login.user, &login.password)).await?,
+        Mechanism::Scram(mechanism) => {
+            let client = scram::Client::new(mechanism, &login.user);
+            let challenge = send_token(channel, client.first()).await?;
+            let (proof, signature) = client.prove(&challenge.auth_bytes, &login.password)?;
+            let last = send_token(channel, proof).await?;
+            signature.verify(&last.auth_bytes)?;
+            last
+        }
+    };
+    let lifetime = u64::try_from(last.session_lifetime_ms).ok().filter(|millis| *millis > 0);
+    Ok(lifetime.and_then(|millis| started.checked_add(Duration::from_millis(millis / 5 * 4))))
+}
+
+async fn send_token(
+    channel: &mut impl RoundTrip,
+    token: String,
+) -> Result<SaslAuthenticateResponse, LoginError> {
+    let mut response = call(channel, SaslAuthenticateRequest { auth_bytes: token.into() }).await?;
+    BrokerError::check(response.error_code, response.error_message.take()).map_err(LoginError::Refused)?;
+    Ok(response)
+}
+
+async fn call<R: Request>(channel: &mut impl RoundTrip, request: R) -> io::Result<R::Response> {
+    let frame =
+        encode_request(CORRELATION_ID, Some("minikafka"), VERSION, &request).map_err(io::Error::other)?;
+    decode_response::<R>(&channel.round_trip(frame).await?, CORRELATION_ID, VERSION).map_err(io::Error::other)
+}

@@ -1,0 +1,220 @@
+//! Security protocols, per-listener settings, and the rule that a secured node does not start with a
+//! security setting that it would ignore.
+
+use std::fmt;
+
+use super::effect::{STANDARD_AUTHORIZER, ignored_value, is_security_key, no_effect};
+use super::resolved::Resolved;
+use super::syntax::ListenerKey;
+
+/// How the connections of a listener are encrypted and authenticated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum SecurityProtocol {
+    /// Neither encryption nor authentication.
+    #[default]
+    Plaintext,
+    /// TLS, with optional client certificates.
+    Ssl,
+    /// SASL without encryption.
+    SaslPlaintext,
+    /// SASL inside TLS.
+    SaslSsl,
+}
+
+impl SecurityProtocol {
+    /// The valid names, for error messages.
+    pub const NAMES: &str = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";
+
+    /// Parses Kafka's name in any case.
+    pub fn from_name(name: &str) -> Option<SecurityProtocol> {
+        [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl]
+            .into_iter()
+            .find(|protocol| protocol.name().eq_ignore_ascii_case(name.trim()))
+    }
+
+    /// Kafka's name.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Plaintext => "PLAINTEXT",
+            Self::Ssl => "SSL",
+            Self::SaslPlaintext => "SASL_PLAINTEXT",
+            Self::SaslSsl => "SASL_SSL",
+        }
+    }
+
+    /// Whether connections are encrypted.
+    pub const fn uses_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    /// Whether clients authenticate with SASL.
+    pub const fn uses_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+}
+
+impl fmt::Display for SecurityProtocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Keys without effect that weaken nothing, because nodes authenticate each other with certificates.
+const HARMLESS: &[&str] = &["sasl.mechanism.controller.protocol", "sasl.mechanism.inter.broker.protocol"];
+
+impl Resolved {
+    /// The protocol of a listener. [`super::resolve`] rejects a listener that has none.
+    pub fn listener_protocol(&self, listener: &str) -> SecurityProtocol {
+        let protocols = self.protocols().unwrap_or_default();
+        protocols.get(&listener.to_ascii_uppercase()).copied().unwrap_or_default()
+    }
+
+    /// The value of `listener.name.LISTENER.KEY`, even if it is empty.
+    pub fn listener_override(&self, listener: &str, key: &str) -> Option<&str> {
+        self.per_listener.get(&format!("listener.name.{listener}.{key}").to_ascii_lowercase())?.text()
+    }
+
+    /// The listener's own value of a key, else the node's. `None` if that is null or empty.
+    pub fn listener_text(&self, listener: &str, key: &str) -> Option<&str> {
+        self.listener_override(listener, key).or_else(|| self.text(key)).filter(|text| !text.is_empty())
+    }
+
+    /// Whether every client of the listener must present a password or a certificate.
+    pub fn listener_authenticates(&self, listener: &str) -> bool {
+        let protocol = self.listener_protocol(listener);
+        protocol.uses_sasl()
+            || (protocol.uses_tls() && self.listener_text(listener, "ssl.client.auth") == Some("required"))
+    }
+
+    /// Whether ACLs are enforced.
+    pub fn has_authorizer(&self) -> bool {
+        self.text("authorizer.class.name") == Some(STANDARD_AUTHORIZER)
+    }
+
+    /// The principals of `super.users`, such as `User:admin`.
+    pub fn super_users(&self) -> Vec<&str> {
+        let users = self.text("super.users").unwrap_or_default().split(';');
+        users.map(str::trim).filter(|user| !user.is_empty()).collect()
+    }
+
+    /// Whether the node has an authorizer, or uses a listener that is not PLAINTEXT.
+    pub fn is_secured(&self) -> bool {
+        self.has_authorizer() || self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
+    }
+
+    fn uses_protocol(&self, wanted: fn(SecurityProtocol) -> bool) -> bool {
+        let own = self.listeners().unwrap_or_default().into_iter().map(|listener| listener.name);
+        own.chain(self.controller_listeners()).any(|name| wanted(self.listener_protocol(&name)))
+    }
+
+    /// Returns why a security setting stops the start of a secured node, if it does.
+    pub(super) fn unsupported_security(&self, key: &str, value: &str) -> Option<String> {
+        let prefixed = ListenerKey::parse(key);
+        let name = prefixed.map_or(key, |prefixed| prefixed.key);
+        let is_default = value.is_empty() || Resolved::default_of(name) == Some(value);
+        if !is_security_key(name) || is_default || HARMLESS.contains(&name) {
+            return None;
+        }
+        if let Some(ListenerKey { listener, .. }) = prefixed
+            && listener != "http"
+            && !self.protocols().ok()?.contains_key(&listener.to_ascii_uppercase())
+        {
+            return Some(format!(
+                "listener.security.protocol.map has no listener named {listener} (in the name of an \
+                 environment variable, write _ as __)"
+            ));
+        }
+        if key == "super.users" && !self.super_users().iter().all(|user| user.contains(':')) {
+            return Some("expected principals such as User:alice;User:bob".to_owned());
+        }
+        if key == "security.inter.broker.protocol" && self.roles().broker {
+            let listener = self.inter_broker_listener();
+            let protocol = self.listener_protocol(&listener);
+            return (protocol.name() != value)
+                .then(|| format!("the inter-broker listener {listener} uses {protocol}"));
+        }
+        no_effect(key).or_else(|| ignored_value(key, value)).map(str::to_owned)
+    }
+
+    /// Returns why an implemented security key has no effect on this node, if it has none.
+    pub(super) fn unused_security(&self, key: &str, value: &str) -> Option<&'static str> {
+        if !is_security_key(key) || no_effect(key).is_some() || Resolved::default_of(key) == Some(value) {
+            return None;
+        }
+        match key {
+            "authorizer.class.name" => None,
+            "super.users" | "allow.everyone.if.no.acl.found" => {
+                (!self.has_authorizer()).then_some("authorizer.class.name does not enable ACLs")
+            }
+            _ => (!self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
+                && !self.flag("minikafka.http.ssl.enable"))
+            .then_some("no listener uses TLS or SASL"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{Given, Resolution, Source, resolve};
+    use crate::properties;
+
+    const BROKER: &str = "process.roles=broker\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
+        controller.quorum.voters=101@h:9093\n";
+    const SECURED: &str = "listeners=PLAINTEXT://h:1,SASL_SSL://h:2,SSL://h:3\n";
+
+    fn load(listeners: &str, lines: &str) -> Resolution {
+        let settings = properties::parse(&[BROKER, listeners, lines].concat()).into_iter();
+        resolve(settings.map(|(_, key, value)| Given { key, value, source: Source::CommandLine }))
+    }
+
+    #[test]
+    fn an_unsupported_setting_stops_only_a_secured_node() {
+        for line in [
+            "principal.builder.class=com.example.Builder",
+            "authorizer.class.name=com.example.Authorizer",
+            "delegation.token.secret.key=x",
+            "ssl.crl.location=/crl.pem",
+            "super.users=admin",
+            "security.inter.broker.protocol=SASL_PLAINTEXT",
+            "listener.name.sasl_ssl.plain.sasl.server.callback.handler.class=com.example.Handler",
+            "listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=x",
+            "listener.name.other.ssl.client.auth=required",
+            "listener.name.ssl.client.auth=required",
+            "listener.name.ssl.ssl.client.auth=yes",
+            "listener.name.ssl.plain.ssl.client.auth=required",
+            "listener.name.ssl.super.users=User:a",
+        ] {
+            let (open, secured) = (load("", line), load(SECURED, line));
+            assert!(open.problems.is_empty() && !open.notes.is_empty(), "{line}: {:?}", open.problems);
+            assert_eq!(secured.problems.len(), 1, "{line}: {:?}", secured.problems);
+        }
+        for line in [
+            "ssl.keymanager.algorithm=SunX509",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "listener.name.sasl_ssl.max.connections=5",
+        ] {
+            assert_eq!(load(SECURED, line).problems, [], "{line}");
+        }
+    }
+
+    #[test]
+    fn a_listener_overrides_the_node() {
+        let lines = "ssl.client.auth=required\nlistener.name.SSL.ssl.client.auth=none\n\
+            security.inter.broker.protocol=SSL";
+        let Resolution { resolved, problems, notes } = load(SECURED, lines);
+        assert_eq!((problems, notes), (vec![], vec![]));
+        assert!(!resolved.listener_authenticates("SSL") && !resolved.listener_authenticates("PLAINTEXT"));
+        assert_eq!(resolved.listener_text("SASL_SSL", "ssl.client.auth"), Some("required"));
+        assert_eq!(resolved.inter_broker_listener(), "SSL");
+    }
+
+    #[test]
+    fn secrets_are_never_shown() {
+        let lines = "ssl.key.password=hunter2\nlistener.name.sasl_ssl.plain.sasl.jaas.config=hunter2\n\
+            listener.name.ssl.vendor.secret=hunter2\n\
+            ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----";
+        let found = load(SECURED, lines);
+        let shown = format!("{found:?} {:?} {:?}", found.resolved.lines(), found.resolved.given());
+        assert!(shown.contains("plain.sasl.jaas.config = [hidden]") && !shown.contains("hunter2"), "{shown}");
+    }
+}

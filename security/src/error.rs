@@ -1,0 +1,37 @@
+//! Errors in security settings.
+
+use std::fmt;
+
+/// Why security settings cannot be used. The message never contains a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SetupError {
+    /// A required setting is absent.
+    #[error("{key} is missing: {remedy}")]
+    Missing {
+        /// The configuration key.
+        key: String,
+        /// What to set it to.
+        remedy: String,
+    },
+    /// A setting, or the file that it names, is invalid.
+    #[error("{setting}: {problem}")]
+    Invalid {
+        /// The configuration key, with the path if it names a file.
+        setting: String,
+        /// What is wrong.
+        problem: String,
+    },
+}
+
+impl SetupError {
+    /// Reports an absent setting.
+    pub fn missing(key: impl Into<String>, remedy: impl Into<String>) -> SetupError {
+        SetupError::Missing { key: key.into(), remedy: remedy.into() }
+    }
+
+    /// Reports an invalid setting.
+    pub fn invalid(setting: &str, problem: impl fmt::Display) -> SetupError {
+        SetupError::Invalid { setting: setting.to_owned(), problem: problem.to_string() }
+    }
+}

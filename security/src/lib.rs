@@ -1,0 +1,19 @@
+//! TLS and SASL for nodes and clients, configured with Kafka's keys.
+//!
+//! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the PLAIN and SCRAM
+//! exchanges without I/O. All cryptographic primitives come from `ring` and RustCrypto.
+
+mod error;
+mod pending;
+pub mod sasl;
+mod secret;
+mod stream;
+pub mod tls;
+
+pub use error::SetupError;
+pub use pending::{Abandoned, PendingHandshakes};
+pub use sasl::scram;
+pub use secret::{Secret, random_token};
+pub use stream::Stream;
+pub use tls::HandshakeError;
+pub use {rustls, tokio_rustls};

@@ -1,0 +1,156 @@
+//! Performs TLS handshakes and explains why they fail.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, CertificateError, ClientConfig, Error, InvalidMessage, ServerConfig};
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::certificate::date;
+use crate::stream::Stream;
+
+const READ_BUFFER: usize = 64 << 10;
+/// How much is encrypted ahead of the socket, and so the size of the largest write.
+const WRITE_BUFFER: usize = 256 << 10;
+/// How long a rejected peer has to read the alert.
+const LINGER: Duration = Duration::from_millis(500);
+
+/// Why a TLS connection could not be established.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HandshakeError {
+    /// One side rejected the other. A retry fails in the same way.
+    #[error("TLS handshake failed: {}", explain(.0))]
+    Rejected(Error),
+    /// The peer closed the connection.
+    #[error(
+        "the peer closed the connection during the TLS handshake; it may not use TLS (protocol mismatch)"
+    )]
+    Closed,
+    /// The network failed.
+    #[error(transparent)]
+    Io(io::Error),
+}
+
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> HandshakeError {
+        match (error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()), error.kind()) {
+            (Some(rejection), _) => HandshakeError::Rejected(rejection.clone()),
+            (None, io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => HandshakeError::Closed,
+            (None, _) => HandshakeError::Io(error),
+        }
+    }
+}
+
+/// Whether the first bytes from a peer start a TLS alert or handshake record.
+pub fn is_tls_record(first: &[u8]) -> bool {
+    matches!(first, [0x15 | 0x16, 0x03, ..])
+}
+
+/// Performs the client's handshake. With TLS 1.3, the first read reports a rejected client certificate.
+///
+/// # Errors
+/// The handshake failed. The caller applies a timeout.
+pub async fn connect(
+    config: Arc<ClientConfig>,
+    host: &str,
+    tcp: TcpStream,
+) -> Result<Stream, HandshakeError> {
+    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+        .map_err(|_| io::Error::other(format!("{host} is not a valid host name for TLS")))?;
+    let tcp = BufReader::with_capacity(READ_BUFFER, tcp);
+    let mut tls = Box::pin(TlsConnector::from(config).connect(name, tcp)).await?;
+    tls.get_mut().1.set_buffer_limit(Some(WRITE_BUFFER));
+    Ok(Stream::Tls(Box::new(tls.into())))
+}
+
+/// Performs the server's handshake.
+///
+/// # Errors
+/// The handshake failed. The caller applies a timeout.
+pub async fn accept(config: Arc<ServerConfig>, tcp: TcpStream) -> Result<Stream, HandshakeError> {
+    let tcp = BufReader::with_capacity(READ_BUFFER, tcp);
+    let (error, mut tcp) = match Box::pin(TlsAcceptor::from(config).accept(tcp).into_fallible()).await {
+        Ok(mut tls) => {
+            tls.get_mut().1.set_buffer_limit(Some(WRITE_BUFFER));
+            return Ok(Stream::Tls(Box::new(tls.into())));
+        }
+        Err(failed) => failed,
+    };
+    // Closing with unread input resets the connection, and the peer would report that instead of the alert.
+    if tcp.shutdown().await.is_ok() {
+        let _ = tokio::time::timeout(LINGER, tokio::io::copy_buf(&mut tcp, &mut tokio::io::sink())).await;
+    }
+    Err(error.into())
+}
+
+fn explain(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(problem) => {
+            format!("the peer's certificate {}", certificate_problem(problem))
+        }
+        Error::AlertReceived(alert) => format!("{} (alert {alert:?})", alert_meaning(*alert)),
+        Error::NoCertificatesPresented => "the peer sent no certificate, but one is required".to_owned(),
+        Error::InvalidMessage(
+            InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+        ) => "protocol mismatch: the peer does not use TLS; check security.protocol and the port".to_owned(),
+        Error::PeerIncompatible(detail) => format!(
+            "protocol mismatch: no TLS version or cipher suite in common ({detail:?}); check \
+             ssl.enabled.protocols and ssl.cipher.suites"
+        ),
+        other => other.to_string(),
+    }
+}
+
+fn certificate_problem(problem: &CertificateError) -> String {
+    match problem {
+        CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("is not valid until {}; check the clocks", date(*not_before))
+        }
+        CertificateError::NotValidForNameContext { expected, presented } => format!(
+            "is not valid for the host name {}; its subject alternative names are [{}]",
+            expected.to_str(),
+            presented.join(", ").replace(char::is_control, "?")
+        ),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "is not signed by a trusted CA; add its CA to ssl.truststore.location".to_owned()
+        }
+        CertificateError::Other(other) => match other.to_string().as_str() {
+            "UnsupportedCertVersion" => "is X.509 v1; issue it again with a subjectAltName".to_owned(),
+            "CaUsedAsEndEntity" => "is an untrusted or CA certificate; issue one with CA:FALSE".to_owned(),
+            other => format!("is invalid: {other}"),
+        },
+        other => format!("is invalid: {other}"),
+    }
+}
+
+fn alert_meaning(alert: AlertDescription) -> &'static str {
+    match alert {
+        AlertDescription::CertificateExpired => {
+            "the peer reports that our certificate has expired or is not valid yet"
+        }
+        AlertDescription::CertificateRequired => {
+            "the peer requires a client certificate; set ssl.keystore.location"
+        }
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            "the peer does not trust the CA of our certificate"
+        }
+        AlertDescription::BadCertificate
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::UnsupportedCertificate => {
+            "the peer rejected our certificate or expected one; check its CA, expiry and host names"
+        }
+        AlertDescription::ProtocolVersion => {
+            "protocol mismatch: no TLS version in common; check ssl.enabled.protocols"
+        }
+        AlertDescription::HandshakeFailure => {
+            "no cipher suite in common, or the peer requires a client certificate"
+        }
+        _ => "the peer aborted",
+    }
+}

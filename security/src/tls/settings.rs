@@ -1,0 +1,278 @@
+//! Builds rustls configurations from Kafka's `ssl.*` keys.
+
+use std::sync::Arc;
+
+use minikafka_model::config::{Resolved, broker_key};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::CertificateDer;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use x509_parser::time::ASN1Time;
+
+use super::certificate::parse;
+use super::store::{Password, Store};
+use super::verifier::Verifier;
+use crate::error::SetupError;
+
+/// Returns the value of a key, or `None` if it is not set.
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The keys that contribute to a store. The last two of the key store are librdkafka's, for clients.
+const KEY_STORE: &[&str] = &[
+    "ssl.keystore.location",
+    "ssl.keystore.key",
+    "ssl.keystore.certificate.chain",
+    "ssl.key.location",
+    "ssl.certificate.location",
+];
+const TRUST_STORE: &[&str] = &["ssl.truststore.location", "ssl.truststore.certificates"];
+
+/// Whether a server asks for client certificates (`ssl.client.auth`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// It does not ask.
+    None,
+    /// A certificate is optional, but must be valid if it is sent.
+    Requested,
+    /// A valid certificate is required.
+    Required,
+}
+
+/// The loaded stores and TLS options of a listener or client.
+#[derive(Debug, Clone)]
+pub struct TlsSettings {
+    provider: Arc<CryptoProvider>,
+    versions: Vec<&'static SupportedProtocolVersion>,
+    /// Whether `ssl.protocol` limits outgoing connections to TLS 1.2.
+    connects_with_tls12: bool,
+    identity: Option<Arc<CertifiedKey>>,
+    trusted: Vec<CertificateDer<'static>>,
+    check_host_name: bool,
+}
+
+impl TlsSettings {
+    /// Loads the settings of a node's listener.
+    ///
+    /// # Errors
+    /// As [`TlsSettings::load`].
+    pub fn of_listener(config: &Resolved, listener: &str) -> Result<TlsSettings, SetupError> {
+        let is_own = |key: &&str| config.listener_override(listener, key).is_some();
+        TlsSettings::load(&|key| {
+            broker_key(key)?;
+            // A listener's own store replaces the node's, even if one is a file and the other is text.
+            let store = [KEY_STORE, TRUST_STORE].into_iter().find(|store| store.contains(&key));
+            let is_replaced = store.is_some_and(|store| store.iter().any(is_own)) && !is_own(&key);
+            (!is_replaced).then(|| config.listener_text(listener, key).unwrap_or_default().to_owned())
+        })
+    }
+
+    /// Loads the settings that `lookup` returns by key, and reads the files that they name.
+    ///
+    /// # Errors
+    /// A value is invalid, or a store cannot be read or decrypted.
+    pub fn load(lookup: Lookup<'_>) -> Result<TlsSettings, SetupError> {
+        const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+        let check_host_name = match lookup(IDENTIFICATION).map(|it| it.to_ascii_lowercase()).as_deref() {
+            None | Some("https") => true,
+            Some("" | "none") => false,
+            Some(_) => return Err(SetupError::invalid(IDENTIFICATION, "expected https or an empty value")),
+        };
+        let get = &|key: &str| lookup(key).filter(|value| !value.is_empty());
+        for key in ["ssl.keystore.type", "ssl.truststore.type"] {
+            if get(key).is_some_and(|kind| !["PEM", "PKCS12", "JKS"].contains(&&*kind.to_ascii_uppercase())) {
+                return Err(SetupError::invalid(key, "expected PEM or PKCS12"));
+            }
+        }
+        let connects_with_tls12 = match get("ssl.protocol").as_deref() {
+            None | Some("TLSv1.3" | "TLS" | "SSL") => false,
+            Some("TLSv1.2") => true,
+            Some(_) => return Err(SetupError::invalid("ssl.protocol", "expected TLSv1.2 or TLSv1.3")),
+        };
+        #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but is small and builds quickly")]
+        let mut provider = ring::default_provider();
+        retain_listed(get, "ssl.cipher.suites", &mut provider.cipher_suites, |suite| {
+            format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+        })?;
+        let mut versions = vec![&TLS13, &TLS12];
+        retain_listed(get, "ssl.enabled.protocols", &mut versions, |it| {
+            format!("{:?}", it.version).replace('_', ".")
+        })?;
+        versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
+        Ok(TlsSettings {
+            identity: identity(get, &provider)?.map(Arc::new),
+            trusted: trusted(get)?,
+            provider: Arc::new(provider),
+            versions,
+            connects_with_tls12,
+            check_host_name,
+        })
+    }
+
+    /// The certificate of the key store.
+    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.identity.as_ref()?.cert.first()
+    }
+
+    /// Returns the configuration for accepting connections.
+    ///
+    /// # Errors
+    /// The key store is missing, or the trust store that client certificates require.
+    pub fn server_config(&self, client_auth: ClientAuth) -> Result<ServerConfig, SetupError> {
+        let identity = self.identity.clone().ok_or_else(|| {
+            SetupError::missing(
+                KEY_STORE[0],
+                "TLS needs a PEM or PKCS#12 file with a key and its certificate",
+            )
+        })?;
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(roots(&self.trusted).into(), self.provider.clone());
+        let verifier = match client_auth {
+            ClientAuth::None => Ok(WebPkiClientVerifier::no_client_auth()),
+            ClientAuth::Requested => clients.allow_unauthenticated().build(),
+            ClientAuth::Required => clients.build(),
+        };
+        let verifier = verifier.map_err(|_| {
+            SetupError::missing(TRUST_STORE[0], "set it to the CA that signs the peers' certificates")
+        })?;
+        let mut config = ServerConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(&self.versions)
+            .map_err(|_| no_usable_version())?
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+        // A resumed session would skip the check of the certificates' expiry.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(config)
+    }
+
+    /// Returns the configuration for opening connections. Without a trust store, it uses the system's CAs.
+    ///
+    /// # Errors
+    /// The TLS versions and cipher suites exclude each other.
+    pub fn client_config(&self) -> Result<ClientConfig, SetupError> {
+        let verifier = Verifier {
+            roots: match &self.trusted[..] {
+                [] => roots(&rustls_native_certs::load_native_certs().certs),
+                trusted => roots(trusted),
+            },
+            trusted: self.trusted.clone(),
+            check_host_name: self.check_host_name,
+            algorithms: self.provider.signature_verification_algorithms,
+        };
+        let mut versions = self.versions.clone();
+        versions.retain(|version| !self.connects_with_tls12 || **version == TLS12);
+        let builder = ClientConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(&versions)
+            .map_err(|_| no_usable_version())?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        Ok(match self.identity.clone() {
+            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+            None => builder.with_no_client_auth(),
+        })
+    }
+}
+
+fn no_usable_version() -> SetupError {
+    SetupError::invalid("ssl.enabled.protocols", "ssl.protocol or ssl.cipher.suites excludes all of them")
+}
+
+fn roots(certificates: &[CertificateDer<'static>]) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates.iter().cloned());
+    roots
+}
+
+/// Applies an allow list. An entry that is not built in only causes a warning, since omitting it is safe.
+fn retain_listed<T>(
+    get: Lookup<'_>,
+    key: &str,
+    all: &mut Vec<T>,
+    name: fn(&T) -> String,
+) -> Result<(), SetupError> {
+    let Some(list) = get(key) else { return Ok(()) };
+    let built_in: Vec<String> = all.iter().map(name).collect();
+    let (listed, unknown): (Vec<&str>, Vec<&str>) =
+        list.split(',').map(str::trim).partition(|entry| built_in.iter().any(|name| name == entry));
+    if listed.is_empty() {
+        return Err(SetupError::invalid(key, format!("expected at least one of {}", built_in.join(", "))));
+    }
+    if !unknown.is_empty() {
+        tracing::warn!("{key}: {} is not supported and is never used", unknown.join(", "));
+    }
+    all.retain(|item| listed.contains(&name(item).as_str()));
+    Ok(())
+}
+
+fn password(get: Lookup<'_>, key: &'static str) -> Password {
+    Password { key, text: get(key).unwrap_or_default() }
+}
+
+/// Reads a store from those of `keys` that are set. Also returns their names, for error messages.
+fn read_store(
+    get: Lookup<'_>,
+    keys: &[&str],
+    store_password: &Password,
+    key_password: Option<&Password>,
+) -> Result<Option<(Store, String)>, SetupError> {
+    let (mut store, mut names) = (Store::default(), Vec::new());
+    for (key, value) in keys.iter().filter_map(|key| Some((*key, get(key)?))) {
+        if key != keys[0] && get(keys[0]).is_some() {
+            return Err(SetupError::invalid(key, format!("cannot be combined with {}", keys[0])));
+        }
+        let (name, added) = match key.ends_with(".location") {
+            true if value.contains("-----BEGIN") => return Err(SetupError::invalid(key, "expected a path")),
+            true => (format!("{key}={value}"), store.add_file(&value, store_password, key_password)),
+            false => (key.to_owned(), store.add_pem(value.as_bytes(), key_password)),
+        };
+        added.map_err(|error| SetupError::invalid(&name, error))?;
+        names.push(name);
+    }
+    Ok((!names.is_empty()).then(|| (store, names.join(" and "))))
+}
+
+fn trusted(get: Lookup<'_>) -> Result<Vec<CertificateDer<'static>>, SetupError> {
+    match read_store(get, TRUST_STORE, &password(get, "ssl.truststore.password"), None)? {
+        Some((store, name)) if roots(&store.certificates).is_empty() => {
+            Err(SetupError::invalid(&name, "contains no valid certificate"))
+        }
+        found => Ok(found.map(|(store, _)| store.certificates).unwrap_or_default()),
+    }
+}
+
+fn identity(get: Lookup<'_>, provider: &CryptoProvider) -> Result<Option<CertifiedKey>, SetupError> {
+    let (of_store, of_key) = (password(get, "ssl.keystore.password"), password(get, "ssl.key.password"));
+    let Some((store, name)) = read_store(get, KEY_STORE, &of_store, Some(&of_key))? else { return Ok(None) };
+    let invalid = |problem| SetupError::invalid(&name, problem);
+    let key = store.keys.into_iter().next().ok_or_else(|| invalid("contains no private key"))?;
+    let key = provider.key_provider.load_private_key(key).map_err(|_| {
+        invalid("the key must be RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
+    })?;
+    let chain = key.public_key().map(|public| chain_of(&public, &store.certificates)).unwrap_or_default();
+    let leaf = chain
+        .first()
+        .and_then(parse)
+        .ok_or_else(|| invalid("contains no certificate for the private key"))?;
+    let expiry = leaf.validity().not_after;
+    if expiry < ASN1Time::now() {
+        tracing::warn!("{name}: the certificate expired on {expiry}, so peers will reject it");
+    }
+    Ok(Some(CertifiedKey::new(chain, key)))
+}
+
+/// Returns the certificate of a public key, followed by its issuers. A store has no defined order, and may
+/// hold unrelated certificates.
+fn chain_of(public_key: &[u8], all: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
+    let all: Vec<_> = all.iter().filter_map(|der| Some((der, parse(der)?))).collect();
+    let mut chain = Vec::new();
+    let mut next = all.iter().find(|(_, parsed)| parsed.public_key().raw == public_key);
+    while let Some((der, last)) = next {
+        chain.push((*der).clone());
+        next = all
+            .iter()
+            .find(|(der, it)| it.subject().as_raw() == last.issuer().as_raw() && !chain.contains(der));
+    }
+    chain
+}

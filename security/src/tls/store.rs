@@ -1,0 +1,127 @@
+//! Decodes PEM and PKCS#12 stores. The format is detected from the content, because Java also reads a
+//! PKCS#12 file whose configured type is the default, JKS.
+
+use std::fs::File;
+use std::io::{self, Read};
+
+use cbc::cipher::block_padding::Pkcs7;
+use cbc::cipher::{BlockModeDecrypt, KeyIvInit};
+use p12_keystore::Pkcs12Archive;
+use pkcs8::der::Decode;
+use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
+use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoreError {
+    #[error("cannot be read: {0}")]
+    Io(#[from] io::Error),
+    #[error(
+        "the JKS format is not supported; convert the file with `keytool -importkeystore -srckeystore {0} \
+         -destkeystore {0}.p12 -deststoretype PKCS12`"
+    )]
+    Jks(String),
+    #[error("is neither valid PEM nor PKCS#12")]
+    Format,
+    #[error("cannot be decoded as PKCS#12: {0}")]
+    Pkcs12(p12_keystore::error::Error),
+    #[error("cannot be decrypted: {0} is wrong or missing")]
+    Password(&'static str),
+    #[error("the key's encryption is not supported; convert it with `openssl pkcs8 -topk8 -v2 aes256`")]
+    Encryption,
+}
+
+/// A password and the key that sets it.
+pub(super) struct Password {
+    pub(super) key: &'static str,
+    pub(super) text: String,
+}
+
+/// The contents of a store, in their order.
+#[derive(Default)]
+pub(super) struct Store {
+    pub(super) keys: Vec<PrivateKeyDer<'static>>,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Store {
+    /// Adds the contents of a file. PEM keys are skipped if `key` is `None`.
+    pub(super) fn add_file(
+        &mut self,
+        path: &str,
+        store: &Password,
+        key: Option<&Password>,
+    ) -> Result<(), StoreError> {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+        match bytes[..] {
+            [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
+                Err(StoreError::Jks(path.to_owned()))
+            }
+            [0x30, 0x80..=0x84, ..] => self.add_pkcs12(&bytes, store),
+            _ => self.add_pem(&bytes, key),
+        }
+    }
+
+    pub(super) fn add_pem(&mut self, text: &[u8], password: Option<&Password>) -> Result<(), StoreError> {
+        // The parser's errors may quote the input.
+        let blocks =
+            pem::parse_many(text).ok().filter(|blocks| !blocks.is_empty()).ok_or(StoreError::Format)?;
+        for block in blocks {
+            let der = block.contents().to_vec();
+            match (block.tag(), password) {
+                ("CERTIFICATE", _) => self.certificates.push(der.into()),
+                (_, None) => {}
+                _ if block.headers().get("DEK-Info").is_some() => return Err(StoreError::Encryption),
+                ("PRIVATE KEY", _) => self.keys.push(PrivateKeyDer::Pkcs8(der.into())),
+                ("RSA PRIVATE KEY", _) => self.keys.push(PrivateKeyDer::Pkcs1(der.into())),
+                ("EC PRIVATE KEY", _) => self.keys.push(PrivateKeyDer::Sec1(der.into())),
+                ("ENCRYPTED PRIVATE KEY", Some(password)) => {
+                    self.keys.push(PrivateKeyDer::Pkcs8(decrypt_key(&der, password)?.into()));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn add_pkcs12(&mut self, bytes: &[u8], password: &Password) -> Result<(), StoreError> {
+        let archive = Pkcs12Archive::from_pkcs12(bytes, &password.text).map_err(|error| match error {
+            p12_keystore::error::Error::MacError(_) => StoreError::Password(password.key),
+            other => StoreError::Pkcs12(other),
+        })?;
+        self.keys
+            .extend(archive.keys.iter().map(|bag| PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())));
+        self.certificates.extend(archive.certs.iter().map(|bag| bag.cert.as_der().to_vec().into()));
+        Ok(())
+    }
+}
+
+/// Decrypts a PKCS#8 key with PBES2, which is OpenSSL's default, or with PBE-SHA1-3DES, which older Java
+/// versions require.
+fn decrypt_key(der: &[u8], password: &Password) -> Result<Vec<u8>, StoreError> {
+    let info = EncryptedPrivateKeyInfo::from_der(der).map_err(|_| StoreError::Format)?;
+    let key = if info.encryption_algorithm.oid == pkcs12::PKCS_12_PBE_WITH_SHAAND3_KEY_TRIPLE_DES_CBC {
+        decrypt_triple_des(&info, &password.text)
+    } else {
+        let info = pkcs8::EncryptedPrivateKeyInfoRef::from_der(der).ok();
+        let info =
+            info.filter(|info| info.encryption_algorithm.pbes2().is_some()).ok_or(StoreError::Encryption)?;
+        info.decrypt(&password.text).ok().map(|key| key.as_bytes().to_vec())
+    };
+    // A wrong password sometimes yields valid padding.
+    key.filter(|key| pkcs8::PrivateKeyInfoRef::from_der(key).is_ok())
+        .ok_or(StoreError::Password(password.key))
+}
+
+fn decrypt_triple_des(info: &EncryptedPrivateKeyInfo, password: &str) -> Option<Vec<u8>> {
+    let Pkcs12PbeParams { salt, iterations } =
+        info.encryption_algorithm.parameters.as_ref()?.decode_as().ok()?;
+    let derive =
+        |kind, size| derive_key_utf8::<sha1::Sha1>(password, salt.as_bytes(), kind, iterations, size).ok();
+    let (key, iv) = (derive(Pkcs12KeyType::EncryptionKey, 24)?, derive(Pkcs12KeyType::Iv, 8)?);
+    let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
+    cipher.decrypt_padded_vec::<Pkcs7>(info.encrypted_data.as_bytes()).ok()
+}
