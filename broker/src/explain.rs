@@ -45,6 +45,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 pub(crate) struct Explainer {
     pub(crate) id: BrokerId,
     pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) security: minikafka_node::NodeSecurity,
     pub(crate) clock: Clock,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) partitions: Arc<Partitions>,
@@ -70,12 +71,17 @@ impl Explainer {
         let peers = self.peers(&image);
         match route {
             DiagnosticQuery::Explain => {
-                Ok(minikafka_proto::explain(peers, &image, &Query::parse(&params)?).await)
+                Ok(minikafka_proto::explain(peers, &self.security, &image, &Query::parse(&params)?).await)
             }
             DiagnosticQuery::Trace => {
                 let id = params.get("id").map_or("", String::as_str).parse::<TraceId>();
-                let trace =
-                    collect_trace(peers, image.cluster(), id.map_err(|error| error.to_string())?).await;
+                let trace = collect_trace(
+                    peers,
+                    &self.security,
+                    image.cluster(),
+                    id.map_err(|error| error.to_string())?,
+                )
+                .await;
                 Ok(serde_json::to_value(trace).unwrap_or_default())
             }
         }

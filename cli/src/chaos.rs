@@ -22,6 +22,7 @@ pub(crate) fn run(args: &Chaos) -> Outcome {
         rate: args.rate,
         only: args.only.clone(),
         combined: args.combined,
+        secure: args.secure,
         acks_all: args.acks != "1",
         unclean_elections: args.unclean_elections,
         recovery_timeout: args.recovery_timeout,

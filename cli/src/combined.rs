@@ -22,6 +22,7 @@ pub(crate) fn run(config: Resolved) -> Outcome {
     let config = Arc::new(config);
     let mut broker = BrokerSettings::from_config(Arc::clone(&config)).map_err(Failure::error)?;
     let mut controller = ControllerSettings::of(&config).map_err(Failure::error)?;
+    let access = minikafka_node::http_access(&config).map_err(Failure::error)?;
     let shutdown = Shutdown::new();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
@@ -46,7 +47,7 @@ pub(crate) fn run(config: Resolved) -> Outcome {
     let stop_http = Shutdown::new();
     let served = http.map(|address| {
         let faults = with_faults.then_some(faults);
-        HttpThread::start(&address, node.surface(order), faults, stop_http.clone())
+        HttpThread::start_with_access(&address, access, node.surface(order), faults, stop_http.clone())
     });
     let served = match served.transpose() {
         Ok(served) => served,

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: &Lab) -> Outcome {
     let url = url(args)?;
     let (base, key) = url.split_once("#key=").unwrap_or((&url, ""));
     let address = crate::ui::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
-    let http = Http::at(address).with_timeout(TIMEOUT);
+    let http = &Http::at(address).with_token(Some(key)).with_timeout(TIMEOUT);
     let Some((mut action, target)) = action(&args.command) else {
         return print_status(&url, &tables(http).await?, args.output);
     };
@@ -103,7 +103,7 @@ fn action(command: &LabCommand) -> Option<(Action, &Target)> {
     Some((Action { action, node: target.node, peer, delay_ms, for_ms }, target))
 }
 
-async fn tables(http: Http) -> Outcome<Tables> {
+async fn tables(http: &Http) -> Outcome<Tables> {
     Ok(http.get::<Snapshot>("/v1/snapshot").await.map_err(failure)?.tables)
 }
 

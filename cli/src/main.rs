@@ -53,7 +53,7 @@ fn main() -> ExitCode {
     match run(&arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => match arguments.command.connection() {
-            Some(connection) => failure.explained_by(&connection.servers()).report(output),
+            Some(connection) => connection.explain(failure).report(output),
             None => failure.report(output),
         },
     }

@@ -1,15 +1,20 @@
 //! `minikafka ui`: serves the web UI for containers, or for nodes under another supervisor.
 
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::Arc;
 
+use minikafka_client::Client;
 use minikafka_cluster::{Http, StopSignals};
-use minikafka_command::{Failure, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, bare_address, print_line, read_text};
 use minikafka_lab::view::Role;
+use minikafka_model::properties;
 use minikafka_node::net::{self, BoundSocket, Listener};
+use minikafka_security::tls::TlsSettings;
 use minikafka_ui::{Agent, Launcher, Options, Server};
 
 use crate::args::Ui;
@@ -18,11 +23,30 @@ use crate::args::Ui;
 pub(crate) async fn run(args: &Ui) -> Outcome {
     let mut signals = StopSignals::install()?;
     let launcher = if args.agents.is_some() { Launcher::Compose } else { Launcher::External };
-    let options = Options { lab: args.lab, launcher, allowed_hosts: args.allow_host.clone(), assets: None };
-    let server = Server::start(listen(&args.listen)?, options);
+    let token = http_token();
+    let secure = token.is_some() || args.command_config.is_some();
+    if secure && args.agents.is_some() {
+        return Err(Failure::usage(
+            "--agents is not authenticated; name the nodes of a secured cluster with --node",
+        ));
+    }
+    let settings = client_settings(args.command_config.as_deref())?;
+    let mut client = Client::builder();
+    for (key, value) in &settings {
+        client = client.set(key, value).map_err(Failure::usage)?;
+    }
+    let listener = listen(&args.listen)?;
+    if !listener.address().ip().is_loopback() {
+        let lacking = if secure { "encryption" } else { "authentication" };
+        eprintln!("warning: the web UI on {} listens beyond loopback without {lacking}", args.listen);
+    }
+    let allowed_hosts = args.allow_host.clone();
+    let options = Options { lab: args.lab, secure, client, launcher, allowed_hosts, assets: None };
+    let server = Server::start(listener, options);
     for (id, address) in &args.node {
+        let http = node_client(address, &settings)?.with_token(token.as_deref());
         // The node's first report has its real role.
-        server.add_node(*id, Role::default(), Agent::new(Http::at(resolve(address)?), None));
+        server.add_node(*id, Role::default(), Agent::new(http, None));
     }
     if let Some(address) = &args.agents {
         server.accept_agents(listen(address)?);
@@ -30,10 +54,35 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     if let Some(path) = &args.address_file {
         write_address(path, server.url())?;
     }
-    print_line(&format!("web UI: {}", server.url()))?;
+    let url = if secure && args.address_file.is_some() { server.public_url() } else { server.url() };
+    print_line(&format!("web UI: {url}"))?;
     signals.recv().await;
     server.stop().await;
     Ok(())
+}
+
+fn client_settings(file: Option<&Path>) -> Outcome<BTreeMap<String, String>> {
+    let Some(file) = file else { return Ok(BTreeMap::new()) };
+    let text =
+        read_text(file).map_err(|it| Failure::usage(format!("cannot read {}: {it}", file.display())))?;
+    Ok(properties::parse(&text).into_iter().map(|(_, key, value)| (key, value)).collect())
+}
+
+fn node_client(url: &str, settings: &BTreeMap<String, String>) -> Outcome<Http> {
+    let address = bare_address(url);
+    let http = Http::at(resolve(address)?);
+    if !url.trim().to_ascii_lowercase().starts_with("https://") {
+        return Ok(http);
+    }
+    let config = TlsSettings::load(&|key| settings.get(key).cloned()).and_then(|it| it.client_config());
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    Ok(http.with_tls(Arc::new(config.map_err(Failure::usage)?), host))
+}
+
+/// The nodes' `minikafka.http.token`. There is no flag for it, because other users can see a command line.
+pub(crate) fn http_token() -> Option<String> {
+    let variables = ["MINIKAFKA_HTTP_TOKEN", "KAFKA_MINIKAFKA_HTTP_TOKEN"];
+    variables.into_iter().find_map(|name| std::env::var(name).ok().filter(|token| !token.is_empty()))
 }
 
 pub(crate) fn listen(address: &str) -> Outcome<Listener> {

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_metadata::BrokerRegistration;
+use minikafka_node::Transport;
+use minikafka_security::Stream;
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -30,6 +32,7 @@ pub(crate) struct CrashDetector {
     pub(crate) queue: WorkQueue,
     /// `inter.broker.listener.name`.
     pub(crate) listener: String,
+    pub(crate) transport: Transport,
 }
 
 impl CrashDetector {
@@ -65,11 +68,11 @@ impl CrashDetector {
         let (host, port) = (listener.host.as_str(), listener.port);
         let mut warned = false;
         loop {
-            match connect((host, port)).await {
+            match connect(&self.transport, host, (host, port)).await {
                 Ok(connection) => {
                     let address = connection.address;
                     tracing::info!("Watching broker {id} with broker epoch {} at {address}", broker.epoch);
-                    self.wait_for_crash(connection).await;
+                    self.wait_for_crash(host, connection).await;
                     // If the queue is full, the session timeout applies.
                     self.queue.put(Work::BrokerCrashed(id, broker.epoch));
                 }
@@ -83,11 +86,11 @@ impl CrashDetector {
     }
 
     /// Returns once the connection's address refuses a new one while this controller is active.
-    async fn wait_for_crash(&self, connection: Connection) {
+    async fn wait_for_crash(&self, host: &str, connection: Connection) {
         let address = connection.address;
         connection.closed().await;
         loop {
-            match connect(address).await {
+            match connect(&self.transport, host, address).await {
                 Ok(connection) => connection.closed().await,
                 Err(error) => {
                     if error.kind() == io::ErrorKind::ConnectionRefused && self.shared.picture.load().active {
@@ -103,7 +106,7 @@ impl CrashDetector {
 struct Connection {
     /// The resolved address. The host name may point elsewhere later.
     address: SocketAddr,
-    http2: h2::client::Connection<TcpStream>,
+    http2: h2::client::Connection<Stream>,
     /// Dropping this would close the connection.
     _requests: h2::client::SendRequest<bytes::Bytes>,
 }
@@ -116,10 +119,11 @@ impl Connection {
 }
 
 /// Connects and exchanges a ping, because a proxy accepts connections even if it cannot reach the broker.
-async fn connect(address: impl ToSocketAddrs) -> io::Result<Connection> {
+async fn connect(transport: &Transport, host: &str, address: impl ToSocketAddrs) -> io::Result<Connection> {
     let attempt = async {
         let stream = TcpStream::connect(address).await?;
         let address = stream.peer_addr()?;
+        let stream = transport.connect(host, stream).await?;
         let (requests, mut http2) = h2::client::handshake(stream).await.map_err(io::Error::other)?;
         let mut pings = http2.ping_pong().expect("the connection is new");
         tokio::select! {

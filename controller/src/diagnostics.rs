@@ -5,8 +5,8 @@ use std::sync::Arc;
 use minikafka_explain::{BrokerLiveness, ControllerFacts, Facts, Node, Query, Question, Step, StepKind};
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::TraceId;
-use minikafka_node::RecordedEvent;
 use minikafka_node::net::host_port;
+use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
@@ -27,18 +27,19 @@ pub(crate) struct ControllerDiagnostics {
     pub(crate) shared: Arc<Shared>,
     /// The brokers' gRPC listener (`inter.broker.listener.name`), if it is configured on the controllers.
     pub(crate) broker_listener: String,
+    pub(crate) security: NodeSecurity,
 }
 
 impl ControllerDiagnostics {
     /// Queries every node, including this one, and returns the explanation.
     pub(crate) async fn explain(self, query: Query) -> Value {
         let picture = self.shared.picture.load_full();
-        minikafka_proto::explain(self.peers(), &picture.image, &query).await
+        minikafka_proto::explain(self.peers(), &self.security, &picture.image, &query).await
     }
 
     /// Collects the trace of a write from all nodes.
     pub(crate) async fn trace(self, trace: TraceId) -> Value {
-        let story = collect_trace(self.peers(), &self.shared.cluster, trace).await;
+        let story = collect_trace(self.peers(), &self.security, &self.shared.cluster, trace).await;
         serde_json::to_value(story).unwrap_or_default()
     }
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{ClusterId, ControllerId, DirectoryId};
-use minikafka_node::Shutdown;
-use minikafka_proto::PROTOCOL_LEVEL;
+use minikafka_node::{Shutdown, Transport};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::raft_client::RaftClient;
 use minikafka_proto::raft::raft_server::Raft;
 use minikafka_proto::raft::{Envelope, Hello, Refusal};
+use minikafka_proto::{PROTOCOL_LEVEL, channel};
 use minikafka_raft::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -70,6 +70,7 @@ impl Peers {
     pub(crate) fn start(
         identity: &Identity,
         endpoints: &BTreeMap<ControllerId, String>,
+        transport: &Transport,
         inbox: &Inbox,
         shutdown: &Shutdown,
     ) -> Peers {
@@ -81,6 +82,7 @@ impl Peers {
                 identity: identity.clone(),
                 peer,
                 endpoint: endpoint.clone(),
+                transport: transport.clone(),
                 inbox: inbox.clone(),
                 receiver,
             };
@@ -105,6 +107,7 @@ struct Link {
     identity: Identity,
     peer: ControllerId,
     endpoint: String,
+    transport: Transport,
     inbox: Inbox,
     receiver: mpsc::Receiver<Envelope>,
 }
@@ -134,18 +137,16 @@ impl Link {
     }
 
     async fn serve_one_connection(&mut self) -> Result<(), String> {
-        let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", self.endpoint))
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", self.endpoint))
             .map_err(|e| format!("'{}' is not an address: {e}", self.endpoint))?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(2 * WINDOW)
-            .connect()
-            .await
-            .map_err(|e| root_cause(&e))?;
+            .initial_connection_window_size(2 * WINDOW);
+        // TLS adds up to two round trips to that of TCP.
+        let limit = if self.transport.is_secure() { 3 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
+        let channel = channel::connect(endpoint, &self.transport, limit).await.map_err(|e| e.to_string())?;
         let mut client = RaftClient::new(channel);
         let (sender, receiver) = mpsc::channel(QUEUE);
         let hello = Hello {
@@ -179,14 +180,6 @@ impl Link {
         (self.inbox)(FromPeers::Closed(self.peer));
         ended
     }
-}
-
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut last: &dyn std::error::Error = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    last.to_string()
 }
 
 /// The incoming side: the gRPC service.

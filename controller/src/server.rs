@@ -15,8 +15,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
 use minikafka_node::{
-    Clock, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, OsDisk, PanicScope,
-    ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
+    Clock, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, NodeSecurity, OsDisk,
+    PanicScope, ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
 };
 use minikafka_proto::cluster::cluster_server::ClusterServer;
 use minikafka_proto::raft::raft_server::RaftServer;
@@ -113,6 +113,7 @@ impl Controller {
         let panics = PanicScope::current_or_new();
         let _entered = panics.enter();
         let clock = Clock::new();
+        let security = load_security(settings)?;
         let lock = directory::lock(settings)?;
         let engine = open_engine(settings, &clock)?;
         let shared = Arc::new(share(settings, clock, &engine));
@@ -122,6 +123,7 @@ impl Controller {
         let diagnostics = ControllerDiagnostics {
             shared: Arc::clone(&shared),
             broker_listener: settings.broker_listener.clone(),
+            security,
         };
         let opened = start_network(settings, &diagnostics, &work, &stop_network)?;
         let engine = RaftThread::new(Arc::clone(&shared), engine, opened.peers);
@@ -269,6 +271,15 @@ fn join(name: &str, thread: JoinHandle<()>) {
     }
 }
 
+fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartError> {
+    let Some(config) = settings.control.rules.node_config() else { return Ok(NodeSecurity::default()) };
+    // The broker of a combined node warns for both roles.
+    if !config.roles().broker {
+        minikafka_node::warn_if_exposed(config);
+    }
+    NodeSecurity::load(config).map_err(|error| StartError::Bind(error.to_string()))
+}
+
 fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let path = settings.directory.clone();
@@ -347,6 +358,7 @@ fn start_network(
         shared: Arc::clone(&shared),
         queue: queue.clone(),
         listener: settings.broker_listener.clone(),
+        transport: diagnostics.security.brokers.clone(),
     });
     let thread = block_on_thread("controller-io", move || async move {
         let listener = match net::bind(&listen).and_then(net::BoundSocket::listen) {
@@ -363,7 +375,7 @@ fn start_network(
             // A message is dropped if the queue is full. Raft retransmits it.
             let _lost = to_engine.put(Work::Peer(news));
         });
-        let peers = Peers::start(&identity, &voters, &inbox, &stop);
+        let peers = Peers::start(&identity, &voters, &diagnostics.security.controllers, &inbox, &stop);
         let raft = RaftService::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
         let _waits = bound.send(Ok((address, peers)));
         if let Some(detector) = detector {
@@ -389,6 +401,8 @@ async fn serve(
 ) {
     let raft = RaftServer::new(raft).max_decoding_message_size(message_limit);
     let cluster = ClusterServer::new(cluster).max_decoding_message_size(message_limit);
+    let (accepted, connections) = tokio::sync::mpsc::channel(1);
+    let accepting = diagnostics.security.controllers.clone().accept_all(listener, accepted);
     let serving = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
@@ -398,12 +412,13 @@ async fn serve(
         .add_service(raft)
         .add_service(cluster)
         .add_service(WitnessServer::new(diagnostics))
-        .serve_with_incoming(listener.incoming());
+        .serve_with_incoming(minikafka_proto::channel::incoming(connections));
     // Open streams would hold up a clean shutdown of the server for as long as their peers like.
     tokio::select! {
         ended = serving => if let Err(error) = ended {
             tracing::error!("the controller's listener has failed: {error}");
         },
+        () = accepting => {}
         () = stop.wait() => {}
     }
 }
@@ -430,8 +445,9 @@ fn start_http(
 ) -> Result<Option<HttpThread>, StartError> {
     let Some(address) = &settings.http else { return Ok(None) };
     let faults = settings.faults.then(|| Arc::clone(&shared.faults));
+    let access = handler.diagnostics.security.http.clone();
     let handler = Arc::clone(handler) as Arc<dyn HttpHandler>;
-    Ok(Some(HttpThread::start(address, handler, faults, stop.clone())?))
+    Ok(Some(HttpThread::start_with_access(address, access, handler, faults, stop.clone())?))
 }
 
 fn write_ready_file(

@@ -17,6 +17,7 @@ use minikafka_model::metric::node;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::http_access::{HttpAccess, HttpRoutes};
 use crate::http_guard::reject_browsers;
 use crate::metrics::METRICS_TEXT;
 use crate::net::{self, BoundSocket, Listener};
@@ -62,6 +63,7 @@ pub trait HttpHandler: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct HttpServer {
     listener: Listener,
+    access: HttpAccess,
 }
 
 const MAX_EVENTS: usize = 1000;
@@ -127,7 +129,14 @@ impl HttpServer {
                 format!("HTTP cannot listen on {address} (minikafka.http.listen): {e}"),
             )
         };
-        Ok(HttpServer { listener: net::bind(address).and_then(BoundSocket::listen).map_err(named)? })
+        let listener = net::bind(address).and_then(BoundSocket::listen).map_err(named)?;
+        Ok(HttpServer { listener, access: HttpAccess::default() })
+    }
+
+    /// Restricts every route except the health checks.
+    #[must_use]
+    pub fn with_access(self, access: HttpAccess) -> HttpServer {
+        HttpServer { access, ..self }
     }
 
     /// The bound address.
@@ -170,15 +179,22 @@ impl HttpServer {
         let guard = axum::middleware::from_fn_with_state(self.address(), reject_browsers);
         let incarnation = Clock::new().wall_us().unsigned_abs();
         let shared = Shared { handler, faults, begun: Instant::now(), incarnation, polls: Arc::default() };
-        let app = routes.merge(guarded.route_layer(guard)).with_state(shared);
-        let asked = shutdown.clone();
-        let serving =
-            axum::serve(self.listener, app).with_graceful_shutdown(async move { asked.wait().await });
+        let routes = HttpRoutes {
+            router: routes.merge(guarded.route_layer(guard)).with_state(shared),
+            is_public: |path| matches!(path, "/health/live" | "/health/ready"),
+            refusal: match self.access.token {
+                Some(_) => {
+                    "send this node's minikafka.http.token in the header `Authorization: Bearer TOKEN`"
+                }
+                None => "a secured node serves only health checks until minikafka.http.token is set",
+            },
+        };
+        let serving = self.access.serve(self.listener, routes, shutdown.clone());
         let over = async {
             shutdown.wait().await;
             tokio::time::sleep(GRACE).await;
         };
-        tokio::select! { ended = serving => ended, () = over => Ok(()) }
+        tokio::select! { () = serving => Ok(()), () = over => Ok(()) }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
-use crate::{Faults, HttpHandler, HttpServer, Shutdown, block_on_thread, fault_self_test};
+use crate::{Faults, HttpAccess, HttpHandler, HttpServer, Shutdown, block_on_thread, fault_self_test};
 
 /// Why the HTTP server did not start.
 #[derive(Debug, thiserror::Error)]
@@ -38,11 +38,22 @@ impl HttpThread {
         faults: Option<Arc<Faults>>,
         stop: Shutdown,
     ) -> Result<HttpThread, HttpStartError> {
+        Self::start_with_access(address, HttpAccess::default(), handler, faults, stop)
+    }
+
+    /// Like [`HttpThread::start`], for the clients that `access` admits.
+    pub fn start_with_access(
+        address: &str,
+        access: HttpAccess,
+        handler: Arc<dyn HttpHandler>,
+        faults: Option<Arc<Faults>>,
+        stop: Shutdown,
+    ) -> Result<HttpThread, HttpStartError> {
         let (bound, listening) = sync_channel(1);
         let address = address.to_owned();
         let thread = block_on_thread("http", move || async move {
             let server = match open(&address, faults.is_some()).await {
-                Ok(server) => server,
+                Ok(server) => server.with_access(access),
                 Err(error) => {
                     let _waits = bound.send(Err(error));
                     return;

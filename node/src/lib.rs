@@ -3,6 +3,7 @@
 //!
 //! This crate is independent of the node's role. All `unsafe` code of the workspace is in [`platform`].
 
+mod certificates;
 mod clock;
 mod descriptor_cache;
 mod dir_lock;
@@ -10,6 +11,7 @@ mod event_ring;
 mod fault_self_test;
 mod faults;
 mod http;
+mod http_access;
 mod http_guard;
 mod http_thread;
 mod idle_timeout;
@@ -20,11 +22,14 @@ mod os_disk;
 mod panics;
 pub mod platform;
 mod ready_file;
+mod security;
 mod shutdown;
 mod telemetry;
 mod threads;
+mod transport;
 mod volume;
 
+pub use certificates::{CertificateAuthority, CertificateError};
 pub use clock::Clock;
 pub use descriptor_cache::DescriptorCache;
 pub use dir_lock::{DirLock, DirLockError, LOCK_FILE};
@@ -32,6 +37,7 @@ pub use event_ring::{EventOrder, EventRing, RecordedEvent};
 pub use fault_self_test::fault_self_test;
 pub use faults::{Action, Blocked, Direction, Fault, FaultKind, FaultSpec, Faults, ListedFault};
 pub use http::{DiagnosticFuture, DiagnosticQuery, HttpHandler, HttpServer};
+pub use http_access::{HttpAccess, HttpRoutes};
 pub use http_guard::request_host;
 pub use http_thread::{HttpStartError, HttpThread};
 pub use idle_timeout::IdleTimeout;
@@ -42,9 +48,11 @@ pub use os_disk::OsDisk;
 pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds};
 pub use ready_file::{ReadyFile, ReadyFileError};
+pub use security::{NodeSecurity, SecurityError, http_access, restricts_http, warn_if_exposed};
 pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
+pub use transport::Transport;
 pub use volume::VolumeSpace;
 
 // Names from the first release.

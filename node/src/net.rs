@@ -5,7 +5,6 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use futures::Stream;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -125,24 +124,6 @@ impl Listener {
                 }
             }
         }
-    }
-
-    /// The connections in the form that tonic takes. The stream never ends and yields no error.
-    pub fn incoming(self) -> impl Stream<Item = io::Result<TcpStream>> {
-        futures::stream::unfold(self, |listener| async { Some((Ok(listener.accept().await.0), listener)) })
-    }
-}
-
-impl axum::serve::Listener for Listener {
-    type Io = TcpStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
-        Listener::accept(self).await
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
     }
 }
 

@@ -10,6 +10,7 @@ use minikafka_explain::{
 };
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
+use minikafka_node::{NodeSecurity, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,17 +48,17 @@ struct GroupQuestion {
 }
 
 /// Queries all nodes and returns the body of `/v1/explain`.
-pub async fn explain(peers: Vec<Peer>, image: &Image, query: &Query) -> Value {
+pub async fn explain(peers: Vec<Peer>, security: &NodeSecurity, image: &Image, query: &Query) -> Value {
     let mut coordinators = Vec::new();
     let question = match query {
         Query::Write(question) => question.clone(),
         Query::Cluster => Question::without_partition(),
         Query::Group(group) => {
-            coordinators = collect_coordinators(&peers, image.cluster(), group).await;
+            coordinators = collect_coordinators(&peers, security, image.cluster(), group).await;
             offsets_question(&coordinators)
         }
     };
-    let reports = collect_reports(peers, image.cluster(), &question).await;
+    let reports = collect_reports(peers, security, image.cluster(), &question).await;
     let problems = problems(&question, &reports);
     let diagnosis = match query {
         Query::Write(_) => {
@@ -77,24 +78,33 @@ fn leaderless(image: &Image) -> Vec<String> {
         .collect()
 }
 
-async fn collect_coordinators(peers: &[Peer], cluster: &ClusterId, group: &str) -> Vec<CoordinatorFacts> {
+async fn collect_coordinators(
+    peers: &[Peer],
+    security: &NodeSecurity,
+    cluster: &ClusterId,
+    group: &str,
+) -> Vec<CoordinatorFacts> {
     let request = facts_request(cluster, &GroupQuestion { group: group.to_owned() });
     let brokers = peers.iter().filter(|peer| matches!(peer.node, Node::Broker(_)));
-    let responses =
-        join_all(brokers.map(|peer| request_facts(peer.addresses.clone(), request.clone()))).await;
+    let responses = join_all(brokers.map(|peer| request_facts(peer, security, request.clone()))).await;
     responses.into_iter().filter_map(Result::ok).collect()
 }
 
 /// Queries all nodes concurrently. A node that does not respond within [`FACTS_WITHIN`] is reported as
 /// failed.
-pub async fn collect_reports(peers: Vec<Peer>, cluster: &ClusterId, question: &Question) -> Vec<NodeReport> {
+pub async fn collect_reports(
+    peers: Vec<Peer>,
+    security: &NodeSecurity,
+    cluster: &ClusterId,
+    question: &Question,
+) -> Vec<NodeReport> {
     let request = facts_request(cluster, question);
-    join_all(peers.into_iter().map(|peer| collect_report(peer, request.clone()))).await
+    join_all(peers.into_iter().map(|peer| collect_report(peer, security, request.clone()))).await
 }
 
-async fn collect_report(peer: Peer, request: FactsRequest) -> NodeReport {
+async fn collect_report(peer: Peer, security: &NodeSecurity, request: FactsRequest) -> NodeReport {
     let started = Instant::now();
-    let said = request_facts(peer.addresses, request).await;
+    let said = request_facts(&peer, security, request).await;
     let age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
     NodeReport { node: peer.node, age_ms, said }
 }
@@ -108,19 +118,25 @@ fn facts_request(cluster: &ClusterId, question: &impl Serialize) -> FactsRequest
 }
 
 async fn request_facts<T: DeserializeOwned>(
-    addresses: Vec<String>,
+    peer: &Peer,
+    security: &NodeSecurity,
     request: FactsRequest,
 ) -> Result<T, String> {
     let call = |mut client: WitnessClient<Channel>| {
         let request = with_deadline(request.clone());
         async move { client.facts(request).await }
     };
-    let response = ask(addresses, &call).await?;
+    let response = ask(peer.clone(), security, &call).await?;
     serde_json::from_str(&response.facts).map_err(|error| format!("malformed response: {error}"))
 }
 
 /// Collects a trace: first the brokers' steps, then the controllers' changes to the partitions involved.
-pub async fn collect_trace(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -> Trace {
+pub async fn collect_trace(
+    peers: Vec<Peer>,
+    security: &NodeSecurity,
+    cluster: &ClusterId,
+    trace: TraceId,
+) -> Trace {
     let (brokers, controllers): (Vec<Peer>, Vec<Peer>) =
         peers.into_iter().partition(|peer| matches!(peer.node, Node::Broker(_)));
     let request = StepsRequest {
@@ -129,20 +145,30 @@ pub async fn collect_trace(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId
         trace_id: trace.0.to_be_bytes().to_vec().into(),
         partitions: Vec::new(),
     };
-    let mut steps = steps_of(brokers, &request).await;
+    let mut steps = steps_of(brokers, security, &request).await;
     let partitions = partitions_of(&steps);
     if !partitions.is_empty() {
-        steps.extend(steps_of(controllers, &StepsRequest { partitions, ..request }).await);
+        steps.extend(steps_of(controllers, security, &StepsRequest { partitions, ..request }).await);
     }
     minikafka_explain::merge_trace(steps)
 }
 
-async fn steps_of(peers: Vec<Peer>, request: &StepsRequest) -> Vec<Step> {
+/// [`collect_reports`] for a plaintext cluster.
+pub async fn hear_witnesses(peers: Vec<Peer>, cluster: &ClusterId, question: &Question) -> Vec<NodeReport> {
+    collect_reports(peers, &NodeSecurity::default(), cluster, question).await
+}
+
+/// [`collect_trace`] for a plaintext cluster.
+pub async fn hear_steps(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -> Trace {
+    collect_trace(peers, &NodeSecurity::default(), cluster, trace).await
+}
+
+async fn steps_of(peers: Vec<Peer>, security: &NodeSecurity, request: &StepsRequest) -> Vec<Step> {
     let call = |mut client: WitnessClient<Channel>| {
         let request = with_deadline(request.clone());
         async move { client.steps(request).await }
     };
-    let answers = join_all(peers.into_iter().map(|peer| ask(peer.addresses, &call))).await;
+    let answers = join_all(peers.into_iter().map(|peer| ask(peer, security, &call))).await;
     // An unreachable node contributes no steps. Those of the other nodes show the gap.
     let steps = |answer: StepsResponse| serde_json::from_str::<Vec<Step>>(&answer.steps).unwrap_or_default();
     answers.into_iter().flatten().flat_map(steps).collect()
@@ -165,7 +191,7 @@ fn partitions_of(steps: &[Step]) -> Vec<TracedPartition> {
 }
 
 /// Queries a node at all of its addresses and returns the first response.
-async fn ask<T, F, C>(addresses: Vec<String>, call: C) -> Result<T, String>
+async fn ask<T, F, C>(Peer { node, addresses }: Peer, security: &NodeSecurity, call: C) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F + Copy,
@@ -173,22 +199,26 @@ where
     if addresses.is_empty() {
         return Err("no address is known".to_owned());
     }
-    let tries = select_ok(addresses.into_iter().map(|address| Box::pin(ask_at(address, call))));
+    let transport = if matches!(node, Node::Broker(_)) { &security.brokers } else { &security.controllers };
+    let tries = select_ok(addresses.into_iter().map(|address| Box::pin(ask_at(address, transport, call))));
     match tokio::time::timeout(FACTS_WITHIN, tries).await {
         Ok(answered) => answered.map(|(answer, _)| answer),
         Err(_) => Err(format!("no response within {FACTS_WITHIN:?}")),
     }
 }
 
-async fn ask_at<T, F, C>(address: String, call: C) -> Result<T, String>
+async fn ask_at<T, F, C>(address: String, transport: &Transport, call: C) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F,
 {
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
-    let connecting = endpoint.connect_timeout(FACTS_WITHIN).tcp_nodelay(true);
-    let channel = connecting.connect().await.map_err(|_| format!("cannot connect to {address}"))?;
+    let connected = crate::channel::connect(endpoint, transport, FACTS_WITHIN).await;
+    let channel = connected.map_err(|error| match transport.is_secure() {
+        true => format!("cannot connect to {address}: {error}"),
+        false => format!("cannot connect to {address}"),
+    })?;
     // With the default limit of 4 MiB a node with a large trace would look silent.
     let answer = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
     answer.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))

@@ -4,6 +4,8 @@
 //! [`replica`] between brokers, and [`witness`] for diagnostics between any two nodes.
 
 mod admin;
+pub mod channel;
+mod convert_acl;
 mod convert_replica;
 mod diagnostics;
 
@@ -48,6 +50,4 @@ pub const LAST_CHECKSUM_HEADER: &str = "last-checksum";
 
 // Earlier names, kept for compatibility.
 #[doc(hidden)]
-pub use diagnostics::{
-    check_caller as check_asker, collect_reports as hear_witnesses, collect_trace as hear_steps,
-};
+pub use diagnostics::{check_caller as check_asker, hear_steps, hear_witnesses};

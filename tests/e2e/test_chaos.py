@@ -89,6 +89,14 @@ def test_no_anomaly_with_fast_failover_and_group_commit(tmp_path):
         assert run.verdict("passed", 0)["faults_by_kind"].keys() & {"kill", "kill-leader"}
 
 
+def test_no_anomaly_on_a_secured_cluster(tmp_path):
+    with chaos(tmp_path, "--secure --keep --seed 3 --faults 6 --writes 3000") as run:
+        verdict = run.verdict("passed", 0)
+    assert (
+        "listeners=SASL_SSL:" in pathlib.Path(verdict["directory"], "config/broker-1.properties").read_text()
+    )
+
+
 class ConfluentClients:
     """An idempotent producer and a consumer on the three partitions of the topic `external`."""
 

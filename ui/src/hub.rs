@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use minikafka_client::{Admin, Client, ClientBuilder};
+use minikafka_client::{Admin, ClientBuilder};
 use minikafka_explain::Question;
 use minikafka_lab::view::{Cluster, State as NodeState};
 use minikafka_lab::{ActionRecord, Observed, ProducerConfig, View, Write, check};
@@ -96,13 +96,14 @@ pub(crate) struct Hub {
     polling: watch::Sender<bool>,
     lab: bool,
     launcher: Launcher,
+    client: ClientBuilder,
     clock: Clock,
     /// The Unix time in milliseconds at which the monotonic clock was zero.
     origin: AtomicU64,
 }
 
 impl Hub {
-    pub(crate) fn new(lab: bool, launcher: Launcher) -> Arc<Self> {
+    pub(crate) fn new(lab: bool, launcher: Launcher, client: ClientBuilder) -> Arc<Self> {
         let hub = Arc::new(Self {
             state: Mutex::default(),
             updates: broadcast::Sender::new(BACKLOG),
@@ -112,6 +113,7 @@ impl Hub {
             polling: watch::Sender::new(false),
             lab,
             launcher,
+            client,
             clock: Clock::new(),
             origin: AtomicU64::new(0),
         });
@@ -217,7 +219,7 @@ impl Hub {
         if addresses.is_empty() {
             return Err(Error::NoBroker);
         }
-        let builder = Client::builder().bootstrap(addresses.join(",")).client_id("minikafka-ui");
+        let builder = self.client.clone().bootstrap(addresses.join(",")).client_id("minikafka-ui");
         Ok(builder.set("allow.auto.create.topics", "false")?.set("default.api.timeout.ms", "10000")?)
     }
 

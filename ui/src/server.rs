@@ -5,8 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use minikafka_client::ClientBuilder;
 use minikafka_lab::view::Role;
 use minikafka_node::net::Listener;
+use minikafka_node::{HttpAccess, HttpRoutes, Shutdown};
+use minikafka_security::Secret;
 
 use crate::agent::Agent;
 use crate::collector::add_node;
@@ -21,6 +24,10 @@ use crate::link::Link;
 pub struct Options {
     /// Whether to accept actions.
     pub lab: bool,
+    /// Whether viewing needs the key too.
+    pub secure: bool,
+    /// The security settings of the server's Kafka clients.
+    pub client: ClientBuilder,
     /// What started the nodes.
     pub launcher: Launcher,
     /// The names that browsers may use for the server, besides loopback.
@@ -38,17 +45,23 @@ pub struct Server {
 impl Server {
     /// Serves browsers on `listener`, in tasks of the current runtime.
     pub fn start(listener: Listener, options: Options) -> Self {
-        let Options { lab, launcher, allowed_hosts, assets } = options;
-        let key = lab.then(|| format!("{:032x}", rand::random::<u128>()));
+        let Options { lab, secure, client, launcher, allowed_hosts, assets } = options;
+        let key = (lab || secure).then(|| format!("{:032x}", rand::random::<u128>()));
         let mut address = listener.address();
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         // Browsers do not send the fragment, so the key reaches no log and no Referer header.
         let fragment = key.as_ref().map(|key| format!("#key={key}")).unwrap_or_default();
-        let hub = Hub::new(lab, launcher);
-        let routes = http::routes(Lab::new(Arc::clone(&hub)), Guard { key, allowed_hosts }, assets);
-        hub.spawn(axum::serve(listener, routes).into_future());
+        let hub = Hub::new(lab, launcher, client);
+        let access = key.as_deref().filter(|_| secure).map(HttpAccess::with_token).unwrap_or_default();
+        let guard = Guard { key: key.filter(|_| lab).map(Secret::new), allowed_hosts };
+        let routes = HttpRoutes {
+            router: http::routes(Lab::new(Arc::clone(&hub)), guard, assets),
+            is_public: http::is_public,
+            refusal: "the key is missing or wrong; open the complete address, which `minikafka lab status` prints",
+        };
+        hub.spawn(access.serve(listener, routes, Shutdown::new()));
         hub.spawn(groups::poll(Arc::clone(&hub)));
         Self { hub, url: format!("http://{address}/{fragment}") }
     }
@@ -56,6 +69,11 @@ impl Server {
     /// The address to open in a browser, including the lab key.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// The address without the key.
+    pub fn public_url(&self) -> &str {
+        self.url.split_once('#').map_or(&self.url, |(url, _)| url)
     }
 
     /// Adds a node whose agent runs in this process.

@@ -2,7 +2,7 @@
 
 /** @import { ActionRequest, ClusterNode, State } from "./schema.js" */
 import { t } from "./i18n.js";
-import { ui, update } from "./store.js";
+import { authorization, ui, update } from "./store.js";
 
 const TIMEOUT_MS = 60_000;
 
@@ -16,7 +16,7 @@ async function request(method, path, body) {
   try {
     const response = await fetch(`v1/lab/${path}`, {
       method,
-      headers: { "Content-Type": "application/json", "X-Minikafka-Key": ui.key ?? "" },
+      headers: { "Content-Type": "application/json", "X-Minikafka-Key": ui.key ?? "", ...authorization() },
       body: JSON.stringify(body),
       signal: AbortSignal.timeout(TIMEOUT_MS),
     });

@@ -104,3 +104,11 @@ export function labLock() {
   if (!ui.key) return cluster.launcher === "compose" ? "no_key_compose" : "no_key";
   return null;
 }
+
+/**
+ * The header that the server of a secured cluster requires.
+ * @returns {Record<string, string>}
+ */
+export function authorization() {
+  return ui.key ? { Authorization: `Bearer ${ui.key}` } : {};
+}

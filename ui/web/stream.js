@@ -3,46 +3,60 @@
 import { t } from "./i18n.js";
 import { Recording } from "./recording.js";
 import { parse, snapshotOf } from "./records.js";
-import { ui, update } from "./store.js";
+import { authorization, ui, update } from "./store.js";
 
 const SILENCE_MS = 4000;
 const RETRY_MS = 1000;
 
-/** @type {EventSource | null} */
+/** @type {AbortController | null} */
 let source = null;
 let timer = 0;
 let clusterId = "";
 
 /** Opens the stream for the chosen partitions, or closes it while it is not needed, so that the server idles. */
 export function connect() {
-  source?.close();
+  source?.abort();
   clearTimeout(timer);
   if ((document.hidden || ui.file) && !ui.keepRecording) return update({ connection: "connecting" });
   const partitions = [...new Set([ui.selected, ...ui.pinned])].filter(Boolean).join(",");
-  source = new EventSource(partitions ? `v1/live?${new URLSearchParams({ partitions })}` : "v1/live");
-  source.onmessage = (message) => receive(message.data);
-  source.onerror = () => {
-    if (source?.readyState === EventSource.CLOSED) loadRejection(source.url);
-    else update({ streamError: null });
-    retry();
-  };
+  source = new AbortController();
+  const { signal } = source;
+  read(partitions ? `v1/live?${new URLSearchParams({ partitions })}` : "v1/live", signal)
+    .catch(() => null)
+    .then((streamError) => {
+      if (signal.aborted) return;
+      update({ streamError });
+      retry();
+    });
   timer = setTimeout(retry, SILENCE_MS);
 }
 
 /**
- * Repeats a rejected request to read the reason, which EventSource does not expose.
+ * Reads server-sent events until the stream ends. EventSource could not send the key in a header.
  * @param {string} url
+ * @param {AbortSignal} signal
+ * @returns {Promise<string | null>} The reason, if the server rejects the request.
  */
-async function loadRejection(url) {
-  const response = await fetch(url, { signal: AbortSignal.timeout(SILENCE_MS) }).catch(() => null);
-  if (!response || response.ok) return response?.body?.cancel();
-  const body = await response.json().catch(() => null);
-  if (ui.connection === "lost")
-    update({ streamError: t("error.rejected", { problem: body?.error ?? response.status }) });
+async function read(url, signal) {
+  const response = await fetch(url, { signal, headers: authorization(), cache: "no-store" });
+  if (!response.ok || !response.body) {
+    const body = await response.json().catch(() => null);
+    return t("error.rejected", { problem: body?.error ?? response.status });
+  }
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let partial = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (partial + chunk.value).split("\n");
+    partial = lines.pop() ?? "";
+    for (const line of lines) {
+      if (line.startsWith("data: ") && !signal.aborted) receive(line.slice("data: ".length));
+    }
+  }
+  return null;
 }
 
 function retry() {
-  source?.close();
+  source?.abort();
   clearTimeout(timer);
   timer = setTimeout(connect, RETRY_MS);
   update({ connection: "lost" });
@@ -83,7 +97,7 @@ function receive(line) {
 async function loadHistory() {
   const { live } = ui;
   try {
-    const text = await (await fetch("v1/recording")).text();
+    const text = await (await fetch("v1/recording", { headers: authorization() })).text();
     const older = text && (await Recording.parse(text));
     if (older && ui.live === live) update({ live: live.after(older) });
   } catch (error) {
@@ -93,7 +107,7 @@ async function loadHistory() {
 
 async function loadScenarios() {
   try {
-    const { scenarios = [] } = await (await fetch("v1/lab/scenarios")).json();
+    const { scenarios = [] } = await (await fetch("v1/lab/scenarios", { headers: authorization() })).json();
     update({ scenarios });
   } catch (error) {
     console.warn("The scenarios did not load.", error);

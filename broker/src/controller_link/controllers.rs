@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode};
-use minikafka_node::{Direction, FaultKind, Faults};
-use minikafka_proto::PROTOCOL_LEVEL;
+use minikafka_node::{Direction, FaultKind, Faults, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{
     AdminResponse, AllocateProducerIdsResponse, AlterPartitionResponse, Caller, ConfirmMetadataResponse,
     HeartbeatResponse, RegisterBrokerResponse, Status,
 };
+use minikafka_proto::{PROTOCOL_LEVEL, channel};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response};
 
@@ -82,6 +82,7 @@ pub(crate) struct Controllers {
     voters: Vec<Voter>,
     caller: Caller,
     faults: Arc<Faults>,
+    transport: Transport,
     current: Mutex<Current>,
 }
 
@@ -112,6 +113,7 @@ impl Controllers {
         broker: BrokerId,
         directory: DirectoryId,
         faults: Arc<Faults>,
+        transport: Transport,
     ) -> Controllers {
         let caller = Caller {
             cluster_id: cluster.0.clone(),
@@ -122,7 +124,7 @@ impl Controllers {
         };
         let voter = voters.first().cloned().unwrap_or(Voter { id: None, address: String::new() });
         let current = Mutex::new(Current { voter, client: None, next: 1, generation: 0 });
-        Controllers { voters, caller, faults, current }
+        Controllers { voters, caller, faults, transport, current }
     }
 
     /// Returns the identity to put in a request.
@@ -140,7 +142,7 @@ impl Controllers {
             }
             (current.voter.clone(), current.generation)
         };
-        match connect(&voter.address).await {
+        match connect(&voter.address, &self.transport).await {
             Ok(client) => {
                 let mut current = self.current.lock();
                 if current.generation == generation {
@@ -254,30 +256,17 @@ impl Current {
     }
 }
 
-async fn connect(address: &str) -> Result<Client, String> {
+async fn connect(address: &str, transport: &Transport) -> Result<Client, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("invalid address '{address}': {error}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW)
-        .tcp_nodelay(true);
-    let connected = timeout(CONNECT_TIMEOUT, endpoint.connect()).await;
-    let channel = connected
-        .map_err(|_| format!("no connection within {CONNECT_TIMEOUT:?}"))?
-        .map_err(|error| root_cause(&error))?;
+        .initial_connection_window_size(WINDOW);
+    let channel =
+        channel::connect(endpoint, transport, CONNECT_TIMEOUT).await.map_err(|it| it.to_string())?;
     Ok(ClusterClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT))
-}
-
-/// Returns the innermost error, such as "Connection refused". The outer ones only say "transport error".
-fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
 }
 
 /// Wraps a message in a request with a gRPC timeout.

@@ -5,23 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioIo;
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use minikafka_node::{Count, Direction, FaultKind, IdleTimeout, net};
+use minikafka_node::{Count, Direction, FaultKind, IdleTimeout, Transport, net};
+use minikafka_proto::channel::connect_with;
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{
     FetchRequest, FetchResponse, Hello, PartitionData, PartitionKey, ReplicaOffsetsRequest,
 };
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::{FetchLimits, FetchState, Fetched, FollowerSession, LeaderBounds, Next};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
-use tower::ServiceExt;
 
 use super::inbox::Command;
 use super::messages::{decode_partition, message};
@@ -104,7 +101,8 @@ impl LeaderStream {
         pass(fetcher, Direction::Out).await?;
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::new(Count::default());
-        let channel = connect(&address, Arc::clone(&received)).await.map_err(fail)?;
+        let channel =
+            connect(&address, &fetcher.context.transport, Arc::clone(&received)).await.map_err(fail)?;
         let mut client = ReplicaClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT);
         let mut session = FollowerSession::new(FetchLimits {
             max_wait: settings.replica_fetch_wait,
@@ -343,13 +341,7 @@ async fn pass(fetcher: &Fetcher, direction: Direction) -> Result<(), StreamEnd> 
     }
 }
 
-async fn connect(address: &str, received: Arc<Count>) -> Result<Channel, String> {
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let connector = tcp.map_response(move |stream: TokioIo<TcpStream>| {
-        TokioIo::new(IdleTimeout::new(stream.into_inner(), IDLE_TIMEOUT).counting(received))
-    });
+async fn connect(address: &str, transport: &Transport, received: Arc<Count>) -> Result<Channel, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("invalid address: {error}"))?
         .http2_keep_alive_interval(PING_INTERVAL)
@@ -359,14 +351,8 @@ async fn connect(address: &str, received: Arc<Count>) -> Result<Channel, String>
         .initial_connection_window_size(CONNECTION_WINDOW)
         // The receiver sets the frame size. At the default of 16 KiB, a megabyte takes 64 reads.
         .max_frame_size(FRAME);
-    let connected = timeout(CONNECT_TIMEOUT, endpoint.connect_with_connector(connector)).await;
-    connected.map_err(|_| format!("no connection within {CONNECT_TIMEOUT:?}"))?.map_err(|error| {
-        let mut cause: &dyn std::error::Error = &error;
-        while let Some(inner) = cause.source() {
-            cause = inner;
-        }
-        cause.to_string()
-    })
+    let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(received);
+    connect_with(endpoint, transport, CONNECT_TIMEOUT, watch).await.map_err(|error| error.to_string())
 }
 
 async fn request_bounds(

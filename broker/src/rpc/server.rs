@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use minikafka_node::Shutdown;
+use minikafka_proto::channel::incoming;
 use minikafka_proto::replica::replica_server::ReplicaServer;
 use minikafka_proto::witness::witness_server::WitnessServer;
+use minikafka_security::Stream;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::replica_service::ReplicaService;
 use crate::explain::Explainer;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
-use crate::kafka::Rewound;
 
 /// Capacity of the queue of accepted gRPC connections.
 pub(crate) const CONNECTIONS: usize = 64;
@@ -24,7 +24,7 @@ const REQUEST_LIMIT: usize = 16 << 20;
 pub(crate) async fn serve_grpc(
     replica: ReplicaService,
     explainer: Explainer,
-    connections: mpsc::Receiver<std::io::Result<Rewound>>,
+    connections: mpsc::Receiver<Stream>,
     stop: Shutdown,
 ) {
     let service = ReplicaServer::new(replica).max_decoding_message_size(REQUEST_LIMIT);
@@ -37,7 +37,7 @@ pub(crate) async fn serve_grpc(
         .tcp_nodelay(true)
         .add_service(service)
         .add_service(WitnessServer::new(explainer))
-        .serve_with_incoming_shutdown(ReceiverStream::new(connections), async move { stop.wait().await });
+        .serve_with_incoming_shutdown(incoming(connections), async move { stop.wait().await });
     if let Err(error) = served.await {
         tracing::error!("the inter-broker gRPC server failed: {error}");
     }

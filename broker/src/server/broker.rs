@@ -13,8 +13,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use minikafka_node::{
-    Clock, DirLock, Faults, HttpHandler, HttpThread, PanicScope, ReadyFile, Shutdown, block_on_thread,
-    platform,
+    Clock, DirLock, Faults, HttpAccess, HttpHandler, HttpThread, NodeSecurity, PanicScope, ReadyFile,
+    Shutdown, block_on_thread, platform,
 };
 use minikafka_replication::ShutDown;
 use tokio::sync::watch;
@@ -28,9 +28,10 @@ use crate::diagnostics::Diagnostics;
 use crate::event::{NodeEvent, reason_of};
 use crate::fetcher::ReplicaFetcherManager;
 use crate::http::BrokerHttp;
+use crate::kafka::ListenerSecurity;
 use crate::log_maintenance::LogMaintenance;
 use crate::replica_manager::ReplicaManager;
-use crate::settings::BrokerSettings;
+use crate::settings::{BrokerSettings, SettingsError};
 use crate::status::{BrokerEpochCell, ListenerState};
 
 /// Extra time beyond the controlled shutdown timeout, after which the broker stops regardless.
@@ -90,8 +91,11 @@ impl Broker {
         let _entered = panics.enter();
         let clock = Clock::new();
         let settings = Arc::new(settings);
+        let security = NodeSecurity::load(&settings.config).map_err(|it| SettingsError(it.to_string()))?;
+        minikafka_node::warn_if_exposed(&settings.config);
+        let secured = ListenerSecurity::load_all(&settings)?;
         let (logs, dir_lock) = crate::log_dir::open(&settings, clock.mono())?;
-        let components = Components::new(Arc::clone(&settings), clock, Arc::new(logs));
+        let components = Components::new(Arc::clone(&settings), security.clone(), clock, Arc::new(logs));
 
         let (forwarder, forwards) = Forwarder::pair(settings.request_timeout);
         let producer_ids = Arc::new(ProducerIds::default());
@@ -99,7 +103,7 @@ impl Broker {
         let dispatch = Arc::new(components.kafka_apis(forwarder, Arc::clone(&producer_ids)));
         let (caught_up, metadata_ready) = watch::channel(false);
         let NetworkThread { thread: network, listeners, listener_state } =
-            start_network(&components, dispatch, metadata_ready, &stop_network)?;
+            start_network(&components, secured, dispatch, metadata_ready, &stop_network)?;
         let link = ControllerLink::start(LinkParts {
             controllers: components.controllers(),
             publisher: Arc::new(components.metadata_publisher()),
@@ -116,7 +120,7 @@ impl Broker {
             listener_state: listener_state.clone(),
         })?;
         let http_handler = Arc::new(components.http_handler(link.unfenced.clone(), stopping.clone()));
-        let http = start_http(&settings, Arc::clone(&http_handler), &stop_background)?;
+        let http = start_http(&settings, security.http, Arc::clone(&http_handler), &stop_background)?;
         let maintenance = components.log_maintenance();
         let task = maintenance.clone().run(stop_background.clone());
         let maintenance_thread = block_on_thread("log-maintenance", move || task)?;
@@ -271,12 +275,13 @@ fn join(name: &str, thread: JoinHandle<()>) {
 
 fn start_http(
     settings: &BrokerSettings,
+    access: HttpAccess,
     handler: Arc<BrokerHttp>,
     stop: &Shutdown,
 ) -> Result<Option<HttpThread>, StartError> {
     let Some(address) = &settings.http else { return Ok(None) };
     let faults = settings.faults.then(|| Arc::clone(&settings.fault_table));
-    Ok(Some(HttpThread::start(address, handler, faults, stop.clone())?))
+    Ok(Some(HttpThread::start_with_access(address, access, handler, faults, stop.clone())?))
 }
 
 fn write_ready_file(settings: &BrokerSettings, addresses: &BrokerAddresses) -> Result<(), StartError> {

@@ -44,6 +44,9 @@ pub(crate) struct Chaos {
     /// Run three nodes that are both broker and controller
     #[arg(long)]
     pub(crate) combined: bool,
+    /// Secure the cluster as `up --secure` does
+    #[arg(long)]
+    pub(crate) secure: bool,
     /// The producers' acks; 1 disables idempotence and loses records
     #[arg(long, default_value = "all", value_parser = ["all", "-1", "1"], allow_negative_numbers = true)]
     pub(crate) acks: String,

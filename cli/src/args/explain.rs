@@ -1,9 +1,10 @@
 //! Arguments of `minikafka explain`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use minikafka_command::{Output, duration};
+use minikafka_command::{Output, duration, key_and_value};
 
 /// Explain why a write fails or waits, or why a consumer group is rebalancing
 ///
@@ -85,4 +86,10 @@ pub(crate) struct QueryTarget {
         env = "MINIKAFKA_BOOTSTRAP"
     )]
     pub(crate) bootstrap: Option<String>,
+    /// Client configuration file (.properties), including TLS and SASL settings
+    #[arg(long, value_name = "FILE", env = "MINIKAFKA_COMMAND_CONFIG")]
+    pub(crate) command_config: Option<PathBuf>,
+    /// Set a client config
+    #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
 }

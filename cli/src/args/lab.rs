@@ -92,7 +92,8 @@ pub(crate) struct Temporary {
 /// Serve the web UI for nodes that `up` did not start
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  minikafka ui --node 1@127.0.0.1:9292 --node 101@127.0.0.1:9392")]
+  minikafka ui --node 1@127.0.0.1:9292 --node 101@127.0.0.1:9392
+  MINIKAFKA_HTTP_TOKEN=... minikafka ui --node 1@https://kafka1:9292 --command-config admin.properties")]
 pub(crate) struct Ui {
     /// Id and HTTP address (minikafka.http.listen) of a node; repeat for all nodes
     #[arg(long, value_name = "ID@HOST:PORT", value_parser = node, required_unless_present = "agents")]
@@ -106,6 +107,9 @@ pub(crate) struct Ui {
     /// A name or address that browsers may use for this server, besides loopback
     #[arg(long, value_name = "NAME")]
     pub(crate) allow_host: Vec<String>,
+    /// Client configuration for a secured cluster; its truststore also verifies https:// nodes
+    #[arg(long, value_name = "FILE")]
+    pub(crate) command_config: Option<PathBuf>,
     /// Allow actions that break the cluster
     #[arg(long)]
     pub(crate) lab: bool,

@@ -124,6 +124,7 @@ pub(crate) enum Command {
 #[command(after_help = "Examples:
   minikafka up
   minikafka up --lab --detach
+  minikafka up --secure
   minikafka up --brokers 1 --controllers 1 --fresh
   minikafka up --combined -X min.insync.replicas=2
   minikafka up --base-port 19092 --data-dir /srv/minikafka --json")]
@@ -154,6 +155,9 @@ pub(crate) struct Up {
     /// Set a config on all nodes
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
+    /// Require TLS, SASL and ACLs, and write credentials to DIR/security [default: as in the data directory]
+    #[arg(long)]
+    pub(crate) secure: bool,
     /// Allow the web UI and `minikafka lab` to kill, pause and disconnect nodes
     #[arg(long)]
     pub(crate) lab: bool,

@@ -4,11 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Once;
 
 use minikafka_cluster::{Http, HttpError};
-use minikafka_command::{BOOTSTRAP, Failure, Kind, Outcome, bare_address, query_brokers, run};
+use minikafka_command::{BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, bare_address, run};
 use serde_json::Value;
 
 use super::local_node;
 use crate::args::QueryTarget;
+use crate::ui::http_token;
 
 /// Configures the HTTP address of a node that shares this environment, as in a container.
 const HTTP_LISTEN: &str = "KAFKA_MINIKAFKA_HTTP_LISTEN";
@@ -18,18 +19,28 @@ pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]
     // A trace is polled, so the note would repeat.
     static NOTE: Once = Once::new();
     let own_node = std::env::var(HTTP_LISTEN).ok().filter(|at| !at.is_empty());
-    let bootstrap = target.bootstrap.as_deref();
+    let connection = Connection {
+        bootstrap: target.bootstrap.as_deref().unwrap_or(BOOTSTRAP).to_owned(),
+        timeout: None,
+        set: target.set.clone(),
+        command_config: target.command_config.clone(),
+        output: Output::Json,
+    };
+    let servers = connection.servers();
+    let is_named = target.bootstrap.is_some() || target.command_config.is_some() || servers != BOOTSTRAP;
+    let bootstrap = is_named.then_some(servers.as_str());
     if let Some(at) = target.at.as_ref().or(own_node.as_ref().filter(|_| bootstrap.is_none())) {
-        return query_node(http_address(at)?, route, params);
+        return query_node(&Http::at(http_address(at)?).with_token(http_token().as_deref()), route, params);
     }
-    let failure = match query_brokers(bootstrap.unwrap_or(BOOTSTRAP), route, params) {
+    let failure = match connection.query(route, params) {
         Err(failure) if failure.kind() != Kind::Interrupted => failure,
         outcome => return outcome,
     };
     let own_node = own_node.and_then(|at| http_address(&at).ok());
     let node = run(async { Ok(local_node::find(bootstrap, own_node).await) })?;
     let Some(node) = node else { return Err(failure) };
-    let response = query_node(node, route, params).map_err(|other| {
+    // The port was guessed, so it does not get the token.
+    let response = query_node(&Http::at(node), route, params).map_err(|other| {
         // An older node rejects `--group` and `--cluster` for lack of a topic.
         let is_older = failure.kind() == Kind::Error && params.iter().all(|(name, _)| *name != "topic");
         if is_older { failure } else { other }
@@ -40,10 +51,10 @@ pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]
     Ok(response)
 }
 
-fn query_node(node: SocketAddr, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
+fn query_node(http: &Http, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
     let params: Vec<String> =
         params.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
-    let (http, path) = (Http::at(node), format!("/v1/{route}?{}", params.join("&")));
+    let path = format!("/v1/{route}?{}", params.join("&"));
     run(async { http.get(&path).await.map_err(|error| failure(&error)) })
 }
 
@@ -69,6 +80,10 @@ fn failure(error: &HttpError) -> Failure {
     if let HttpError::NoResponse { .. } = error {
         return Failure::of(Kind::CannotConnect, error)
             .hint("--at takes the minikafka.http.listen address of a local node; -b takes a Kafka address");
+    }
+    if let HttpError::Status { status: 401, .. } = error {
+        return Failure::error(error)
+            .hint("set MINIKAFKA_HTTP_TOKEN, or query a broker with --command-config");
     }
     let HttpError::Status { status: 400, body, .. } = error else { return Failure::error(error) };
     let body: Value = serde_json::from_str(body).unwrap_or_default();

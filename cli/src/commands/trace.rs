@@ -23,7 +23,10 @@ pub(super) fn new_id() -> TraceId {
 /// Polls the cluster until the trace is complete or the timeout expires, and prints it.
 pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
     let bootstrap = Some(args.connection.servers()).filter(|servers| servers != BOOTSTRAP);
-    let target = QueryTarget { at: args.at.clone(), bootstrap };
+    // A pipe cannot be read again.
+    let command_config = args.connection.command_config.clone().filter(|file| file.is_file());
+    let target =
+        QueryTarget { at: args.at.clone(), bootstrap, command_config, set: args.connection.set.clone() };
     let end = Instant::now() + TIMEOUT;
     let response = loop {
         let response = diagnostics::query(&target, "trace", &[("id", trace.to_string())])?;

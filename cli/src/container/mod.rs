@@ -15,6 +15,8 @@ use std::sync::Arc;
 use minikafka_cluster::{Http, Signal};
 use minikafka_command::{Failure, Outcome, read_text};
 use minikafka_lab::view;
+use minikafka_model::config::is_secret;
+use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
 use minikafka_ui::{Agent, Supervisor, serve_agent};
@@ -39,7 +41,8 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
         let _ = writeln!(io::stderr(), "WARN {warning}");
     }
     if args.print {
-        return io::stdout().write_all(settings.properties.as_bytes()).map(|()| 0).map_err(Failure::error);
+        let text = without_secrets(&settings.properties);
+        return io::stdout().write_all(text.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
     let lab = args.lab.as_ref().filter(|it| !it.is_empty()).and_then(|it| LabLink::new(it, &settings, env));
     let runtime =
@@ -48,6 +51,17 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     // Do not wait for a DNS lookup of the agent.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
+}
+
+fn without_secrets(text: &str) -> String {
+    let entries = properties::parse(text);
+    if !entries.iter().any(|(_, key, _)| is_secret(key)) {
+        return text.to_owned();
+    }
+    let line = |(_, key, value): (_, String, String)| {
+        format!("{key}={}\n", if is_secret(&key) { "[hidden]" } else { &value })
+    };
+    entries.into_iter().map(line).collect()
 }
 
 fn mounted(path: Option<&Path>) -> Outcome<Option<String>> {
@@ -70,10 +84,15 @@ struct LabLink {
 }
 
 impl LabLink {
-    /// Returns `None` if the configuration is invalid, which the node itself reports.
+    /// Returns `None` if the configuration is invalid, which the node itself reports, or is secured.
     fn new(server: &str, settings: &Settings, mut env: BTreeMap<String, String>) -> Option<Self> {
         env.retain(|name, _| !settings.consumed_variables.contains(name));
         let config = load_config_text("", &settings.properties, env, &[]).ok()?.resolved;
+        if minikafka_node::restricts_http(&config) {
+            let warning = "a secured node ignores MINIKAFKA_LAB, whose connection is not authenticated";
+            let _ = writeln!(io::stderr(), "WARN {warning}; use `minikafka ui --node`");
+            return None;
+        }
         let listen = config.text("minikafka.http.listen")?;
         let http = match crate::ui::resolve(listen) {
             Ok(address) if !address.ip().is_unspecified() => Http::at(address),

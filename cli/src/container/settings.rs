@@ -228,7 +228,11 @@ fn listeners(
     if sources.key(PROTOCOL_MAP).is_none() {
         let names: BTreeSet<&str> =
             split(&listeners).map(|(name, _, _)| name).chain(controllers.split(',').map(str::trim)).collect();
-        let map: Vec<String> = names.into_iter().map(|name| format!("{name}:PLAINTEXT")).collect();
+        let protocol = |name: &str| {
+            let mut secure = ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].into_iter();
+            secure.find(|protocol| protocol.eq_ignore_ascii_case(name)).unwrap_or("PLAINTEXT")
+        };
+        let map: Vec<String> = names.into_iter().map(|name| format!("{name}:{}", protocol(name))).collect();
         lines.push((PROTOCOL_MAP, map.join(",")));
     }
     let chosen =

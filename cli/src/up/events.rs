@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use minikafka_cluster::{Error, HOST, Node, Shape};
+use minikafka_cluster::{Error, HOST, Node, Shape, ui_address_file};
 use serde::Serialize;
 
 /// Replaces standard output once the supervisor has detached.
@@ -62,6 +62,9 @@ pub(crate) enum Event<'a> {
         data: &'a Path,
         processes: &'a [Process],
         ui: &'a str,
+        /// The directory with the credentials of a secured cluster.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        security: Option<&'a Path>,
         detached: bool,
     },
     /// A process exited unexpectedly.
@@ -109,7 +112,7 @@ fn to_text(event: &Event<'_>) -> String {
             text
         }
         Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
-        Event::Ready { ready_ms, bootstrap, ui, detached, data, .. } => {
+        Event::Ready { ready_ms, bootstrap, ui, detached, data, security, .. } => {
             let stop =
                 if *detached { format!("`minikafka down --data-dir {data:?}`") } else { "Ctrl-C".to_owned() };
             let first = bootstrap.split(',').next().unwrap_or(bootstrap);
@@ -117,10 +120,18 @@ fn to_text(event: &Event<'_>) -> String {
             let copies = bootstrap.split(',').count().min(3);
             // The default bootstrap address need not be typed.
             let flag = if first == "127.0.0.1:9092" { String::new() } else { format!(" -b {first}") };
+            let (ui, kcat, flag) = match security {
+                None => ((*ui).to_owned(), format!("-b {first}"), flag),
+                Some(directory) => (
+                    format!("{ui} (open the address with its key, from {:?})", ui_address_file(data)),
+                    format!("-F {:?}", directory.join("librdkafka.properties")),
+                    format!(" --command-config {:?}", directory.join("client.properties")),
+                ),
+            };
             format!(
                 "ready after {seconds:.2} s; bootstrap servers {bootstrap}\n\
                  web UI: {ui}\n\
-                 try:  kcat -b {first} -L\n      \
+                 try:  kcat {kcat} -L\n      \
                  minikafka topic create orders --partitions 3 --replication-factor {copies}{flag}\n      \
                  echo hello | minikafka produce orders{flag}\n      \
                  minikafka consume orders --from beginning --exit-eof{flag}\n\
@@ -179,6 +190,7 @@ mod tests {
             data: Path::new("/d"),
             processes: &processes,
             ui: "http://127.0.0.1:9442/",
+            security: None,
             detached: false,
         };
         let value: serde_json::Value =
@@ -197,6 +209,7 @@ mod tests {
             data: Path::new("/d"),
             processes: &[],
             ui: "http://127.0.0.1:19442/",
+            security: None,
             detached: false,
         };
         let text = to_text(&event);

@@ -30,7 +30,8 @@ pub(crate) fn run(args: &Up) -> Outcome {
         settings: faults.into_iter().chain(args.set.clone()).collect(),
         environment: Environment::ClusterWide,
     };
-    let cluster = Cluster::create(spec, |warning| eprintln!("note: {warning}"))?;
+    let create = if args.secure { Cluster::create_secure } else { Cluster::create };
+    let cluster = create(spec, |warning| eprintln!("note: {warning}"))?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     runtime.block_on(supervise::run(&Arc::new(cluster), args, started))

@@ -25,13 +25,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> Outcome {
     let mut signals = StopSignals::install()?;
     let ui = web::start(cluster, args)?;
+    // The output may end up in a log.
+    let url = if cluster.has_http_token() { ui.public_url() } else { ui.url() };
     let supervisor = Supervisor { cluster, json: args.json, background: args.background };
     tokio::select! {
         () = signals.recv() => {
             ui.stop().await;
             supervisor.stop_in_order(&mut signals).await
         }
-        Err(failure) = supervisor.serve(args, ui.url(), started) => {
+        Err(failure) = supervisor.serve(args, url, started) => {
             ui.stop().await;
             // The failed start is the error to report, even if this stop is interrupted.
             let _ = supervisor.stop(&supervisor.running(), &mut signals).await;
@@ -72,6 +74,7 @@ impl Supervisor<'_> {
             data,
             processes,
             ui,
+            security: cluster.security_dir().as_deref(),
             detached: args.detach,
         }
         .print(json);

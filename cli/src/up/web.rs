@@ -4,8 +4,9 @@ use std::io;
 use std::process::ExitStatus;
 use std::sync::Arc;
 
-use minikafka_cluster::{Cluster, HOST, Http, Node, Role, Signal, ui_address_file};
-use minikafka_command::Outcome;
+use minikafka_client::Client;
+use minikafka_cluster::{Cluster, HOST, Node, Role, Signal, ui_address_file};
+use minikafka_command::{Failure, Outcome};
 use minikafka_lab::view;
 use minikafka_ui::{Agent, Launcher, Options, Server, Supervisor};
 
@@ -43,8 +44,14 @@ pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
         Some(port) => on(port)?,
         None => on(usual.unwrap_or(0)).or_else(|_| on(0))?,
     };
+    let mut client = Client::builder();
+    for (key, value) in cluster.client_settings() {
+        client = client.set(key, value).map_err(Failure::error)?;
+    }
     let options = Options {
         lab: args.lab,
+        secure: cluster.has_http_token(),
+        client,
         launcher: Launcher::Up,
         allowed_hosts: Vec::new(),
         assets: args.ui_dir.clone(),
@@ -57,7 +64,7 @@ pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
             Role::Node => view::Role::Combined,
         };
         let child = Arc::new(Child { cluster: Arc::clone(cluster), node: node.clone() });
-        server.add_node(node.id, role, Agent::new(Http::new(node.http), Some(child)));
+        server.add_node(node.id, role, Agent::new(cluster.http(node), Some(child)));
     }
     write_address(&ui_address_file(cluster.data_dir()), server.url())?;
     Ok(server)

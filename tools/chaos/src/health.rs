@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use minikafka_client::{Admin, ClusterView, PartitionView};
-use minikafka_cluster::{Cluster, Http, Node};
+use minikafka_cluster::{Cluster, Node};
 use minikafka_model::Offset;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -107,8 +107,8 @@ pub(crate) struct Replica {
 }
 
 impl NodeState {
-    pub(crate) async fn fetch(node: &Node) -> Result<Self, Pending> {
-        Http::new(node.http).get("/v1/state").await.map_err(|error| Pending(format!("{node}: {error}")))
+    pub(crate) async fn fetch(cluster: &Cluster, node: &Node) -> Result<Self, Pending> {
+        cluster.http(node).get("/v1/state").await.map_err(|error| Pending(format!("{node}: {error}")))
     }
 
     pub(crate) fn replica(&self, topic: &str, partition: i32) -> Option<&Replica> {
@@ -282,7 +282,7 @@ impl Monitor<'_> {
         // Read first, so that the snapshot reflects every operation that counts as finished.
         let unfinished = self.workload.unfinished();
         let nodes = self.cluster.nodes();
-        let states = try_join_all(nodes.iter().map(NodeState::fetch)).await?;
+        let states = try_join_all(nodes.iter().map(|node| NodeState::fetch(self.cluster, node))).await?;
         let snapshot = Snapshot(nodes.iter().map(|node| node.id).zip(states).collect());
         snapshot.check_nodes()?;
         snapshot.check_topics(&self.admin.describe_all_topics().await?)?;

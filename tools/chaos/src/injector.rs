@@ -8,7 +8,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use minikafka_cluster::{Cluster, Error as ClusterError, HOST, Health, Http, HttpError, Node, Role, Signal};
+use minikafka_cluster::{Cluster, Error as ClusterError, HOST, Health, HttpError, Node, Role, Signal};
 use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec};
 use parking_lot::Mutex;
 
@@ -60,7 +60,7 @@ impl<'a> Injector<'a> {
         self.cluster.start(node, &[("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))])?;
         self.running.lock().insert(node.id);
         poll(self.monitor.timeout, async || {
-            let health = Http::new(node.http).health().await;
+            let health = self.cluster.http(node).health().await;
             require(health != Health::Unreachable, format_args!("{node} does not respond after its start"))
         })
         .await
@@ -133,7 +133,7 @@ impl<'a> Injector<'a> {
 
     async fn inject(&self, node: &Node, spec: &FaultSpec) -> Result<(), Error> {
         let response =
-            poll(self.monitor.timeout, async || match Http::new(node.http).set_fault(spec).await {
+            poll(self.monitor.timeout, async || match self.cluster.http(node).set_fault(spec).await {
                 Err(error @ HttpError::NoResponse { .. }) => Err(error.into()),
                 response => Ok(response),
             });
@@ -186,10 +186,10 @@ impl<'a> Injector<'a> {
     async fn restart_leader(&self, fault: &Fault) -> Result<(), Error> {
         let (leader, follower) = self.pair(fault).await?;
         self.cluster.signal(follower, Signal::STOP);
-        wait_for_pair(leader, |replica| replica.isr == [leader.id]).await;
+        wait_for_pair(self.cluster, leader, |replica| replica.isr == [leader.id]).await;
         self.shut_down(leader, Shutdown::Stop).await?;
         self.start(leader).await?;
-        wait_for_pair(leader, |replica| replica.leader == Some(leader.id)).await;
+        wait_for_pair(self.cluster, leader, |replica| replica.leader == Some(leader.id)).await;
         self.cluster.signal(follower, Signal::CONT);
         Ok(())
     }
@@ -207,10 +207,10 @@ impl<'a> Injector<'a> {
             for_ms: 2 * SETUP_TIMEOUT.as_millis() as u64,
         };
         self.inject(leader, &cut).await?;
-        wait_for_pair(leader, |replica| replica.isr == [leader.id]).await;
+        wait_for_pair(self.cluster, leader, |replica| replica.isr == [leader.id]).await;
         sleep_ms(SOLE_LEADER_MS).await;
         self.shut_down(leader, Shutdown::Kill).await?;
-        wait_for_pair(follower, |replica| replica.leader == Some(follower.id)).await;
+        wait_for_pair(self.cluster, follower, |replica| replica.leader == Some(follower.id)).await;
         self.start(leader).await
     }
 
@@ -250,7 +250,7 @@ impl<'a> Injector<'a> {
 
     /// Waits for a complete scrub, because damage that nobody has read yet does not show in a node's state.
     async fn wait_for_scrub(&self, node: &Node) -> Result<(), Error> {
-        let passes = async || Ok::<_, Pending>(NodeState::fetch(node).await?.scrub_passes);
+        let passes = async || Ok::<_, Pending>(NodeState::fetch(self.cluster, node).await?.scrub_passes);
         // The pass in progress may already be past the damaged file.
         let target = poll(self.monitor.timeout, passes).await?.map(|count| count + 2);
         poll(self.monitor.timeout, async || {
@@ -266,9 +266,9 @@ pub(crate) fn voters(cluster: &Cluster) -> impl Iterator<Item = (i32, u16)> {
 }
 
 /// Waits up to [`SETUP_TIMEOUT`] for a condition on a broker's replica of the `pair` topic.
-async fn wait_for_pair(node: &Node, condition: impl Fn(&Replica) -> bool) {
+async fn wait_for_pair(cluster: &Cluster, node: &Node, condition: impl Fn(&Replica) -> bool) {
     let _ = poll(SETUP_TIMEOUT, async || {
-        let state = NodeState::fetch(node).await?;
+        let state = NodeState::fetch(cluster, node).await?;
         require(state.replica(PAIR, 0).is_some_and(&condition), format_args!("{PAIR} has not changed"))
     })
     .await;

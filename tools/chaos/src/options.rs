@@ -71,6 +71,8 @@ pub struct Options {
     pub only: Vec<FaultKind>,
     /// Runs three combined nodes instead of separate brokers and controllers.
     pub combined: bool,
+    /// Secures the cluster with TLS, SASL and ACLs.
+    pub secure: bool,
     /// Produces with `acks=all` and idempotence, or else with `acks=1`.
     pub acks_all: bool,
     /// Enables unclean leader elections, with `min.insync.replicas=1`.

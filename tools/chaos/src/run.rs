@@ -66,7 +66,8 @@ pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Ver
     let signals = StopSignals::install()?;
     let shape = Shape { brokers: 3, controllers: 3, combined: options.combined };
     let ports = PortRange::reserve(shape)?;
-    let cluster = Cluster::create(spec(options, shape, &ports), |message| {
+    let create = if options.secure { Cluster::create_secure } else { Cluster::create };
+    let cluster = create(spec(options, shape, &ports), |message: String| {
         on_event(&Event::Warning { message: &message });
     })?;
     let directory = cluster.data_dir();
@@ -127,7 +128,7 @@ async fn supervise(
     mut signals: StopSignals,
     report: &dyn Fn(&Event<'_>),
 ) -> Result<Snapshot, Error> {
-    let workload = &Workload::new(options, cluster.bootstrap(), recorder.clone());
+    let workload = &Workload::new(options, cluster, recorder.clone());
     let admin = workload.client(&[])?.admin();
     let monitor = Monitor { cluster, workload, recorder, admin, timeout: options.recovery_timeout };
     let injector = Injector::new(&monitor, report).await?;

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use minikafka_model::ClusterId;
 use minikafka_node::ConfigProblems;
+use minikafka_security::Secret;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::data_dir::DataDir;
+use crate::credentials::Credentials;
+use crate::data_dir::{DataDir, SECURITY, is_secured};
 use crate::environment::Environment;
 use crate::error::Error;
 use crate::http::{Health, Http};
@@ -42,9 +44,10 @@ pub struct Spec {
 
 impl Spec {
     /// Validates the configuration of every node, and passes each distinct warning to `warn`.
-    fn validate(&self, warn: impl FnMut(String)) -> Result<(), Error> {
+    fn validate(&self, secure: bool, warn: impl FnMut(String)) -> Result<(), Error> {
         let nodes = layout::nodes(self.shape, self.base_port, &self.data_dir);
         let placeholder = ClusterId("new".to_owned());
+        let security = if secure { Credentials::new(&self.data_dir, "new", "new").node } else { Vec::new() };
         let (mut problems, mut warnings) = (BTreeSet::new(), BTreeSet::new());
         let hidden = self.environment.hidden_variables();
         if self.environment == Environment::ClusterWide && !hidden.is_empty() {
@@ -52,7 +55,7 @@ impl Spec {
                 .insert(format!("{} describe one node and have no effect on a cluster", hidden.join(", ")));
         }
         for node in &nodes {
-            let text = layout::properties(node, &nodes, &placeholder, &[]);
+            let text = layout::properties(node, &nodes, &placeholder, &security, &[]);
             let name = format!("{node}, as generated");
             let variables = std::env::vars().filter(|(name, _)| !hidden.contains(name));
             match minikafka_node::load_config_text(&name, &text, variables, &self.settings) {
@@ -74,14 +77,27 @@ pub struct Cluster {
     /// The latest process of each node. Declared before `data`, so that the lock outlives the processes.
     processes: Mutex<BTreeMap<i32, Process>>,
     data: DataDir,
+    credentials: Credentials,
+    http_token: Option<Secret>,
 }
 
 impl Cluster {
     /// Locks the data directory and writes the nodes' configuration. It starts no process.
     ///
     /// The configuration, the directory and the ports are checked before any data is changed.
+    /// A cluster that was secured before stays secured.
     pub fn create(spec: Spec, warn: impl FnMut(String)) -> Result<Self, Error> {
-        spec.validate(warn)?;
+        let secure = !spec.fresh && is_secured(&spec.data_dir)?;
+        Self::prepare(spec, secure, warn)
+    }
+
+    /// Like [`Cluster::create`], with TLS, SASL, ACLs and generated credentials.
+    pub fn create_secure(spec: Spec, warn: impl FnMut(String)) -> Result<Self, Error> {
+        Self::prepare(spec, true, warn)
+    }
+
+    fn prepare(spec: Spec, secure: bool, warn: impl FnMut(String)) -> Result<Self, Error> {
+        spec.validate(secure, warn)?;
         let data = DataDir::lock(&spec.data_dir)?;
         let nodes = layout::nodes(spec.shape, spec.base_port, data.path());
         ports::check_free(&nodes)?;
@@ -89,10 +105,36 @@ impl Cluster {
             data.clear()?;
         }
         let id = data.initialize(spec.shape)?;
+        let credentials = if secure {
+            Credentials::write(&data.secure()?, &bootstrap(&nodes))?
+        } else {
+            Credentials::default()
+        };
         for node in &nodes {
-            data.add_node(node, &layout::properties(node, &nodes, &id, &spec.settings))?;
+            data.add_node(node, &layout::properties(node, &nodes, &id, &credentials.node, &spec.settings))?;
         }
-        Ok(Self { spec, id, nodes, processes: Mutex::default(), data })
+        let http_token = nodes.first().and_then(|node| http_token(node, spec.environment));
+        Ok(Self { spec, id, nodes, processes: Mutex::default(), data, credentials, http_token })
+    }
+
+    /// The directory with the credentials and client configurations, if the cluster is secured.
+    pub fn security_dir(&self) -> Option<PathBuf> {
+        (!self.credentials.node.is_empty()).then(|| self.data_dir().join(SECURITY))
+    }
+
+    /// The settings with which a client connects as the admin. Empty for a plaintext cluster.
+    pub fn client_settings(&self) -> &[(String, String)] {
+        &self.credentials.client
+    }
+
+    /// Whether the nodes' HTTP routes need a token.
+    pub fn has_http_token(&self) -> bool {
+        self.http_token.is_some()
+    }
+
+    /// An authorized client of a node's HTTP server.
+    pub fn http(&self, node: &Node) -> Http {
+        Http::new(node.http).with_token(self.http_token.as_ref().map(Secret::expose))
     }
 
     /// What the cluster was created from.
@@ -122,8 +164,7 @@ impl Cluster {
 
     /// The value of `bootstrap.servers` for clients.
     pub fn bootstrap(&self) -> String {
-        let ports = self.nodes.iter().filter_map(|node| node.kafka);
-        ports.map(|port| format!("{HOST}:{port}")).collect::<Vec<_>>().join(",")
+        bootstrap(&self.nodes)
     }
 
     /// Starts a node with `overrides` on top of its configuration, after killing its previous process.
@@ -203,4 +244,17 @@ impl Cluster {
         processes.values_mut().for_each(|process| process.signal(Signal::KILL));
         processes.clear();
     }
+}
+
+fn bootstrap(nodes: &[Node]) -> String {
+    let ports = nodes.iter().filter_map(|node| node.kafka);
+    ports.map(|port| format!("{HOST}:{port}")).collect::<Vec<_>>().join(",")
+}
+
+/// The token in effect: a setting or the environment may replace the generated one.
+fn http_token(node: &Node, environment: Environment) -> Option<Secret> {
+    let hidden = environment.hidden_variables();
+    let variables = std::env::vars().filter(|(name, _)| !hidden.contains(name));
+    let config = minikafka_node::load_config(Some(&node.config), variables, &[]).ok()?.resolved;
+    config.text("minikafka.http.token").map(Secret::new)
 }

@@ -1,11 +1,11 @@
 //! The data directory of a cluster.
 //!
-//! It contains a manifest with the cluster id and shape, a lock file, the generated `.properties` files and
-//! one directory per node. Any other file belongs to the user and is never changed.
+//! It contains a manifest with the cluster id and shape, a lock file, the generated `.properties` files, the
+//! credentials of a secured cluster and one directory per node. Any other file is never changed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use minikafka_model::{ClusterId, Uuid};
@@ -19,6 +19,7 @@ use crate::layout::{Node, Role, Shape};
 const MANIFEST: &str = "minikafka-up.json";
 const LOCK: &str = "minikafka-up.lock";
 const CONFIG: &str = "config";
+pub(crate) const SECURITY: &str = "security";
 /// The newest manifest format that this build reads.
 const FORMAT: u32 = 1;
 
@@ -28,6 +29,13 @@ struct Manifest {
     cluster_id: ClusterId,
     #[serde(flatten)]
     shape: Shape,
+    #[serde(default)]
+    secure: bool,
+}
+
+/// Whether the directory holds a secured cluster.
+pub(crate) fn is_secured(directory: &Path) -> Result<bool, Error> {
+    Ok(read_manifest(directory)?.is_some_and(|manifest| manifest.secure))
 }
 
 /// Returns the shape of the cluster in a directory, or `None` if the directory is missing or empty.
@@ -133,7 +141,9 @@ impl DataDir {
         let failed = Error::at(&self.path);
         let mut names = entry_names(&self.path).map_err(failed)?;
         names.retain(|name| name != LOCK && name != MANIFEST);
-        if let Some(foreign) = names.iter().find(|name| *name != CONFIG && !is_node_directory(name)) {
+        let secure = is_secured(&self.path)?;
+        let is_ours = |name: &str| name == CONFIG || is_node_directory(name) || (secure && name == SECURITY);
+        if let Some(foreign) = names.iter().find(|name| !is_ours(name)) {
             return Err(Error::ForeignFile(self.path.join(foreign)));
         }
         for name in names {
@@ -156,10 +166,26 @@ impl DataDir {
                 break ClusterId(uuid.to_string());
             }
         };
-        let manifest = Manifest { format: FORMAT, cluster_id, shape };
-        let text = serde_json::to_string_pretty(&manifest).expect("a manifest is valid JSON") + "\n";
-        write_atomically(&self.path.join(MANIFEST), &text)?;
+        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false };
+        self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
+    }
+
+    /// Records that the initialized cluster is secured from now on. Returns the directory for its credentials.
+    pub(crate) fn secure(&self) -> Result<PathBuf, Error> {
+        let directory = self.path.join(SECURITY);
+        if let Some(manifest) = read_manifest(&self.path)?.filter(|manifest| !manifest.secure) {
+            if directory.exists() {
+                return Err(Error::CredentialsPathTaken(directory));
+            }
+            self.write_manifest(&Manifest { secure: true, ..manifest })?;
+        }
+        Ok(directory)
+    }
+
+    fn write_manifest(&self, manifest: &Manifest) -> Result<(), Error> {
+        let text = serde_json::to_string_pretty(manifest).expect("a manifest is valid JSON") + "\n";
+        write_atomically(&self.path.join(MANIFEST), &text)
     }
 
     /// Creates a node's directory and writes its `.properties` file.
@@ -171,10 +197,12 @@ impl DataDir {
     }
 }
 
-fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
+/// Only this user can read the file, because a configuration may contain passwords.
+pub(crate) fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
     let temporary = path.with_extension("tmp");
     let write = || {
-        let mut file = File::create(&temporary)?;
+        let mut file =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, path)

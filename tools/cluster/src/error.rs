@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use minikafka_node::DirLockError;
+use minikafka_node::{CertificateError, DirLockError};
 
 use crate::process::Exit;
 
@@ -21,6 +21,10 @@ pub enum Error {
     ForeignDirectory { path: PathBuf, entry: String },
     #[error("nothing was removed, because {0} was not created by `minikafka up`")]
     ForeignFile(PathBuf),
+    #[error("cannot store the cluster's credentials in {0}, which exists already; move it away")]
+    CredentialsPathTaken(PathBuf),
+    #[error("cannot issue certificates with {path}: {source}; delete the file to create a new CA")]
+    Certificate { path: PathBuf, source: CertificateError },
     #[error("{path} is malformed: {source}")]
     MalformedManifest { path: PathBuf, source: serde_json::Error },
     #[error("{path} has format {found}, written by a newer minikafka; this one reads up to {supported}")]

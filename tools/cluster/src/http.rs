@@ -1,12 +1,15 @@
-//! A client for the HTTP server of a node on this machine.
+//! A client for the HTTP server of a node.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Bytes;
 use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
+use minikafka_security::rustls::ClientConfig;
+use minikafka_security::{Secret, Stream, tls};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -43,11 +46,13 @@ pub enum Health {
     Unreachable,
 }
 
-/// Sends requests to a loopback port, each on a new connection.
-#[derive(Debug, Clone, Copy)]
+/// Sends requests to one server, each on a new connection.
+#[derive(Debug, Clone)]
 pub struct Http {
     address: SocketAddr,
     timeout: Duration,
+    token: Option<Secret>,
+    tls: Option<(Arc<ClientConfig>, String)>,
 }
 
 impl Http {
@@ -58,27 +63,37 @@ impl Http {
 
     /// Creates a client for another local address, such as `[::1]`.
     pub fn at(address: SocketAddr) -> Self {
-        Self { address, timeout: TIMEOUT }
+        Self { address, timeout: TIMEOUT, token: None, tls: None }
+    }
+
+    /// Sends a bearer token with each request.
+    pub fn with_token(self, token: Option<&str>) -> Self {
+        Self { token: token.map(Secret::new), ..self }
+    }
+
+    /// Uses HTTPS, and expects a certificate for `host`.
+    pub fn with_tls(self, config: Arc<ClientConfig>, host: &str) -> Self {
+        Self { tls: Some((config, host.to_owned())), ..self }
     }
 
     /// Fetches and parses a JSON document.
-    pub async fn get<T: DeserializeOwned>(self, path: &str) -> Result<T, HttpError> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, HttpError> {
         self.request(Method::GET, path, "", String::new()).await
     }
 
     /// Sets the timeout per request.
-    pub fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
     }
 
     /// Posts a JSON document and parses the response.
-    pub async fn post<T: DeserializeOwned>(self, path: &str, body: &impl Serialize) -> Result<T, HttpError> {
+    pub async fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, HttpError> {
         self.post_with_key(path, "", body).await
     }
 
     /// Like [`Http::post`], with the lab key of a UI server.
     pub async fn post_with_key<T: DeserializeOwned>(
-        self,
+        &self,
         path: &str,
         key: &str,
         body: &impl Serialize,
@@ -89,7 +104,7 @@ impl Http {
     }
 
     /// Checks whether the node is ready.
-    pub async fn health(self) -> Health {
+    pub async fn health(&self) -> Health {
         #[derive(Default, Deserialize)]
         struct Body {
             because: Vec<String>,
@@ -104,7 +119,7 @@ impl Http {
     }
 
     /// Injects a fault, in the format of [`minikafka_node::FaultSpec`], and returns its id.
-    pub async fn set_fault(self, fault: &impl Serialize) -> Result<u64, HttpError> {
+    pub async fn set_fault(&self, fault: &impl Serialize) -> Result<u64, HttpError> {
         #[derive(Deserialize)]
         struct Created {
             id: u64,
@@ -113,17 +128,17 @@ impl Http {
     }
 
     /// Removes one fault, or all of them.
-    pub async fn clear_faults(self, id: Option<u64>) -> Result<(), HttpError> {
+    pub async fn clear_faults(&self, id: Option<u64>) -> Result<(), HttpError> {
         let path = id.map_or_else(|| "/v1/faults".to_owned(), |id| format!("/v1/faults?id={id}"));
         self.request::<IgnoredAny>(Method::DELETE, &path, "", String::new()).await.map(drop)
     }
 
-    fn url(self, path: &str) -> String {
-        format!("http://{}{path}", self.address)
+    fn url(&self, path: &str) -> String {
+        format!("{}://{}{path}", if self.tls.is_some() { "https" } else { "http" }, self.address)
     }
 
     async fn request<T: DeserializeOwned>(
-        self,
+        &self,
         method: Method,
         path: &str,
         key: &str,
@@ -143,13 +158,17 @@ impl Http {
     }
 
     async fn exchange(
-        self,
+        &self,
         method: Method,
         path: &str,
         key: &str,
         body: String,
     ) -> Result<(u16, Bytes), BoxError> {
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(token) = &self.token {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
+        }
+        let request = request
             .method(method)
             .uri(path)
             .header(header::HOST, self.address.to_string())
@@ -157,7 +176,11 @@ impl Http {
             .header(header::CONNECTION, "close")
             .header(LAB_KEY_HEADER, key)
             .body(body)?;
-        let stream = TcpStream::connect(self.address).await?;
+        let socket = TcpStream::connect(self.address).await?;
+        let stream = match &self.tls {
+            Some((config, host)) => Box::pin(tls::connect(Arc::clone(config), host, socket)).await?,
+            None => Stream::Plain(socket),
+        };
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // The task ends when the request completes or is dropped. Its errors surface in the response.
         tokio::spawn(connection);
@@ -189,8 +212,8 @@ mod tests {
                 while !lines.next_line().await.unwrap().unwrap().is_empty() {}
                 lines.get_mut().write_all(response.as_bytes()).await.unwrap();
             };
-            let (health, ()) =
-                tokio::join!(Http::new(listener.local_addr().unwrap().port()).health(), server);
+            let http = Http::new(listener.local_addr().unwrap().port());
+            let (health, ()) = tokio::join!(http.health(), server);
             assert_eq!(health, expected, "{response}");
         }
     }

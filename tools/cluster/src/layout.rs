@@ -1,6 +1,6 @@
 //! The nodes of a local cluster: their ids, ports, directories and `.properties` files.
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use minikafka_model::ClusterId;
@@ -136,13 +136,17 @@ pub(crate) fn nodes(shape: Shape, base: u16, data: &Path) -> Vec<Node> {
     controllers.chain(brokers).collect()
 }
 
-/// The `.properties` file of one node. Keys in `set` replace the generated ones.
+/// The `.properties` file of one node. `security` is empty for a plaintext cluster. Keys in `set` replace the
+/// generated ones.
 pub(crate) fn properties(
     node: &Node,
     nodes: &[Node],
     cluster: &ClusterId,
+    security: &[(String, String)],
     set: &[(String, String)],
 ) -> String {
+    let (kafka, controller) =
+        if security.is_empty() { ("PLAINTEXT", "PLAINTEXT") } else { ("SASL_SSL", "SSL") };
     let mut lines = vec![
         ("process.roles".to_owned(), roles(node.role).to_owned()),
         ("node.id".to_owned(), node.id.to_string()),
@@ -152,9 +156,11 @@ pub(crate) fn properties(
     ];
     let mut listeners = Vec::new();
     if let Some(port) = node.kafka {
-        listeners.push(format!("PLAINTEXT://{HOST}:{port}"));
-        lines.push(("advertised.listeners".to_owned(), format!("PLAINTEXT://{HOST}:{port}")));
-        lines.push(("inter.broker.listener.name".to_owned(), "PLAINTEXT".to_owned()));
+        listeners.push(format!("{kafka}://{HOST}:{port}"));
+        lines.push(("advertised.listeners".to_owned(), format!("{kafka}://{HOST}:{port}")));
+    }
+    if node.kafka.is_some() || !security.is_empty() {
+        lines.push(("inter.broker.listener.name".to_owned(), kafka.to_owned()));
     }
     if let Some(port) = node.controller {
         listeners.push(format!("CONTROLLER://{HOST}:{port}"));
@@ -167,23 +173,32 @@ pub(crate) fn properties(
     lines.push(("controller.listener.names".to_owned(), "CONTROLLER".to_owned()));
     lines.push((
         "listener.security.protocol.map".to_owned(),
-        "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
+        format!("{kafka}:{kafka},CONTROLLER:{controller}"),
     ));
     lines.push(("controller.quorum.voters".to_owned(), voters.join(",")));
     let brokers = nodes.iter().filter(|node| node.kafka.is_some()).count();
     if brokers < 3 {
         lines.push(("offsets.topic.replication.factor".to_owned(), brokers.to_string()));
     }
-    for (key, value) in set {
+    for (key, value) in security.iter().chain(set) {
         lines.retain(|(known, _)| known != key);
         lines.push((key.clone(), value.clone()));
     }
-    let mut text =
-        format!("# {node}. Overwritten at every start. Use `-X key=value` to set a key for all nodes.\n");
-    for (key, value) in lines {
-        writeln!(text, "{key}={}", value.replace('\\', "\\\\")).expect("writing to a String cannot fail");
-    }
-    text
+    let text = properties_text(&lines);
+    format!("# {node}. Overwritten at every start. Use `-X key=value` to set a key for all nodes.\n{text}")
+}
+
+/// Formats settings in ASCII, because Java reads `.properties` files as Latin-1.
+pub(crate) fn properties_text(settings: &[(String, String)]) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => r"\\".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    let line = |(key, value): &(String, String)| {
+        format!("{key}={}\n", value.encode_utf16().map(escape).collect::<String>())
+    };
+    settings.iter().map(line).collect()
 }
 
 const fn roles(role: Role) -> &'static str {
@@ -228,7 +243,7 @@ mod tests {
     fn a_setting_replaces_the_generated_line() {
         let nodes = nodes(SEPARATE, 9092, Path::new("/d"));
         let set = [("minikafka.http.listen".to_owned(), "127.0.0.1:1".to_owned())];
-        let text = properties(&nodes[3], &nodes, &ClusterId("c".to_owned()), &set);
+        let text = properties(&nodes[3], &nodes, &ClusterId("c".to_owned()), &[], &set);
         assert_eq!(text.matches("minikafka.http.listen=").count(), 1);
         assert!(text.contains("minikafka.http.listen=127.0.0.1:1\n"));
         assert!(
@@ -242,7 +257,7 @@ mod tests {
     fn a_combined_node_has_both_roles() {
         let shape = Shape { brokers: 3, controllers: 3, combined: true };
         let nodes = nodes(shape, 9092, Path::new("/d"));
-        let text = properties(&nodes[0], &nodes, &ClusterId("c".to_owned()), &[]);
+        let text = properties(&nodes[0], &nodes, &ClusterId("c".to_owned()), &[], &[]);
         assert!(text.contains("process.roles=broker,controller\n"));
         assert!(text.contains("listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9192\n"));
         assert!(text.contains("controller.quorum.voters=1@127.0.0.1:9192,2@"));

@@ -4,6 +4,7 @@
 //! and restarts nodes by id, and queries them through [`Http`].
 
 mod cluster;
+mod credentials;
 mod data_dir;
 mod environment;
 mod error;

@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::IntoResponse;
 use minikafka_cluster::LAB_KEY_HEADER;
 use minikafka_node::request_host;
+use minikafka_security::Secret;
 
 use crate::error::Error;
 
@@ -18,7 +19,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 pub(crate) struct Guard {
     /// `None` if the lab is off.
-    pub(crate) key: Option<String>,
+    pub(crate) key: Option<Secret>,
     pub(crate) allowed_hosts: Vec<String>,
 }
 
@@ -42,7 +43,7 @@ impl Guard {
             return Ok(());
         }
         let key = self.key.as_ref().ok_or(Error::NoLab)?;
-        if !equal_in_constant_time(key, get(LAB_KEY_HEADER).unwrap_or_default()) {
+        if !key.matches(get(LAB_KEY_HEADER).unwrap_or_default().as_bytes()) {
             return Err(Error::BadKey);
         }
         if get("content-type").and_then(|it| it.split(';').next()) != Some("application/json") {
@@ -50,10 +51,6 @@ impl Guard {
         }
         Ok(())
     }
-}
-
-fn equal_in_constant_time(a: &str, b: &str) -> bool {
-    a.len() == b.len() && a.bytes().zip(b.bytes()).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }
 
 pub(super) async fn apply(

@@ -57,6 +57,11 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) ->
         .route("/health/ready", get(async || Json(Done {})))
 }
 
+/// Whether a secured server serves a path without the key. The page's files contain no data of the cluster.
+pub(crate) fn is_public(path: &str) -> bool {
+    path == "/health/ready" || assets::find(None, path).is_some()
+}
+
 fn parse<T: DeserializeOwned>(body: &str) -> Result<T, Error> {
     serde_json::from_str(body).map_err(|error| Error::Invalid(error.to_string()))
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use minikafka_client::{Admin, BrokerError, BrokerId, Client, ErrorCode, PartitionIndex};
+use minikafka_cluster::Cluster;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -46,7 +47,7 @@ struct Tasks {
 
 pub(crate) struct Workload<'a> {
     options: &'a Options,
-    bootstrap: String,
+    cluster: &'a Cluster,
     recorder: Arc<Mutex<Recorder>>,
     draining: Arc<AtomicBool>,
     tasks: Mutex<BTreeMap<String, Tasks>>,
@@ -56,10 +57,10 @@ pub(crate) struct Workload<'a> {
 }
 
 impl<'a> Workload<'a> {
-    pub(crate) fn new(options: &'a Options, bootstrap: String, recorder: Arc<Mutex<Recorder>>) -> Self {
+    pub(crate) fn new(options: &'a Options, cluster: &'a Cluster, recorder: Arc<Mutex<Recorder>>) -> Self {
         Self {
             options,
-            bootstrap,
+            cluster,
             recorder,
             draining: Arc::default(),
             tasks: Mutex::default(),
@@ -70,7 +71,10 @@ impl<'a> Workload<'a> {
 
     /// Creates a client with its own connections and metadata.
     pub(crate) fn client(&self, settings: &[(&str, &str)]) -> Result<Client, Error> {
-        let mut builder = Client::builder().bootstrap(&self.bootstrap).client_id("minikafka-chaos");
+        let mut builder = Client::builder().bootstrap(self.cluster.bootstrap()).client_id("minikafka-chaos");
+        for (key, value) in self.cluster.client_settings() {
+            builder = builder.set(key, value)?;
+        }
         for (key, value) in CLIENT_SETTINGS.iter().chain(settings) {
             builder = builder.set(key, value)?;
         }

@@ -1,0 +1,69 @@
+//! Generates the certificates of a cluster that runs on one machine.
+
+use std::time::{Duration, SystemTime};
+
+pub use rcgen::Error as CertificateError;
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const AUTHORITY_DAYS: u32 = 3650;
+/// macOS rejects server certificates that are valid for more than 825 days.
+const NODE_DAYS: u32 = 800;
+
+/// A certificate authority with an ECDSA P-256 key. All input and output is PEM.
+pub struct CertificateAuthority {
+    key: KeyPair,
+}
+
+impl CertificateAuthority {
+    /// Creates an authority with a new key.
+    pub fn generate() -> Result<Self, CertificateError> {
+        Ok(Self { key: KeyPair::generate()? })
+    }
+
+    /// Restores an authority from its [key](Self::key).
+    pub fn from_key(pem: &str) -> Result<Self, CertificateError> {
+        Ok(Self { key: KeyPair::from_pem(pem)? })
+    }
+
+    /// Returns the private key.
+    pub fn key(&self) -> String {
+        self.key.serialize_pem()
+    }
+
+    /// Returns a self-signed certificate. Earlier ones for the same key remain valid trust anchors.
+    pub fn certificate(&self) -> Result<String, CertificateError> {
+        Ok(authority_params()?.self_signed(&self.key)?.pem())
+    }
+
+    /// Returns a new private key and a certificate for a node on loopback, valid as server and as client.
+    pub fn issue_loopback(&self) -> Result<(String, String), CertificateError> {
+        let mut params = params("minikafka-node", &["localhost", "127.0.0.1", "::1"], NODE_DAYS)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let key = KeyPair::generate()?;
+        let certificate = params.signed_by(&key, &Issuer::new(authority_params()?, &self.key))?;
+        Ok((key.serialize_pem(), certificate.pem()))
+    }
+}
+
+fn authority_params() -> Result<CertificateParams, CertificateError> {
+    let mut params = params("minikafka local CA", &[], AUTHORITY_DAYS)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(params)
+}
+
+fn params(name: &str, hosts: &[&str], days: u32) -> Result<CertificateParams, CertificateError> {
+    let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+    params.distinguished_name.push(DnType::CommonName, name);
+    let now = rcgen::date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    (params.not_before, params.not_after) = (now - DAY, now + days * DAY);
+    Ok(params)
+}

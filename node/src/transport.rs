@@ -1,0 +1,183 @@
+//! The connections between nodes: plain TCP or mutual TLS.
+//!
+//! A gRPC server sees only connections that passed [`Transport::accept`], so no method needs a check of its
+//! own. Clients often have certificates from the same CA as the nodes. Both ends therefore also require that
+//! the peer presents this node's own certificate, or one with a subject in `minikafka.node.subjects`.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use minikafka_security::rustls::pki_types::CertificateDer;
+use minikafka_security::rustls::server::Acceptor;
+use minikafka_security::rustls::{ClientConfig, ServerConfig};
+use minikafka_security::tls::{self, ClientAuth, HandshakeError, TlsSettings};
+use minikafka_security::{PendingHandshakes, SetupError, Stream};
+use parking_lot::Mutex;
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+use crate::net::{Listener, host_port};
+
+const ALPN_HTTP2: &[u8] = b"h2";
+/// The start of `PRI * HTTP/2.0`. As the length of a Kafka frame it would be 1.3 GB.
+const HTTP2_PREFACE: &[u8] = b"PRI ";
+/// The first byte of a TLS connection.
+pub(crate) const TLS_HANDSHAKE: u8 = 22;
+/// A longer ClientHello is not from a node.
+const MAX_HELLO_BYTES: usize = 4096;
+/// Peeking leaves the socket readable, so an incomplete start is polled, with a backoff up to this.
+const MAX_PEEK_BACKOFF: Duration = Duration::from_millis(500);
+/// Nodes reconnect many times per second. Each failure is logged once in this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_LOGGED_FAILURES: usize = 64;
+
+/// Secures the connections to and from one kind of listener. The default is plaintext.
+#[derive(Clone, Default)]
+pub struct Transport(Option<Arc<MutualTls>>);
+
+struct MutualTls {
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+    certificate: Option<CertificateDer<'static>>,
+    subjects: Vec<String>,
+    pending: PendingHandshakes,
+    logged: Mutex<HashMap<String, Instant>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum PeerError {
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    #[error(
+        "the certificate of {0:?} is not a node's; if it should be, add its subject to minikafka.node.subjects"
+    )]
+    NotANode(String),
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.is_secure() { "mutual TLS" } else { "plaintext" })
+    }
+}
+
+impl Transport {
+    pub(crate) fn mutual_tls(settings: &TlsSettings, subjects: Vec<String>) -> Result<Self, SetupError> {
+        let mut server = settings.server_config(ClientAuth::Required)?;
+        let mut client = settings.client_config()?;
+        server.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+        client.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+        Ok(Self(Some(Arc::new(MutualTls {
+            server: Arc::new(server),
+            client: Arc::new(client),
+            certificate: settings.certificate().map(|it| it.clone().into_owned()),
+            subjects,
+            pending: PendingHandshakes::default(),
+            logged: Mutex::default(),
+        }))))
+    }
+
+    /// Whether peers are authenticated.
+    pub fn is_secure(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Authenticates a new connection to the node at `host`. The caller limits the time.
+    pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
+        let Some(mutual) = &self.0 else { return Ok(Stream::Plain(socket)) };
+        let (host, port) = (host.trim_matches(['[', ']']), socket.peer_addr()?.port());
+        mutual.require_node(tls::connect(Arc::clone(&mutual.client), host, socket).await).map_err(|error| {
+            mutual.log(format!("cannot authenticate the node at {}: {error}", host_port(host, port)));
+            io::Error::other(error.to_string())
+        })
+    }
+
+    /// Authenticates an incoming connection, or logs why it is refused. The time and the number of
+    /// unfinished handshakes are limited.
+    pub async fn accept(&self, socket: TcpStream, peer: SocketAddr) -> Option<Stream> {
+        let Some(mutual) = &self.0 else { return Some(Stream::Plain(socket)) };
+        let handshake = async {
+            // A port probe closes without sending anything, which is not worth a warning.
+            socket.peek(&mut [0]).await.ok().filter(|length| *length > 0)?;
+            Some(mutual.require_node(tls::accept(Arc::clone(&mutual.server), socket).await))
+        };
+        let reason = match mutual.pending.run(peer.ip(), Box::pin(handshake)).await.transpose()? {
+            Ok(Ok(stream)) => return Some(stream),
+            Ok(Err(error)) => error.to_string(),
+            Err(abandoned) => abandoned.to_string(),
+        };
+        mutual.log(format!("refused a node connection from {}: {reason}", peer.ip()));
+        None
+    }
+
+    /// Sends the connections of `listener` that authenticate to `accepted`. Never returns.
+    pub async fn accept_all(self, listener: Listener, accepted: mpsc::Sender<Stream>) {
+        loop {
+            let (socket, peer) = listener.accept().await;
+            let (transport, accepted) = (self.clone(), accepted.clone());
+            tokio::spawn(async move { accepted.send(transport.accept(socket, peer).await?).await.ok() });
+        }
+    }
+
+    /// Distinguishes gRPC from the Kafka protocol on a listener that serves both. It consumes no bytes.
+    pub async fn is_grpc(&self, socket: &TcpStream, peer: SocketAddr) -> io::Result<bool> {
+        let Some(mutual) = &self.0 else { return peek_protocol(socket, false).await };
+        let detected = mutual.pending.run(peer.ip(), peek_protocol(socket, true)).await;
+        detected.map_err(|abandoned| io::Error::other(abandoned.to_string()))?
+    }
+}
+
+impl MutualTls {
+    fn require_node(&self, handshake: Result<Stream, HandshakeError>) -> Result<Stream, PeerError> {
+        let stream = handshake?;
+        let peer = stream.peer_certificate();
+        let subject = peer.and_then(tls::subject);
+        let is_own = peer.is_some() && peer == self.certificate.as_ref();
+        if is_own || subject.as_ref().is_some_and(|subject| self.subjects.contains(subject)) {
+            Ok(stream)
+        } else {
+            Err(PeerError::NotANode(subject.unwrap_or_default()))
+        }
+    }
+
+    fn log(&self, failure: String) {
+        let mut logged = self.logged.lock();
+        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
+        if logged.len() < MAX_LOGGED_FAILURES && !logged.contains_key(&failure) {
+            tracing::warn!("{failure}");
+            logged.insert(failure, Instant::now());
+        }
+    }
+}
+
+async fn peek_protocol(socket: &TcpStream, with_tls: bool) -> io::Result<bool> {
+    let mut start = vec![0; if with_tls { MAX_HELLO_BYTES } else { HTTP2_PREFACE.len() }];
+    let mut backoff = Duration::from_millis(1);
+    loop {
+        let closed = socket.ready(Interest::READABLE).await?.is_read_closed();
+        let length = socket.peek(&mut start).await?;
+        match starts_grpc(&start[..length]) {
+            Some(is_grpc) => return Ok(is_grpc),
+            None if length == start.len() => return Ok(false),
+            None if closed || length == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            None => tokio::time::sleep(backoff).await,
+        }
+        backoff = MAX_PEEK_BACKOFF.min(2 * backoff);
+    }
+}
+
+/// Returns `None` if more bytes are needed.
+fn starts_grpc(mut start: &[u8]) -> Option<bool> {
+    if *start.first()? != TLS_HANDSHAKE {
+        return Some(start.get(..HTTP2_PREFACE.len())? == HTTP2_PREFACE);
+    }
+    let mut acceptor = Acceptor::default();
+    while acceptor.read_tls(&mut start).is_ok_and(|length| length > 0) {}
+    let Ok(accepted) = acceptor.accept().transpose()? else { return Some(false) };
+    let offers = |name: &[u8]| accepted.client_hello().alpn().is_some_and(|mut all| all.any(|it| it == name));
+    // A Kafka client that shares its TLS settings with an HTTP client offers both versions.
+    Some(offers(ALPN_HTTP2) && !offers(b"http/1.1"))
+}

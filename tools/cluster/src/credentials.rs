@@ -1,0 +1,102 @@
+//! The certificates, admin user and client configurations of a secured local cluster.
+//!
+//! The CA's key, the password and the token persist, so copies of a client configuration keep working. All
+//! other files are written again at each start, which renews the certificates.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use minikafka_node::CertificateAuthority;
+use minikafka_security::random_token;
+
+use crate::data_dir::write_atomically;
+use crate::error::Error;
+use crate::layout::properties_text;
+
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
+
+type Settings = Vec<(String, String)>;
+
+/// The security settings of the nodes and of the admin's clients. Both are empty for a plaintext cluster.
+#[derive(Default)]
+pub(crate) struct Credentials {
+    pub(crate) node: Settings,
+    pub(crate) client: Settings,
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
+
+impl Credentials {
+    /// Settings that refer to the files in `directory`, which need not exist yet.
+    pub(crate) fn new(directory: &Path, password: &str, token: &str) -> Self {
+        let [ca, node] = ["ca.pem", "node.pem"].map(|name| directory.join(name).display().to_string());
+        let users = format!("{PLAIN_MODULE} user_admin=\"{password}\";");
+        let node = owned(&[
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", &node),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", &ca),
+            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
+            ("listener.name.sasl_ssl.plain.sasl.jaas.config", &users),
+            ("listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config", SCRAM_MODULE),
+            ("listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config", SCRAM_MODULE),
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("super.users", "User:admin"),
+            ("minikafka.http.token", token),
+        ]);
+        let client = owned(&[
+            ("security.protocol", "SASL_SSL"),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", &ca),
+            ("sasl.mechanism", "PLAIN"),
+            ("sasl.jaas.config", &format!("{PLAIN_MODULE} username=\"admin\" password=\"{password}\";")),
+        ]);
+        Self { node, client }
+    }
+
+    /// Creates or refreshes the files in `directory`, which only this user can read.
+    pub(crate) fn write(directory: &Path, bootstrap: &str) -> Result<Self, Error> {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(Error::at(directory))?;
+        let write = |name: &str, text: &str| write_atomically(&directory.join(name), text);
+        let key_file = directory.join("ca.key");
+        let invalid = |source| Error::Certificate { path: key_file.clone(), source };
+        let key = read_or_create(&key_file, CertificateAuthority::generate().map_err(invalid)?.key())?;
+        let authority = CertificateAuthority::from_key(&key).map_err(invalid)?;
+        write("ca.pem", &authority.certificate().map_err(invalid)?)?;
+        let (key, certificate) = authority.issue_loopback().map_err(invalid)?;
+        write("node.pem", &(key + &certificate))?;
+
+        let password = read_or_create(&directory.join("admin-password"), random_token())?;
+        let token = read_or_create(&directory.join("http-token"), random_token())?;
+        let credentials = Self::new(directory, &password, &token);
+        let head =
+            format!("# Connects as admin. Overwritten at every start.\nbootstrap.servers={bootstrap}\n");
+        write("client.properties", &format!("{head}{}", properties_text(&credentials.client)))?;
+        let librdkafka = format!(
+            "{head}security.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\n\
+             sasl.username=admin\nsasl.password={password}\n",
+            directory.join("ca.pem").display()
+        );
+        write("librdkafka.properties", &librdkafka)?;
+        Ok(credentials)
+    }
+}
+
+fn owned(settings: &[(&str, &str)]) -> Settings {
+    settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn read_or_create(path: &Path, new: String) -> Result<String, Error> {
+    match fs::read_to_string(path) {
+        Ok(text) if !text.trim().is_empty() => Ok(text.trim().to_owned()),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::at(path)(error)),
+        _ => write_atomically(path, &new).map(|()| new),
+    }
+}
