@@ -6,12 +6,14 @@ docs/configuration.md is generated from the key tables, and a Rust test keeps it
 import re
 
 import pytest
+import test_authentication
 import test_compaction
 import test_config_groups
 import test_config_nodes
 import test_config_topics
 import test_fast_failover
 import test_follower_reads
+import test_node_security
 import test_throttles
 from cluster import ROOT
 
@@ -39,9 +41,11 @@ def working_keys():
 
 def test_every_working_key_has_a_test():
     members = vars(test_config_groups) | vars(test_config_nodes) | vars(test_config_topics)
+    members |= vars(test_authentication)
     members |= vars(test_compaction)
     members |= vars(test_fast_failover)
     members |= vars(test_follower_reads)
+    members |= vars(test_node_security)
     members |= vars(test_throttles)
     tests = [test for name, test in members.items() if name.startswith("test_")]
     covered = {key for test in tests for key in getattr(test, "config_keys", ())}

@@ -1,5 +1,8 @@
 //! The Kafka protocol server: listeners, connections, request routing and one handler per API.
 
+mod authentication;
+mod authorization;
+mod call;
 mod cluster_view;
 mod connection;
 mod connection_quota;
@@ -10,12 +13,12 @@ mod handlers;
 mod item_limit;
 mod listener;
 mod payload;
-mod preface;
 mod reply;
 
+pub(crate) use authorization::Authorizer;
+pub(crate) use authentication::{ListenerSecurity, SecuredListeners};
 pub(crate) use dispatch::KafkaApis;
 pub(crate) use fetch_sessions::FetchSessions;
 pub(crate) use handlers::fetch::FetchHandler;
 pub(crate) use handlers::produce::ProduceHandler;
 pub(crate) use listener::{Acceptor, BindError, BoundListener, accept_all};
-pub(crate) use preface::Rewound;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
 use minikafka_model::config::RACK_AWARE_SELECTOR;
-use minikafka_node::{Clock, Faults, Shutdown};
+use minikafka_node::{Clock, Faults, NodeSecurity, Shutdown};
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
@@ -14,7 +14,7 @@ use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
 use crate::http::{BrokerHttp, Gauges, StateReader};
-use crate::kafka::{FetchHandler, FetchSessions, KafkaApis, ProduceHandler};
+use crate::kafka::{Authorizer, FetchHandler, FetchSessions, KafkaApis, ProduceHandler};
 use crate::log_maintenance::LogMaintenance;
 use crate::metadata_cache::MetadataCache;
 use crate::metadata_publisher::MetadataPublisher;
@@ -28,6 +28,7 @@ use crate::status::BrokerEpochCell;
 pub(super) struct Components {
     pub(super) id: BrokerId,
     pub(super) settings: Arc<BrokerSettings>,
+    pub(super) security: NodeSecurity,
     pub(super) clock: Clock,
     pub(super) faults: Arc<Faults>,
     pub(super) metadata: Arc<MetadataCache>,
@@ -41,7 +42,7 @@ pub(super) struct Components {
 }
 
 impl Components {
-    pub(super) fn new(settings: Arc<BrokerSettings>, clock: Clock, logs: Arc<Logs>) -> Components {
+    pub(super) fn new(settings: Arc<BrokerSettings>, security: NodeSecurity, clock: Clock, logs: Arc<Logs>) -> Components {
         let (id, identity) = (settings.id, logs.identity());
         let faults = Arc::clone(&settings.fault_table);
         let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
@@ -60,6 +61,7 @@ impl Components {
             id,
             cluster: identity.cluster.clone(),
             directory: identity.directory,
+            transport: security.brokers.clone(),
             clock,
             epoch: Arc::clone(&epoch),
             settings: Arc::clone(&settings),
@@ -72,6 +74,7 @@ impl Components {
         Components {
             id,
             settings,
+            security,
             clock,
             faults,
             metadata,
@@ -109,6 +112,7 @@ impl Components {
             logs: Arc::clone(&self.logs),
             diagnostics: Arc::clone(&self.diagnostics),
             explainer: self.explainer(),
+authorizer: Authorizer::new(&self.settings.config, self.clock),
             produce,
             fetch,
             groups: Arc::clone(&self.groups),
@@ -139,6 +143,7 @@ impl Components {
             self.id,
             identity.directory,
             Arc::clone(&self.faults),
+            self.security.controllers.clone(),
         )
     }
 
@@ -162,6 +167,7 @@ impl Components {
 
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
+            security: self.security.clone(),
             groups: Arc::clone(&self.groups),
             id: self.id,
             settings: Arc::clone(&self.settings),
