@@ -25,6 +25,19 @@ LISTENERS: dict[str, tuple[str, Config]] = {
 # The combinations of listener and mechanism that every client must support.
 LOGINS = [("SSL", ""), ("MTLS", "")] + [(it, m) for it in ("SASL_PLAINTEXT", "SASL_SSL") for m in MECHANISMS]
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+CA_CONFIG = """[ca]
+database = issued
+serial = serial
+default_md = sha256
+copy_extensions = copy
+x509_extensions = extensions
+policy = policy
+[extensions]
+subjectKeyIdentifier = hash
+[policy]
+organizationName = supplied
+commonName = supplied
+"""
 
 
 def jaas(mechanism: str, **options: str) -> str:
@@ -45,6 +58,7 @@ class Setup:
     def __init__(self, directory: Path, base: int) -> None:
         self.directory, self.base, self.listeners = directory, base, dict(LISTENERS)
         self.openssl(f"req -x509 {NEW_KEY} -subj /CN=ca -keyout ca.key -out ca.crt")
+        (directory / "ca.cnf").write_text(CA_CONFIG)
         self.issue("localhost")
         self.issue("alice")
 
@@ -54,12 +68,14 @@ class Setup:
     def openssl(self, arguments: str) -> None:
         subprocess.run(["openssl", *arguments.split()], cwd=self.directory, capture_output=True, check=True)
 
-    def issue(self, name: str, extension: str = "subjectAltName=DNS:localhost", days: int = 2) -> None:
+    def issue(self, name: str, extension: str = "subjectAltName=DNS:localhost", until: int = 2099) -> None:
         """Writes NAME.key and NAME.crt, and both together as NAME.pem and NAME.p12."""
         subject = f"-subj /O=test/CN={name.split('-')[0]} -addext {extension}"
         self.openssl(f"req {NEW_KEY} {subject} -keyout {name}.key -out request")
-        signer = "-CA ca.crt -CAkey ca.key -copy_extensions copy"
-        self.openssl(f"x509 -req -in request {signer} -days {days} -out {name}.crt")
+        (self.directory / "issued").write_text("")
+        signer = "-config ca.cnf -name ca -cert ca.crt -keyfile ca.key -outdir . -rand_serial"
+        dates = f"-startdate 20200101000000Z -enddate {until}0101000000Z"
+        self.openssl(f"ca -batch -notext {signer} {dates} -in request -out {name}.crt")
         self.concatenate(f"{name}.pem", f"{name}.key", f"{name}.crt")
         self.openssl(
             f"pkcs12 -export -in {name}.pem -certfile ca.crt -passout pass:{PASSWORD} -out {name}.p12"

@@ -22,7 +22,7 @@ CHACHA = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"
 
 def write_stores(s):
     s.issue("bob")
-    s.issue("expired", days=-1)
+    s.issue("expired", until=2021)
     s.issue("localhost-elsewhere", "subjectAltName=DNS:elsewhere")
     s.issue("localhost-cn", "basicConstraints=CA:FALSE")
     s.openssl("req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout self.pem -out self.pem")
@@ -226,7 +226,7 @@ def test_server_certificates(s):
     assert "trusted CA" in fails(s, s.java("SSL") | unchecked | {"ssl.truststore.location": None})
     for trusted in ["ca.crt", "expired.crt"]:
         with logs(s, "our certificate has expired"):
-            assert "expired on" in fails(
+            assert "expired on Jan  1 00:00:00 2021" in fails(
                 s, s.java("EXPIRED") | unchecked | {"ssl.truststore.location": s / trusted}
             )
     assert "expired.p12: the certificate expired on" in s.node.log()

@@ -109,6 +109,7 @@ fn explain(error: &Error) -> String {
 fn certificate_problem(problem: &CertificateError) -> String {
     match problem {
         CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
+        CertificateError::Expired => "has expired".to_owned(),
         CertificateError::NotValidYetContext { not_before, .. } => {
             format!("is not valid until {}; check the clocks", date(*not_before))
         }
