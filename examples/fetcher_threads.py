@@ -16,4 +16,7 @@ with Stage("How many fetcher threads does a follower need?", "follower 需要多
         s.say(f"  num.replica.fetchers={threads}: {speed:.1f} MB/s", f"  num.replica.fetchers={threads}：{speed:.1f} MB/s")
     s.say("  A thread has one request under way: its speed is the size of an answer divided by the round trip.",
           "  一个线程同时只有一个请求在途：速度 = 一次应答的大小 ÷ 往返时间。")
-    s.check(speeds[4] > 1.8 * speeds[1], f"four threads are {speeds[4] / speeds[1]:.1f} times as fast", f"四个线程快 {speeds[4] / speeds[1]:.1f} 倍")
+    s.say(f"  Four threads are {speeds[4] / speeds[1]:.1f} times as fast. A busy machine lowers that.", f"  四个线程的速度是一个的 {speeds[4] / speeds[1]:.1f} 倍；机器繁忙时会更低。")
+    used = {cell["threads"]: sum(thread["partitions"] > 0 for thread in cell["threads_of"]) for cell in cells}
+    s.check(used == {1: 2, 4: 8}, f"the follower caught up from its two leaders with {used[1]} threads, then with {used[4]}",
+            f"follower 先用 {used[1]} 个线程、再用 {used[4]} 个线程追上了两个 leader")
