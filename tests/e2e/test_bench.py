@@ -50,6 +50,7 @@ def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     # Four threads x 256 KiB / 30 ms: a round trip that was not there would be beaten easily.
     assert 0 < even["figures"]["mb_per_s"]["median"] < 36
     assert even["figures"]["steady_latency_ms"]["p50"]["median"] >= 30
+    assert [advice["threads"] for advice in found["recommendations"]] == [2, 2]
     assert "hold no partition" in page.read_text() and "<svg" in page.read_text()
 
 
@@ -68,7 +69,36 @@ def test_groups_are_measured_and_reported(tmp_path):
     assert "| loading 100 offsets, ms |" in page
 
 
-def test_the_page_on_performance_is_made_of_its_json():
+def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
+    saved = tmp_path / "compare.json"
+    small = "--systems minikafka --repeat 2 --duration 100ms --segment-mib 4 --volume 1"
+    workloads = "end-to-end,single,backlog,lz4,64k,half-rate"
+    found = bench("compare", *small.split(), "--workloads", workloads, "--save", saved)
+    assert json.loads(saved.read_text()) == found
+    ours = found["systems"]["minikafka"]
+    assert [len(runs) for runs in ours["runs"].values()] == [2] * 6
+    assert all(run["bytes"] == 1024 * run["records"] for runs in ours["runs"].values() for run in runs)
+    top = ours["rows"]["1 KiB records, batches of 64 KiB"]["records_per_s"]["median"]
+    assert abs(ours["rows"]["half of the top rate, linger 1 ms"]["records"]["median"] - top / 2 * 0.4) < 2
+    assert "| consuming a backlog, MB/s |" in subprocess.check_output([BINARY, "bench", "report", saved], text=True)
+
+
+def test_an_unknown_workload_is_refused_with_the_choices():
+    for flag in ["--workloads", "--only"]:
+        done = subprocess.run([BINARY, "bench", "compare", flag, "nothing"], capture_output=True, text=True, timeout=60)
+        assert done.returncode == 2 and "half-rate" in done.stderr
+
+
+def test_the_cost_of_a_setting_is_measured_in_pairs(tmp_path):
+    found = bench("compare", "--costs", "flush", "--repeat", 1, "--volume", 1, "--duration", "1s")
+    assert [(len(metric["with"]), len(metric["without"])) for metric in found["metrics"]] == [(1, 1)] * 2
+    (tmp_path / "costs.json").write_text(json.dumps(found))
+    assert "| flush.messages=1 |" in subprocess.check_output([BINARY, "bench", "report", tmp_path / "costs.json"], text=True)
+
+
+def test_the_page_on_performance_is_made_of_its_json(tmp_path):
     found = sorted(map(str, (ROOT / "docs" / "performance").glob("*.json")))
-    told = subprocess.run([BINARY, "bench", "report", *found], capture_output=True, text=True, check=True).stdout
+    told = subprocess.run([BINARY, "bench", "report", "--plots", tmp_path, *found], capture_output=True, text=True, check=True).stdout
     assert told == (ROOT / "docs" / "performance.md").read_text(), "written by hand? tests/performance/run writes it"
+    drawn, published = ({plot.name: plot.read_text() for plot in d.glob("*.svg")} for d in [tmp_path, ROOT / "docs" / "performance"])
+    assert drawn and drawn == published

@@ -6,6 +6,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use minikafka_command::{BOOTSTRAP, Connection, Output, duration, key_and_value};
 
+/// Keeps byte counts far from overflow.
+const MAX_VOLUME_MB: u64 = 1_000_000_000;
+
 /// The benchmark subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Bench {
@@ -277,7 +280,7 @@ pub struct Failover {
     pub(crate) trials: u16,
     /// Set a config on all nodes
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
-    node_config: Vec<(String, String)>,
+    pub(crate) node_config: Vec<(String, String)>,
     /// Set a client config
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
@@ -286,10 +289,9 @@ pub struct Failover {
     pub(crate) json: bool,
 }
 
-impl Failover {
-    pub(crate) fn cluster_settings(&self) -> Vec<(&str, String)> {
-        self.node_config.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
-    }
+/// Converts the values of `--node-config` to the settings of a cluster.
+pub(crate) fn borrow_keys(configs: &[(String, String)]) -> Vec<(&str, String)> {
+    configs.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
 }
 
 /// The size limit of a follower's fetch.
@@ -330,14 +332,14 @@ impl ThreadSpread {
     }
 }
 
-/// Measure how fast a follower catches up from an empty disk, and identify the bottleneck.
+/// Measure how fast a follower catches up, identify the bottleneck and recommend num.replica.fetchers.
 ///
-/// Brokers 1 and 2 lead alternate partitions and broker 3 follows both. Fault injection holds its fetches
-/// until it has started, and then delays responses by the round-trip time. Finally, writes at a fixed rate
-/// measure the steady state.
+/// Brokers 1 and 2 each lead half of the partitions. Broker 3 is assigned empty replicas and fetches through
+/// a proxy that adds the round-trip time. Finally, writes at a fixed rate measure the steady state.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka bench fetchers --html fetchers.html
+  minikafka bench fetchers --kafka --sizes small
   minikafka bench fetchers --threads 1,8 --rtt 20 --partitions 96 --sizes small --repeat 3 --json")]
 pub struct Fetchers {
     /// Values of num.replica.fetchers
@@ -350,35 +352,70 @@ pub struct Fetchers {
     )]
     pub(crate) threads: Vec<u16>,
     /// Round-trip times between the follower and the leaders, in milliseconds
-    #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,5,20")]
+    #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,20")]
     pub(crate) rtt: Vec<u64>,
     /// Partition counts
     #[arg(
         long,
         value_name = "N,..",
         value_delimiter = ',',
-        default_value = "12,96",
+        default_value = "96",
         value_parser = clap::value_parser!(i32).range(2..)
     )]
     pub(crate) partitions: Vec<i32>,
     /// Fetch sizes
     #[arg(long, value_name = "SIZE,..", value_enum, value_delimiter = ',', default_value = "default,small")]
     pub(crate) sizes: Vec<FetchSize>,
-    /// Strategies for assigning partitions to threads
-    #[arg(long, value_name = "STRATEGY,..", value_enum, value_delimiter = ',', default_value = "even,kafka")]
+    /// Strategies for assigning partitions to threads [default: even; without --kafka, also kafka for small
+    /// responses with a delay]
+    #[arg(long, value_name = "STRATEGY,..", value_enum, value_delimiter = ',')]
     pub(crate) spread: Vec<ThreadSpread>,
-    /// Amount of data to replicate, in MB
-    #[arg(long, value_name = "MB", default_value_t = 256, value_parser = clap::value_parser!(u64).range(8..))]
-    pub(crate) volume: u64,
-    /// Number of runs per combination
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Amount of data to replicate, in MB [default: grows until the runs agree within 15 %, up to 2500]
+    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(8..=MAX_VOLUME_MB))]
+    pub(crate) volume: Option<u64>,
+    /// Number of runs per combination; with --volume the default is 1
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 3,
+        default_value_if("volume", clap::builder::ArgPredicate::IsPresent, "1"),
+        value_parser = clap::value_parser!(u16).range(1..)
+    )]
     pub(crate) repeat: u16,
+    /// Grow the volume only while the benchmark can end within this time [default: 5m, or 8m with --kafka]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(crate) time_budget: Option<Duration>,
+    /// Also measure Apache Kafka, in alternating runs; needs Maven and Java 17
+    #[arg(long)]
+    pub(crate) kafka: bool,
+    /// Duration of the catch-ups that warm up Kafka's JVMs, for each fetch size
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    pub(crate) warmup: Duration,
+    /// Set a config on all nodes of both systems
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) node_config: Vec<(String, String)>,
     /// Write a self-contained HTML page with charts
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     /// Print results as one JSON object; progress goes to standard error
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+impl Fetchers {
+    /// The size of the topic, of which a run may copy only a part.
+    pub(crate) fn topic_mb(&self) -> u64 {
+        self.volume.unwrap_or(2500)
+    }
+}
+
+/// A setting whose cost can be measured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Cost {
+    /// 1,000 partitions instead of 6, at equal batch size
+    Partitions,
+    /// flush.messages=1
+    Flush,
 }
 
 /// A system under test.
@@ -407,14 +444,15 @@ impl System {
     }
 }
 
-/// Run the same workloads on each system in turn.
+/// Run the same workloads alternately on both systems, and report the ratio of each pair of runs.
 ///
 /// Each cluster has three controllers and three brokers. The topic has six partitions, three replicas and
 /// min.insync.replicas=2. Memory and the JVM are warmed up before measuring.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka bench compare --repeat 5 --json > compare.json
-  minikafka bench compare --systems minikafka --only '64 KiB'")]
+  minikafka bench compare --systems minikafka --workloads 64k,single --duration 5s
+  minikafka bench compare --costs partitions,flush")]
 pub struct Compare {
     /// Systems to measure, in order
     #[arg(
@@ -428,8 +466,46 @@ pub struct Compare {
     /// Run only the workloads whose name contains this text
     #[arg(long, value_name = "TEXT")]
     pub(crate) only: Option<String>,
-    /// Duration of each run
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    /// Workloads to run, in order [default: lz4, java, backlog, 256k, 100b, 64k, half-rate, 16k, end-to-end,
+    /// single] [others: 100b-16k, single-acks1, 50mb, 100mb]
+    #[arg(long, value_name = "ID,..", value_delimiter = ',', conflicts_with = "only")]
+    pub(crate) workloads: Vec<String>,
+    /// Instead of two systems, compare minikafka with and without these settings
+    #[arg(
+        long,
+        value_name = "SETTING,..",
+        value_enum,
+        value_delimiter = ',',
+        conflicts_with_all = ["systems", "only", "workloads", "segment_mib", "warmup", "save"]
+    )]
+    pub(crate) costs: Vec<Cost>,
+    /// Segment size; each system stores about 10 times this, plus 1.2 GB
+    #[arg(
+        long,
+        value_name = "MIB",
+        default_value_t = 64,
+        value_parser = clap::value_parser!(u64).range(1..2048)
+    )]
+    pub(crate) segment_mib: u64,
+    /// Size of the backlog, or of each run of --costs
+    #[arg(
+        long,
+        value_name = "MB",
+        default_value_t = 500,
+        value_parser = clap::value_parser!(u64).range(1..=MAX_VOLUME_MB)
+    )]
+    pub(crate) volume: u64,
+    /// Duration of the writes that warm up Kafka's JVMs
+    #[arg(long, value_name = "TIME", default_value = "75s", value_parser = duration)]
+    pub(crate) warmup: Duration,
+    /// Set a config on all nodes of both systems
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) node_config: Vec<(String, String)>,
+    /// Write the JSON results so far to this file after each workload
+    #[arg(long, value_name = "FILE")]
+    pub(crate) save: Option<PathBuf>,
+    /// Duration of each run; half-rate takes four times as long
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = duration)]
     pub(crate) duration: Duration,
     /// Number of runs per workload
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
@@ -480,9 +556,12 @@ pub struct Groups {
 /// Generate a Markdown report from the --json output of `compare`, `failover`, `fetchers` and `groups`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  minikafka bench report compare.json failover.json fetchers.json > docs/performance.md")]
+  minikafka bench report --plots docs/performance docs/performance/*.json > docs/performance.md")]
 pub struct Report {
     /// JSON result files
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
+    /// Write the SVG plots to this directory; the report links to them under performance/
+    #[arg(long, value_name = "DIR")]
+    pub(crate) plots: Option<PathBuf>,
 }

@@ -32,12 +32,7 @@ impl BrokerProcesses {
     }
 }
 
-/// CPU seconds of this process.
-pub(crate) fn own_cpu() -> f64 {
-    cpu_seconds(std::process::id()).unwrap_or(0.0)
-}
-
-fn cpu_seconds(pid: u32) -> Option<f64> {
+pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     Some(process_usage(pid)?.cpu.as_secs_f64())
 }
 

@@ -1,7 +1,12 @@
-//! SVG line charts with range bars. The y axis is logarithmic so that small and large rates are both
-//! readable.
+//! SVG charts with range bars. Line charts are logarithmic, so that small and large rates are both readable.
 
 use std::fmt::Write;
+
+use crate::paired::{Ratio, Summary};
+
+/// The style of a chart in a file of its own.
+const STYLE: &str = "svg{background:#fff;--c0:#0072b2;--c1:#d55e00;--c2:#009e73;--c3:#cc79a7;--c4:#e69f00;\
+    --c5:#56b4e9}text{fill:#334;font:12px sans-serif}.grid{stroke:#d8dce2}.curve{fill:none;stroke-width:2.2}";
 
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 340.0;
@@ -14,10 +19,11 @@ const LEGEND_WIDTH: f64 = 220.0;
 const LEGEND_HEIGHT: f64 = 20.0;
 
 /// How a curve is drawn.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Line {
     Solid,
     Dashed,
+    Dotted,
 }
 
 /// A value with its minimum and maximum.
@@ -118,9 +124,44 @@ impl Chart {
     }
 }
 
+/// Draws one horizontal bar per ratio, with its range and a line at 1. Inconclusive ratios are grey.
+pub(crate) fn ratio_bars(label: &str, bars: &[(String, Ratio)]) -> String {
+    const NAMES: f64 = 350.0;
+    const ROW: f64 = 22.0;
+    let scale = (WIDTH - NAMES - 50.0) / bars.iter().map(|(_, ratio)| ratio.0.max).fold(1.0, f64::max);
+    let (label, height) = (escape(label), TOP + ROW * bars.len() as f64);
+    let mut out = format!(
+        "<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{label}\">\
+         <text x=\"{NAMES}\" y=\"14\">{label} (dashed: equal)</text>"
+    );
+    for (row, (name, ratio)) in bars.iter().enumerate() {
+        let Summary { median, min, max } = ratio.0;
+        let (color, mark) = if ratio.is_inconclusive() { ("#c4c9d0", "?") } else { ("#56b4e9", "") };
+        let [end, from, to] = [median, min, max].map(|value| NAMES + value * scale);
+        let y = TOP + ROW * row as f64 + 6.0;
+        let _ = write!(
+            out,
+            "<text x=\"{NAMES}\" y=\"{y}\" dx=\"-8\" dy=\"4\" text-anchor=\"end\">{}</text>\
+             <path d=\"M{NAMES} {y}H{end:.1}\" stroke=\"{color}\" stroke-width=\"14\"/>\
+             <path d=\"M{from:.1} {y}H{to:.1}\" stroke=\"#334\"/>\
+             <text x=\"{to:.1}\" y=\"{y}\" dx=\"6\" dy=\"4\">{median:.1}{mark}</text>",
+            escape(name)
+        );
+    }
+    let equal = NAMES + scale;
+    out + &format!("<path d=\"M{equal:.1} 22V{height}\" stroke=\"#334\" stroke-dasharray=\"3\"/></svg>")
+}
+
+/// Turns an inline chart into the content of an SVG file.
+pub(crate) fn standalone(svg: &str) -> String {
+    let head = format!(" width=\"{WIDTH}\" xmlns=\"http://www.w3.org/2000/svg\"><style>{STYLE}</style>");
+    svg.replacen('>', &head, 1) + "\n"
+}
+
 fn style(curve: &Curve) -> String {
     let dashes = match curve.line {
         Line::Solid => "",
+        Line::Dotted => " stroke-dasharray=\"2 3\"",
         Line::Dashed => " stroke-dasharray=\"7 4\"",
     };
     format!("style=\"stroke:var(--c{})\"{dashes}", curve.color % 6)

@@ -9,8 +9,13 @@ use serde_json::Value;
 use tokio::signal::unix::SignalKind;
 
 /// The longest wait for a node to start or exit, or for an election.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Settings of one node, which take precedence over those of its cluster.
+pub(crate) type Overrides = Vec<(&'static str, String)>;
+/// Returns a broker's own settings, given its id and client port. The port after that one is unused.
+pub(crate) type PerBroker<'a> = &'a mut dyn FnMut(i32, u16) -> Outcome<Overrides>;
 
 /// A cluster whose processes and data are removed when it is dropped.
 pub(crate) struct BenchCluster {
@@ -32,7 +37,11 @@ pub(crate) fn run<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
 
 impl BenchCluster {
     /// Starts three brokers and the given number of controllers, and waits until they are ready.
-    pub(crate) async fn start(controllers: u16, settings: &[(&str, String)]) -> Outcome<BenchCluster> {
+    pub(crate) async fn start(
+        controllers: u16,
+        settings: &[(&str, String)],
+        per_broker: PerBroker<'_>,
+    ) -> Outcome<BenchCluster> {
         let shape = Shape { brokers: 3, controllers, combined: false };
         let ports = PortRange::reserve(shape)?;
         let name = format!("minikafka-bench-{}-{}", std::process::id(), rand::random::<u32>());
@@ -48,7 +57,8 @@ impl BenchCluster {
         let cluster = Box::new(Cluster::create(spec, |warning| eprintln!("note: {warning}"))?);
         let bench = BenchCluster { bootstrap: cluster.bootstrap(), cluster, _ports: ports };
         for node in bench.cluster.nodes() {
-            bench.cluster.start(node, &[])?;
+            let overrides = node.kafka.map(|port| per_broker(node.id, port)).transpose()?;
+            bench.cluster.start(node, &overrides.unwrap_or_default())?;
         }
         for node in bench.cluster.nodes() {
             bench.cluster.wait_until_ready(node, TIMEOUT).await?;
@@ -67,16 +77,6 @@ impl BenchCluster {
 
     pub(crate) async fn state(&self, id: i32) -> Outcome<Value> {
         Http::new(self.node(id)?.http).get("/v1/state").await.map_err(Failure::error)
-    }
-
-    /// Injects a fault into a node and returns the fault's id.
-    pub(crate) async fn fault(&self, id: i32, fault: &Value) -> Outcome<u64> {
-        Http::new(self.node(id)?.http).set_fault(fault).await.map_err(Failure::error)
-    }
-
-    /// Removes one fault from a node, or all of them.
-    pub(crate) async fn clear_fault(&self, id: i32, fault: Option<u64>) -> Outcome {
-        Http::new(self.node(id)?.http).clear_faults(fault).await.map_err(Failure::error)
     }
 
     /// Waits until a controller is active and returns its id.
@@ -128,6 +128,18 @@ pub(crate) fn remove(directory: &Path) {
         }
         std::thread::sleep(Duration::from_millis(50));
     }
+}
+
+/// Polls until a condition holds.
+pub(crate) async fn wait_for(what: &str, condition: impl AsyncFn() -> Outcome<bool>) -> Outcome {
+    let started = Instant::now();
+    while !condition().await? {
+        if started.elapsed() > TIMEOUT {
+            return Err(timed_out(what));
+        }
+        tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() / 10).min(POLL_INTERVAL * 20)).await;
+    }
+    Ok(())
 }
 
 fn timed_out(what: &str) -> Failure {

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures::{FutureExt, StreamExt};
-use minikafka_client::{Client, Start};
+use minikafka_client::{Client, Consumer, Start};
 use minikafka_command::{Failure, Kind, Outcome, connect, print_line, run};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -60,11 +60,15 @@ async fn one_run(args: &Consume, client: &Client) -> Outcome<Metrics> {
     let builder = client.consumer();
     let builder = partitions.iter().fold(builder, |b, partition| b.assign(args.topic(), *partition, start));
     let cpu = CpuClock::start(&processes);
+    let metrics = read(&mut builder.start(), args.num_records, Duration::from_millis(args.timeout)).await?;
+    Ok(Metrics { cpu_s_per_gb: Some(cpu.per_gb(metrics.bytes)), ..metrics })
+}
+
+/// Reads `count` records, and fails if none arrives for `timeout`.
+pub(crate) async fn read(consumer: &mut Consumer, count: u64, timeout: Duration) -> Outcome<Metrics> {
     let started = Instant::now();
-    let mut consumer = builder.start();
     let (mut records, mut bytes) = (0, 0);
-    let timeout = Duration::from_millis(args.timeout);
-    while records < args.num_records {
+    while records < count {
         // Avoid a timer per record: it costs more than reading the record.
         let next = match consumer.next().now_or_never() {
             Some(next) => Ok(next),
@@ -79,17 +83,13 @@ async fn one_run(args: &Consume, client: &Client) -> Outcome<Metrics> {
             }
             Ok(None) => break,
             Err(_) => {
-                let text = format!(
-                    "received only {records} of {} records; none arrived for {timeout:?}",
-                    args.num_records
-                );
+                let text =
+                    format!("received only {records} of {count} records; none arrived for {timeout:?}");
                 return Err(Failure::of(Kind::TimedOut, text));
             }
         }
     }
-    let mut metrics = Metrics::new(records, bytes, started.elapsed());
-    metrics.cpu_s_per_gb = Some(cpu.per_gb(bytes));
-    Ok(metrics)
+    Ok(Metrics::new(records, bytes, started.elapsed()))
 }
 
 /// Formats a result as Kafka's tool does. The rebalance time is 0 because there is no group.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::args::{Event, Failover};
+use crate::args::{Event, Failover, borrow_keys};
 use crate::cluster::{self, BenchCluster};
 use crate::metrics::median;
 use crate::{machine, topic};
@@ -30,7 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) fn failover(args: &Failover) -> Outcome {
     let watch = machine::CpuBaseline::begin();
     cluster::run(async {
-        let mut cluster = BenchCluster::start(3, &args.cluster_settings()).await?;
+        let mut cluster =
+            BenchCluster::start(3, &borrow_keys(&args.node_config), &mut |_, _| Ok(Vec::new())).await?;
         let measured = measure(args, &mut cluster).await;
         let measured = explained(measured, &cluster.bootstrap).await;
         drop(cluster);
@@ -40,6 +41,8 @@ pub(crate) fn failover(args: &Failover) -> Outcome {
                 "schema": 1,
                 "bench": "failover",
                 "machine": machine::describe(watch),
+                "command": machine::command_line(),
+                "node_config": args.node_config,
                 "results": results
             });
             return print_line(&report.to_string());

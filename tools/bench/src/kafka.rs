@@ -1,5 +1,6 @@
-//! Downloads Apache Kafka with Maven and runs three controllers and three brokers as local processes.
+//! Downloads Apache Kafka with Maven and runs its controllers and three brokers as local processes.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -8,6 +9,8 @@ use std::time::Instant;
 use minikafka_cluster::{PortRange, Shape};
 use minikafka_command::{Failure, Outcome};
 use tokio::process::{Child, Command};
+
+use crate::cluster::PerBroker;
 
 const POM: &str = include_str!("kafka-pom.xml");
 /// Must match `kafka-pom.xml`.
@@ -18,13 +21,26 @@ const BROKERS: [u16; 3] = [1, 2, 3];
 const CONTROLLERS: [u16; 3] = [101, 102, 103];
 const BROKER_HEAP: &str = "1g";
 const CONTROLLER_HEAP: &str = "256m";
+/// The defaults of `kafka-run-class.sh`.
+const JVM_FLAGS: [&str; 7] = [
+    "-server",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+    "-XX:MaxInlineLevel=15",
+    "-Djava.awt.headless=true",
+];
+/// The kernel sizes the socket buffers, as it does for minikafka. Kafka's defaults are at most 100 KiB.
+const SOCKET_BUFFERS: &str =
+    "socket.send.buffer.bytes=-1\nsocket.receive.buffer.bytes=-1\nreplica.socket.receive.buffer.bytes=-1\n";
 const LOGGING: &str = "rootLogger.level=WARN\nrootLogger.appenderRefs=out\n\
     rootLogger.appenderRef.out.ref=OUT\nappender.out.type=Console\nappender.out.name=OUT\n\
     appender.out.layout.type=PatternLayout\nappender.out.layout.pattern=[%d] %p %m (%c)%n\n";
 
 /// A cluster whose processes and data are removed when it is dropped.
 pub(crate) struct Kafka {
-    processes: Vec<Child>,
+    processes: BTreeMap<u16, Child>,
     pub(crate) bootstrap: String,
     pub(crate) started: Instant,
     directory: PathBuf,
@@ -33,56 +49,76 @@ pub(crate) struct Kafka {
 
 impl Kafka {
     /// Downloads Kafka if necessary, formats the storage and starts the nodes. Does not wait for readiness.
-    pub(crate) async fn start(set: &[(&str, String)]) -> Outcome<Kafka> {
-        let libraries = libraries().await?;
-        let ports = PortRange::reserve(Shape { brokers: 3, controllers: 3, combined: false })?;
+    pub(crate) async fn start(
+        controllers: u16,
+        set: &[(&str, String)],
+        per_broker: PerBroker<'_>,
+    ) -> Outcome<Kafka> {
+        let ports = PortRange::reserve(Shape { brokers: 3, controllers, combined: false })?;
         let base = ports.base();
         let directory = std::env::temp_dir().join(format!("apache-kafka-{}-{base}", std::process::id()));
         let bootstrap: Vec<String> = (0..3).map(|i| format!("127.0.0.1:{}", base + 2 * i)).collect();
         let mut kafka = Kafka {
-            processes: Vec::new(),
+            processes: BTreeMap::new(),
             bootstrap: bootstrap.join(","),
             started: Instant::now(),
             directory,
             _ports: ports,
         };
-        let mut configs = Vec::new();
-        for id in CONTROLLERS.into_iter().chain(BROKERS) {
+        let voters = &CONTROLLERS[..controllers.into()];
+        let mut formatting = Vec::new();
+        for id in voters.iter().copied().chain(BROKERS) {
             let data = kafka.directory.join(id.to_string());
             std::fs::create_dir_all(&data).map_err(Failure::error)?;
             let config = data.join("server.properties");
-            std::fs::write(&config, properties(id, base, &data, set)).map_err(Failure::error)?;
+            std::fs::write(&config, properties(id, voters, base, &data, set)).map_err(Failure::error)?;
             std::fs::write(data.join("log4j2.properties"), LOGGING).map_err(Failure::error)?;
-            configs.push((id, data, config));
+            let mut format = java(CONTROLLER_HEAP).await?;
+            format.args(["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool", "format", "-t", CLUSTER]);
+            formatting.push(format.arg("-c").arg(config).output());
         }
-        for (_, data, config) in &configs {
-            let mut format = java(&libraries, data, CONTROLLER_HEAP);
-            format.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER, "-c"]).arg(config);
-            let done = format.output().await.map_err(|error| Failure::error(format!("java: {error}")))?;
+        for done in futures::future::join_all(formatting).await {
+            let done = done.map_err(|error| Failure::error(format!("java: {error}")))?;
             if !done.status.success() {
                 return Err(Failure::error(String::from_utf8_lossy(&done.stderr)));
             }
         }
         kafka.started = Instant::now();
-        for (id, data, config) in &configs {
-            let heap = if BROKERS.contains(id) { BROKER_HEAP } else { CONTROLLER_HEAP };
-            let log = std::fs::File::create(data.join("server.log")).map_err(Failure::error)?;
-            let mut command = java(&libraries, data, heap);
-            command.arg("kafka.Kafka").arg(config).stdin(Stdio::null());
-            command
-                .stdout(log.try_clone().map_err(Failure::error)?)
-                .stderr(log)
-                .process_group(0)
-                .kill_on_drop(true);
-            kafka.processes.push(command.spawn().map_err(Failure::error)?);
+        for id in voters {
+            kafka.spawn(*id, &[]).await?;
+        }
+        for id in BROKERS {
+            kafka.spawn(id, &per_broker(id.into(), base + 2 * (id - 1))?).await?;
         }
         Ok(kafka)
+    }
+
+    /// Starts a node, after killing its previous process.
+    pub(crate) async fn spawn(&mut self, id: u16, overrides: &[(&str, String)]) -> Outcome {
+        if let Some(mut previous) = self.processes.remove(&id) {
+            previous.kill().await.map_err(Failure::error)?;
+        }
+        let data = self.directory.join(id.to_string());
+        let log = std::fs::File::create(data.join("server.log")).map_err(Failure::error)?;
+        let mut command = java(if BROKERS.contains(&id) { BROKER_HEAP } else { CONTROLLER_HEAP }).await?;
+        command.arg(format!("-Dlog4j2.configurationFile={}", data.join("log4j2.properties").display()));
+        command.arg("kafka.Kafka").arg(data.join("server.properties"));
+        for (key, value) in overrides {
+            command.arg("--override").arg(format!("{key}={value}"));
+        }
+        command.stdout(log.try_clone().map_err(Failure::error)?).stderr(log).process_group(0);
+        self.processes.insert(id, command.spawn().map_err(Failure::error)?);
+        Ok(())
+    }
+
+    pub(crate) fn log_dir(&self, id: i32) -> PathBuf {
+        self.directory.join(id.to_string()).join("data")
     }
 }
 
 impl Drop for Kafka {
     fn drop(&mut self) {
-        for process in &mut self.processes {
+        for process in self.processes.values_mut() {
             // The process may already have exited.
             let _ = process.start_kill();
         }
@@ -90,15 +126,18 @@ impl Drop for Kafka {
     }
 }
 
-fn java(libraries: &Path, data: &Path, heap: &str) -> Command {
+/// Returns the command that runs one of Kafka's tools.
+pub(crate) async fn tool(class: &str) -> Outcome<Command> {
+    let mut command = java("512m").await?;
+    command.arg(class);
+    Ok(command)
+}
+
+async fn java(heap: &str) -> Outcome<Command> {
     let mut command = Command::new("java");
-    command
-        .arg(format!("-Xmx{heap}"))
-        .arg(format!("-Xms{heap}"))
-        .args(["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]);
-    command.arg(format!("-Dlog4j2.configurationFile={}", data.join("log4j2.properties").display()));
-    command.arg("-cp").arg(libraries.join("*"));
-    command
+    command.arg(format!("-Xmx{heap}")).arg(format!("-Xms{heap}")).args(JVM_FLAGS);
+    command.arg("-cp").arg(libraries().await?.join("*")).stdin(Stdio::null()).kill_on_drop(true);
+    Ok(command)
 }
 
 /// Returns the directory of Kafka's jars, downloading them on first use.
@@ -108,7 +147,7 @@ async fn libraries() -> Outcome<PathBuf> {
     let directory =
         cache.unwrap_or_else(std::env::temp_dir).join("minikafka").join(format!("apache-kafka-{VERSION}"));
     let marker = directory.join("whole");
-    if marker.exists() {
+    if marker.exists() && directory.join(format!("kafka-tools-{VERSION}.jar")).exists() {
         return Ok(directory);
     }
     std::fs::create_dir_all(&directory).map_err(Failure::error)?;
@@ -128,10 +167,9 @@ async fn libraries() -> Outcome<PathBuf> {
     Ok(directory)
 }
 
-fn properties(id: u16, base: u16, data: &Path, set: &[(&str, String)]) -> String {
+fn properties(id: u16, voters: &[u16], base: u16, data: &Path, set: &[(&str, String)]) -> String {
     let controller = |id: u16| base + 100 + id - CONTROLLERS[0];
-    let voters: Vec<String> =
-        CONTROLLERS.iter().map(|id| format!("{id}@127.0.0.1:{}", controller(*id))).collect();
+    let voters: Vec<String> = voters.iter().map(|id| format!("{id}@127.0.0.1:{}", controller(*id))).collect();
     let (role, listener) = if BROKERS.contains(&id) {
         ("broker", format!("PLAINTEXT://127.0.0.1:{}", base + 2 * (id - 1)))
     } else {
@@ -141,7 +179,7 @@ fn properties(id: u16, base: u16, data: &Path, set: &[(&str, String)]) -> String
         "process.roles={role}\nnode.id={id}\nlisteners={listener}\nlog.dirs={}\n\
          controller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
-         inter.broker.listener.name=PLAINTEXT\n",
+         inter.broker.listener.name=PLAINTEXT\n{SOCKET_BUFFERS}",
         data.join("data").display(),
         voters.join(",")
     );

@@ -17,14 +17,18 @@ pub(crate) struct Latencies {
 
 impl Latencies {
     pub(crate) fn add(&mut self, latency: Duration) {
+        self.add_many(latency, 1);
+    }
+
+    pub(crate) fn add_many(&mut self, latency: Duration, count: u64) {
         let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         let bucket = bucket_of(nanos);
         if self.counts.len() <= bucket {
             self.counts.resize(bucket + 1, 0);
         }
-        self.counts[bucket] += 1;
-        self.seen += 1;
-        self.sum += u128::from(nanos);
+        self.counts[bucket] += count;
+        self.seen += count;
+        self.sum += u128::from(nanos) * u128::from(count);
         self.max = self.max.max(nanos);
     }
 

@@ -14,9 +14,12 @@ mod latency;
 mod load;
 mod machine;
 mod metrics;
+mod page_reserve;
+mod paired;
 mod produce;
 mod report;
 mod system;
+mod table;
 mod topic;
 mod warmup;
 

@@ -1,22 +1,23 @@
 //! The load generator: sends records at full speed or on a schedule and collects their results.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use minikafka_client::{Delivery, ProduceError, Producer, Record};
+use minikafka_client::{Delivery, PartitionIndex, ProduceError, Producer, Record, WallMs};
 use minikafka_command::{Failure, Outcome};
 use tokio::sync::mpsc;
-use tokio::sync::mpsc::error::TryRecvError;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::latency::Latencies;
 
-/// The maximum number of completed deliveries that share one clock reading, since they arrived together.
-const RESULTS_PER_CLOCK_READ: u32 = 32;
+/// At full speed, consecutive records of a partition share clock readings and bookkeeping up to these limits.
+const GROUP_RECORDS: usize = 128;
+const GROUP_BYTES: u64 = 32 << 10;
 
 /// A workload.
 #[derive(Debug, Clone)]
@@ -28,6 +29,33 @@ pub(crate) struct Load {
     pub(crate) rate: Option<f64>,
     /// The maximum number of unacknowledged records.
     pub(crate) window: Option<u16>,
+    /// Replaces the client's partitioner.
+    pub(crate) partitions: Option<RoundRobin>,
+}
+
+/// Sends `records` consecutive records to each of the first `partitions` partitions in turn.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RoundRobin {
+    pub(crate) partitions: i32,
+    pub(crate) records: u64,
+}
+
+impl Load {
+    /// Returns a workload at full speed.
+    pub(crate) fn new(topic: &str, values: Values, amount: Amount) -> Load {
+        Load { topic: topic.into(), values, amount, rate: None, window: None, partitions: None }
+    }
+
+    /// Turns the previous record into record number `index`, and returns the size of its value.
+    fn advance(&self, record: &mut Record, index: u64) -> u64 {
+        if record.value.is_none() || !matches!(self.values, Values::Same(_)) {
+            record.value = Some(self.values.value(index));
+        }
+        if let Some(RoundRobin { partitions, records }) = self.partitions {
+            record.partition = Some(PartitionIndex((index / records % partitions as u64) as i32));
+        }
+        record.value.as_ref().map_or(0, |value| value.len() as u64)
+    }
 }
 
 /// When a workload ends.
@@ -49,6 +77,10 @@ pub(crate) enum Values {
 }
 
 impl Values {
+    pub(crate) fn filler(bytes: usize) -> Values {
+        Values::Same(vec![b'x'; bytes].into())
+    }
+
     fn value(&self, index: u64) -> Bytes {
         match self {
             Values::Same(value) => value.clone(),
@@ -81,6 +113,11 @@ impl Results {
         }
     }
 
+    /// Fails if any record failed.
+    pub(crate) fn checked(mut self) -> Outcome<Results> {
+        self.first_error.take().map_or(Ok(self), |error| Err(error.into()))
+    }
+
     pub(crate) fn merge(&mut self, other: Results) {
         self.latencies.merge(&other.latencies);
         self.bytes += other.bytes;
@@ -96,6 +133,10 @@ pub(crate) struct Collector(Arc<Mutex<Results>>);
 impl Collector {
     fn lock(&self) -> MutexGuard<'_, Results> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.lock().bytes
     }
 
     pub(crate) fn take(&self) -> Results {
@@ -139,6 +180,13 @@ pub(crate) async fn send(producer: &Producer, load: &Load, collector: &Collector
     result.map(|()| started.at.elapsed())
 }
 
+/// Sends the workload, and fails unless every record is stored.
+pub(crate) async fn send_all(producer: &Producer, load: &Load) -> Outcome<Results> {
+    let collector = Collector::default();
+    send(producer, load, &collector).await?;
+    collector.take().checked()
+}
+
 /// Waits until the next record is due and returns its scheduled time, or `None` after the last record.
 async fn next_due(load: &Load, index: u64, started: StartTime) -> Option<Instant> {
     let now = Instant::now();
@@ -166,31 +214,52 @@ async fn send_one(
     due: Instant,
     started: StartTime,
 ) -> Outcome<Sent> {
-    let value = load.values.value(index);
-    let bytes = value.len() as u64;
-    let record = Record::to(load.topic.clone()).value(value).timestamp(started.timestamp(due));
+    let mut record = Record::to(load.topic.clone()).timestamp(started.timestamp(due));
+    let bytes = load.advance(&mut record, index);
     let delivery = producer.send(record).await.map_err(Failure::from)?;
     Ok(Sent { due, bytes, delivery })
 }
 
 async fn send_many(producer: &Producer, load: &Load, collector: &Collector, started: StartTime) -> Outcome {
-    let mut watchers: Vec<Option<mpsc::UnboundedSender<Sent>>> = Vec::new();
+    let mut watchers = BTreeMap::new();
     let mut watching = JoinSet::new();
-    let mut index = 0;
-    while let Some(due) = next_due(load, index, started).await {
-        let sent = send_one(producer, load, index, due, started).await?;
-        let partition = usize::try_from(sent.delivery.partition().0).unwrap_or(0);
-        if watchers.len() <= partition {
-            watchers.resize_with(partition + 1, || None);
-        }
-        let watcher = watchers[partition].get_or_insert_with(|| {
+    let mut submit = |group: &mut Vec<Sent>| {
+        let Some(first) = group.first() else { return };
+        let watcher = watchers.entry(first.delivery.partition()).or_insert_with(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
             watching.spawn(watch(receiver, collector.clone()));
             sender
         });
         // This cannot fail: the watcher runs until its sender is dropped.
-        let _ = watcher.send(sent);
-        index += 1;
+        let _ = watcher.send(group.split_off(0));
+    };
+    let limit = if load.rate.is_some() { 1 } else { GROUP_RECORDS };
+    let end = if let Amount::Records(count) = load.amount { count } else { u64::MAX };
+    let mut record = Record::to(load.topic.clone());
+    let (mut index, mut group) = (0, Vec::<Sent>::with_capacity(limit));
+    while let Some(due) = next_due(load, index, started).await {
+        record.timestamp = Some(WallMs(started.timestamp(due)));
+        let (mut group_bytes, mut waited) = (0, false);
+        let group_end = end.min(index + limit as u64);
+        while index < group_end && group_bytes < GROUP_BYTES && !waited {
+            // The producer's tasks run on this thread too.
+            tokio::task::coop::consume_budget().await;
+            let bytes = load.advance(&mut record, index);
+            let delivery = if let Ok(delivery) = producer.try_send(&record) {
+                delivery
+            } else {
+                submit(&mut group);
+                waited = true;
+                producer.send(record.clone()).await?
+            };
+            if group.last().is_some_and(|last| last.delivery.partition() != delivery.partition()) {
+                submit(&mut group);
+            }
+            group.push(Sent { due, bytes, delivery });
+            group_bytes += bytes;
+            index += 1;
+        }
+        submit(&mut group);
     }
     drop(watchers);
     producer.flush().await;
@@ -198,42 +267,27 @@ async fn send_many(producer: &Producer, load: &Load, collector: &Collector, star
     Ok(())
 }
 
-/// Awaits the deliveries of one partition, which complete in order.
-async fn watch(mut sent: mpsc::UnboundedReceiver<Sent>, collector: Collector) {
-    let mut seen = Results::default();
-    let mut now = Instant::now();
-    let mut ready = 0;
-    loop {
-        let next = match sent.try_recv() {
-            Ok(next) => next,
-            Err(TryRecvError::Disconnected) => break,
-            Err(TryRecvError::Empty) => {
-                // Force a new clock reading after the wait.
-                ready = RESULTS_PER_CLOCK_READ;
-                let Some(next) = sent.recv().await else { break };
-                next
+/// Awaits the deliveries of one partition, which complete in order. A group has its last record's latency.
+async fn watch(mut groups: mpsc::UnboundedReceiver<Vec<Sent>>, collector: Collector) {
+    while let Some(mut group) = groups.recv().await {
+        if is_stored_contiguously(&mut group).await {
+            let mut results = collector.lock();
+            results.latencies.add_many(group[0].due.elapsed(), group.len() as u64);
+            results.bytes += group.iter().map(|sent| sent.bytes).sum::<u64>();
+        } else {
+            for sent in group {
+                record_result(sent, &collector).await;
             }
-        };
-        let Sent { due, bytes, mut delivery } = next;
-        let result = match futures::poll!(&mut delivery) {
-            std::task::Poll::Ready(result) if ready < RESULTS_PER_CLOCK_READ => {
-                ready += 1;
-                result
-            }
-            std::task::Poll::Ready(result) => {
-                (now, ready) = (Instant::now(), 0);
-                result
-            }
-            std::task::Poll::Pending => {
-                collector.lock().merge(std::mem::take(&mut seen));
-                let result = delivery.await;
-                (now, ready) = (Instant::now(), 0);
-                result
-            }
-        };
-        seen.add(now.saturating_duration_since(due), bytes, result.map(|_| ()));
+        }
     }
-    collector.lock().merge(seen);
+}
+
+/// Whether the offsets of the first and last record account for all records between them.
+async fn is_stored_contiguously(group: &mut [Sent]) -> bool {
+    let [first, between @ .., last] = group else { return false };
+    let offset = async |sent: &mut Sent| (&mut sent.delivery).await.ok()?.offset;
+    let offsets = offset(last).await.zip(offset(first).await);
+    offsets.is_some_and(|(last, first)| last.0 - first.0 == between.len() as i64 + 1)
 }
 
 /// Sends with at most `window` unacknowledged records.

@@ -1,4 +1,4 @@
-//! Describes the machine that a benchmark ran on.
+//! Describes the machine that a benchmark ran on, and its command.
 
 use minikafka_node::platform;
 use serde_json::{Value, json};
@@ -41,4 +41,19 @@ pub(crate) fn describe(watch: CpuBaseline) -> Value {
         "stolen_percent": watch.stolen_percent(),
         "at": minikafka_node::log_time(std::time::SystemTime::now()),
     })
+}
+
+/// Returns this process's command line without the flags that only direct its output.
+pub(crate) fn command_line() -> String {
+    let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let mut line = "minikafka".to_owned();
+    while let Some(word) = words.next() {
+        match word.as_str() {
+            "--json" => {}
+            "--save" | "--html" => drop(words.next()),
+            _ if word.contains(' ') => line.push_str(&format!(" {word:?}")),
+            _ => line.push_str(&format!(" {word}")),
+        }
+    }
+    line
 }

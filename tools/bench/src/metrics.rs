@@ -1,12 +1,13 @@
 //! The metrics of a run, and their median and range over several runs.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::brokers::{BrokerProcesses, own_cpu};
+use crate::brokers::{BrokerProcesses, cpu_seconds};
 use crate::latency::Latencies;
 
 /// Latencies in milliseconds.
@@ -74,16 +75,35 @@ impl Metrics {
     }
 }
 
+impl fmt::Display for Metrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.1} MB/s, {:.0} records/s", self.mb_per_s, self.records_per_s)?;
+        if let Some(LatencyMs { p50, p99, max, .. }) = self.latency_ms {
+            write!(f, "; p50 {p50:.3}, p99 {p99:.3}, max {max:.1} ms")?;
+        }
+        if let Some(CpuPerGb { brokers, client, .. }) = self.cpu_s_per_gb {
+            write!(f, "; CPU s/GB: brokers {brokers:.2}, client {client:.2}")?;
+        }
+        Ok(())
+    }
+}
+
 /// Measures the CPU time used since it was started.
 pub(crate) struct CpuClock<'a> {
     processes: &'a BrokerProcesses,
-    own: f64,
+    client_pid: u32,
+    client: f64,
     brokers: BTreeMap<i32, f64>,
 }
 
 impl CpuClock<'_> {
     pub(crate) fn start(processes: &BrokerProcesses) -> CpuClock<'_> {
-        CpuClock { processes, own: own_cpu(), brokers: processes.cpu() }
+        CpuClock::with_client(processes, std::process::id())
+    }
+
+    pub(crate) fn with_client(processes: &BrokerProcesses, client_pid: u32) -> CpuClock<'_> {
+        let client = cpu_seconds(client_pid).unwrap_or(0.0);
+        CpuClock { processes, client_pid, client, brokers: processes.cpu() }
     }
 
     /// Returns the CPU time used so far, divided by `bytes` in GB.
@@ -92,7 +112,8 @@ impl CpuClock<'_> {
         let used = |id: &i32, now: f64| now - self.brokers.get(id).copied().unwrap_or(0.0);
         let broker: BTreeMap<i32, f64> =
             self.processes.cpu().iter().map(|(id, now)| (*id, used(id, *now) / gigabytes)).collect();
-        CpuPerGb { client: (own_cpu() - self.own) / gigabytes, brokers: broker.values().sum(), broker }
+        let client = cpu_seconds(self.client_pid).map_or(0.0, |now| now - self.client) / gigabytes;
+        CpuPerGb { client, brokers: broker.values().sum(), broker }
     }
 }
 

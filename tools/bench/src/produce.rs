@@ -73,7 +73,7 @@ fn load(args: &Produce) -> Outcome<Load> {
         (None, None) => return Err(Failure::usage("--num-records or --duration is missing")),
     };
     let rate = (args.throughput > 0.0).then_some(args.throughput);
-    Ok(Load { topic: args.topic().as_str().into(), values, amount, rate, window: args.window })
+    Ok(Load { rate, window: args.window, ..Load::new(args.topic(), values, amount) })
 }
 
 fn read_payloads(path: &Path) -> io::Result<String> {

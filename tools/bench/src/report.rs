@@ -1,233 +1,176 @@
-//! `minikafka bench report`: renders JSON results as Markdown.
-
-use std::fmt::Write;
+//! `minikafka bench report`: renders JSON results as one Markdown page with SVG plots.
 
 use minikafka_command::{Failure, Outcome, print_line, read_text};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::args::Report;
-use crate::groups;
 use crate::metrics::format_metric;
+use crate::table::{Table, optional};
+use crate::{chart, compare, fetchers, groups};
 
 const HEAD: &str = "# Performance
 
-`minikafka bench report` generates this page from the results in [performance/](performance/).
-`tests/performance/run` repeats the measurements.
-
-Each figure is a median, with the minimum and maximum in parentheses. 1 MB is 10^6 bytes of record values.
-The load generator, brokers and controllers share one machine, so ratios and CPU time are more meaningful
-than absolute rates. At a fixed rate, latency is measured from the time at which a record was scheduled.
+Figures are medians, with the range in parentheses. Two sides run alternately and each pair of runs gives one
+ratio; against Kafka, a ratio above 1 favours minikafka. A ratio is inconclusive (`?`) if a pair is more than
+25 % from the median, or if the pairs disagree on the winner by more than 5 %. Clients, brokers and
+controllers share one machine, so ratios and CPU time say more than absolute rates. 1 MB is 10^6 bytes.
 ";
 
-/// Reads the files and prints the page.
+const COMMANDS: &str = "## Commands and hardware
+
+`tests/performance/run` repeats these commands. `minikafka bench report` then generates this page from their
+results in [performance/](performance/).
+";
+
+/// The kinds of results, in the order of their sections.
+const KINDS: [&str; 6] = ["compare", "stock-client", "fetchers", "costs", "groups", "failover"];
+
+#[derive(Default)]
+struct Page {
+    sections: Vec<String>,
+    /// The rows of all failover results, which share one table.
+    failover: Vec<Vec<String>>,
+    commands: Vec<Vec<String>>,
+    /// File names and inline charts.
+    plots: Vec<(String, String)>,
+}
+
+/// Reads the files, writes the plots and prints the page.
 pub(crate) fn report(args: &Report) -> Outcome {
-    let mut page = HEAD.to_owned();
+    let mut files = Vec::new();
     for path in &args.files {
         let named = |error: String| Failure::usage(format!("{}: {error}", path.display()));
         let text = read_text(path).map_err(|error| named(error.to_string()))?;
-        let one: Value = serde_json::from_str(&text).map_err(|error| named(error.to_string()))?;
-        page.push_str(&section(&one).ok_or_else(|| {
-            named("expected the --json output of bench compare, failover, fetchers or groups".to_owned())
-        })?);
+        files.push((path, serde_json::from_str::<Value>(&text).map_err(|error| named(error.to_string()))?));
     }
-    print_line(page.trim_end())
+    files.sort_by_key(|(path, results)| {
+        (KINDS.iter().position(|it| results["bench"] == *it), path.file_stem())
+    });
+    let mut page = Page::default();
+    for (path, results) in &files {
+        let expected = "expected the --json output of bench compare, failover, fetchers or groups";
+        page.add(results).ok_or_else(|| Failure::usage(format!("{}: {expected}", path.display())))?;
+    }
+    if let Some(directory) = &args.plots {
+        for (name, svg) in &page.plots {
+            std::fs::create_dir_all(directory)
+                .and_then(|()| std::fs::write(directory.join(name), chart::standalone(svg)))
+                .map_err(|error| Failure::error(format!("{}: {error}", directory.join(name).display())))?;
+        }
+    }
+    print_line(page.markdown().trim_end())
 }
 
-fn section(found: &Value) -> Option<String> {
-    let text = match found["bench"].as_str()? {
-        "compare" => compare(found),
-        "failover" => failover(found),
-        "fetchers" => fetchers(found),
-        "groups" => groups::Results::deserialize(found).ok()?.markdown(),
-        "stock-client" => stock_client(found),
-        _ => return None,
-    };
-    Some(text + &machine(&found["machine"]))
+impl Page {
+    fn add(&mut self, results: &Value) -> Option<()> {
+        let kind = results["bench"].as_str()?;
+        match kind {
+            "compare" => {
+                let results = compare::Results::deserialize(results).ok()?;
+                let plot = self.plot(kind, "Ratios by workload", results.plot());
+                self.sections.push(results.markdown(&plot));
+            }
+            "costs" => self.sections.push(compare::costs::Results::deserialize(results).ok()?.markdown()),
+            "groups" => self.sections.push(groups::Results::deserialize(results).ok()?.markdown()),
+            "stock-client" => self.sections.push(stock_client(results)),
+            "fetchers" => self.add_fetchers(results)?,
+            "failover" => self.add_failover(results)?,
+            _ => return None,
+        }
+        if results["machine"].is_object() {
+            let command =
+                results["command"].as_str().map_or(format!("minikafka bench {kind}"), str::to_owned);
+            self.commands.push(vec![format!("`{command}`"), machine(&results["machine"])]);
+        }
+        Some(())
+    }
+
+    /// Adds a plot and returns the Markdown that shows it.
+    fn plot(&mut self, kind: &str, description: &str, svg: String) -> String {
+        let number = self.plots.iter().filter(|(name, _)| name.starts_with(kind)).count() + 1;
+        self.plots.push((format!("{kind}-{number}.svg"), svg));
+        format!("![{description}](performance/{kind}-{number}.svg)\n")
+    }
+
+    fn add_fetchers(&mut self, results: &Value) -> Option<()> {
+        let cells = results["cells"].as_array()?;
+        let plots: String = fetchers::charts(cells)
+            .map(|(chart, _)| self.plot("fetchers", &chart.y_label, chart.svg()))
+            .collect();
+        let kafka = if results["kafka_version"].is_string() {
+            "Both systems fetch through the same delaying proxy, even at 0 ms. Kafka's follower stays warm\n\
+             between runs, and the partitions are placed so that its hash uses every thread.\n"
+        } else {
+            ""
+        };
+        self.sections.push(format!(
+            "## Fetcher threads\n\n\
+             An empty follower copies up to {} MB from two leaders. A rate is inconclusive if its {} runs\n\
+             differ by more than 15 %. The threads needed are the fewest within 15 % of the best rate.\n\
+             {kafka}[Details](performance/fetchers.html) cover each combination.\n\n{plots}\n{}",
+            results["volume_mb"],
+            results["repeat"],
+            fetchers::overview(cells).markdown(),
+        ));
+        Some(())
+    }
+
+    fn add_failover(&mut self, results: &Value) -> Option<()> {
+        let configs = Vec::<(String, String)>::deserialize(&results["node_config"]).unwrap_or_default();
+        let configs: String = configs.iter().map(|(key, value)| format!(", `{key}={value}`")).collect();
+        for result in results["results"].as_array()? {
+            for (field, name) in [
+                ("without_writes_ms", "longest gap between writes"),
+                ("topic_created_ms", "time to create a topic"),
+            ] {
+                if let Some(times) = result.get(field) {
+                    let mut row = vec![format!("{}{configs}", result["event"].as_str()?), name.to_owned()];
+                    row.extend(["trials", "median", "p90", "max"].map(|it| optional(times[it].as_f64(), 0)));
+                    self.failover.push(row);
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn markdown(mut self) -> String {
+        if !self.failover.is_empty() {
+            let header = vec!["event", "metric", "trials", "median ms", "p90 ms", "max ms"];
+            self.sections.push(format!(
+                "## Failover\n\n\
+                 A leader or the active controller fails while three partitions receive single records with \
+                 acks=all.\n\n{}",
+                Table { header, rows: self.failover }.markdown()
+            ));
+        }
+        let commands = Table { header: vec!["command", "measured on"], rows: self.commands };
+        format!("{HEAD}\n{}\n{COMMANDS}\n{}", self.sections.join("\n"), commands.markdown())
+    }
 }
 
 fn machine(machine: &Value) -> String {
-    if machine.is_null() {
-        return String::new();
-    }
     let text = |name: &str| machine[name].to_string().replace('"', "");
     format!(
-        "\n{}, {} cores, {} GiB, kernel {}; {} % CPU steal time; minikafka {}; {} UTC.\n",
+        "{}, {} cores, {} GiB, kernel {}, {} % CPU steal; minikafka {}; {}",
         text("processor"),
         text("cores"),
         text("memory_gib"),
         text("kernel"),
         text("stolen_percent"),
         text("version"),
-        text("at").split(',').next().unwrap_or_default()
+        text("at").split(' ').next().unwrap_or_default()
     )
 }
 
-/// A system that is slower by this factor has not sustained the rate, so its latencies are meaningless.
-const BEHIND: f64 = 1.1;
-
-fn compare(found: &Value) -> String {
-    let (ours, kafka) = (&found["systems"]["minikafka"], &found["systems"]["kafka"]);
-    let seconds = found["seconds"].as_f64().unwrap_or(0.0);
-    let mut text = format!(
-        "\n## Writes compared with Apache Kafka {}\n\n\
-         `minikafka bench compare --repeat {} --duration {seconds}s --json` runs each system in turn with \
-         three controllers and three brokers. One producer (the minikafka client) writes to six partitions \
-         with three replicas, acks=all and min.insync.replicas=2. Measurement starts once retention is \
-         deleting segments. Kafka is also warmed up until its throughput stops rising; its results depend \
-         strongly on JIT compilation. A ratio above 1 favours minikafka.\n\n\
-         | workload | metric | minikafka | Apache Kafka | ratio |\n|---|---|---|---|---|\n",
-        found["kafka_version"].as_str().unwrap_or_default(),
-        found["repeat"],
-    );
-    for (name, row) in ours["rows"].as_object().into_iter().flatten() {
-        let other = &kafka["rows"][name];
-        let is_paced = name.contains("MB/s");
-        let is_single = name.contains("at a time");
-        let metrics: &[(&str, &str, usize, bool)] = if is_paced || is_single {
-            &[("p50 ms", "/latency_ms/p50", 2, true), ("p99 ms", "/latency_ms/p99", 2, true)]
-        } else {
-            &[
-                ("MB/s", "/mb_per_s", 0, false),
-                ("records/s", "/records_per_s", 0, false),
-                ("CPU s/GB of the brokers", "/cpu_s_per_gb/brokers", 2, true),
-            ]
-        };
-        if is_paced && ratio(row, other, "/mb_per_s", false).is_some_and(|times| times > BEHIND) {
-            let kept = format_metric(other, "/mb_per_s", 0);
-            let (p50, p99) =
-                (format_metric(row, "/latency_ms/p50", 2), format_metric(row, "/latency_ms/p99", 2));
-            let _ = writeln!(
-                text,
-                "| {name} | p50 and p99 ms | {p50}, {p99} | does not keep up: {kept} MB/s | - |"
-            );
-            continue;
-        }
-        for (unit, path, digits, less_is_better) in metrics {
-            let (one, two) = (format_metric(row, path, *digits), format_optional(other, path, *digits));
-            let _ = writeln!(
-                text,
-                "| {name} | {unit} | {one} | {two} | {} |",
-                times(row, other, path, *less_is_better)
-            );
-        }
-    }
-    for (name, path, digits) in [
-        ("start to the first acknowledged write, s", "/start/first_write_s", 2),
-        ("memory of an idle broker, MB", "/start/idle_broker_mb", 0),
-    ] {
-        let (one, two) = (format_metric(ours, path, digits), format_optional(kafka, path, digits));
-        let _ = writeln!(text, "| {name} | | {one} | {two} | {} |", times(ours, kafka, path, true));
-    }
-    text
-}
-
-fn format_optional(spread: &Value, path: &str, digits: usize) -> String {
-    if spread.pointer(path).is_some() { format_metric(spread, path, digits) } else { "-".to_owned() }
-}
-
-/// Returns the ratio of the medians, oriented so that a value above 1 favours `ours`.
-fn ratio(ours: &Value, other: &Value, path: &str, less_is_better: bool) -> Option<f64> {
-    let median = |spread: &Value| spread.pointer(&format!("{path}/median"))?.as_f64();
-    let (ours, other) = (median(ours)?, median(other)?);
-    let ratio = if less_is_better { other / ours } else { ours / other };
-    ratio.is_finite().then_some(ratio)
-}
-
-fn times(ours: &Value, other: &Value, path: &str, less_is_better: bool) -> String {
-    ratio(ours, other, path, less_is_better).map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.1}"))
-}
-
-fn failover(found: &Value) -> String {
-    let mut text = "\n## Failover\n\n\
-        `minikafka bench failover --json` writes one record at a time to each of three partitions with \
-        acks=all, and stops or kills a node. Times are in milliseconds.\n\n\
-        | event | metric | trials | median | p90 | p99 | max |\n|---|---|---|---|---|---|---|\n"
-        .to_owned();
-    for result in found["results"].as_array().into_iter().flatten() {
-        for (field, name) in [
-            ("without_writes_ms", "longest gap between writes"),
-            ("topic_created_ms", "time to create a topic"),
-        ] {
-            let part = |which: &str| result[field][which].as_f64();
-            if let Some(median) = part("median") {
-                let number = |which: &str| part(which).unwrap_or(0.0);
-                let _ = writeln!(
-                    text,
-                    "| {} | {name} | {} | {median:.0} | {:.0} | {:.0} | {:.0} |",
-                    result["event"].as_str().unwrap_or_default(),
-                    result[field]["trials"],
-                    number("p90"),
-                    number("p99"),
-                    number("max"),
-                );
-            }
-        }
-    }
-    text
-}
-
-fn stock_client(found: &Value) -> String {
-    let text = |name: &str| found[name].as_str().unwrap_or_default();
+fn stock_client(results: &Value) -> String {
     format!(
-        "\n## Writes from a standard client\n\n\
-         `tests/performance/stock_client.py`: {} with its defaults and acks=all, {} B records, {} runs of \
-         {} s, with the same cluster and topic layout.\n\n\
-         {} MB/s, {} records/s.\n",
-        text("client"),
-        found["record_bytes"],
-        found["repeat"],
-        found["seconds"],
-        format_metric(&found["spread"], "/mb_per_s", 0),
-        format_metric(&found["spread"], "/records_per_s", 0),
+        "With its defaults and acks=all, {} writes {} MB/s of {} B records to minikafka\n\
+         (`tests/performance/stock_client.py`, {} runs of {} s).\n",
+        results["client"].as_str().unwrap_or_default(),
+        format_metric(&results["spread"], "/mb_per_s", 0),
+        results["record_bytes"],
+        results["repeat"],
+        results["seconds"],
     )
-}
-
-fn fetchers(found: &Value) -> String {
-    let mut text = format!(
-        "\n## Fetcher threads\n\n\
-         `minikafka bench fetchers --repeat {} --volume {}` measures how fast a follower with an empty \
-         disk replicates {} MB from two leaders. See also the [charts](performance/fetchers.html).\n\n\
-         | threads | round trip | partitions | response size | spread | MB/s | limited by |\n\
-         |---|---|---|---|---|---|---|\n",
-        found["repeat"], found["volume_mb"], found["volume_mb"],
-    );
-    for cell in found["cells"].as_array().into_iter().flatten() {
-        let _ = writeln!(
-            text,
-            "| {} | {} ms | {} | {} KiB | {} | {} | {} |",
-            cell["threads"],
-            cell["rtt_ms"],
-            cell["partitions"],
-            cell["response_bytes"].as_u64().unwrap_or(0) / 1024,
-            cell["spread"].as_str().unwrap_or_default(),
-            format_metric(&cell["figures"], "/mb_per_s", 0),
-            cell["limit"]["short"].as_str().unwrap_or_default(),
-        );
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_comparison_shows_ratios() {
-        let one = |value: f64| json!({"median": value, "min": value, "max": value});
-        let system = |rate: f64| {
-            json!({
-                "start": {"first_write_s": one(100.0 / rate)},
-                "rows": {"1 KiB": {"mb_per_s": one(rate)}}
-            })
-        };
-        let found =
-            json!({"bench": "compare", "systems": {"minikafka": system(300.0), "kafka": system(100.0)}});
-        let text = section(&found).expect("known");
-        assert!(text.contains("| 1 KiB | MB/s | 300 (300-300) | 100 (100-100) | 3.0 |"), "{text}");
-        assert!(text.contains("write, s | | 0.33 (0.33-0.33) | 1.00 (1.00-1.00) | 3.0 |"), "{text}");
-        assert!(section(&json!({"bench": "wonder"})).is_none());
-    }
 }

@@ -1,12 +1,14 @@
 //! Starts either system under test.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use minikafka_client::{Client, Record};
+use minikafka_cluster::Signal;
 use minikafka_command::{Failure, Kind, Outcome};
 
 use crate::args::{System, TopicShape};
-use crate::cluster::BenchCluster;
+use crate::cluster::{BenchCluster, PerBroker, wait_for};
 use crate::kafka::Kafka;
 use crate::topic;
 
@@ -21,16 +23,45 @@ pub(crate) enum Running {
 
 impl Running {
     pub(crate) async fn start(system: System, set: &[(&str, String)]) -> Outcome<(Running, Instant)> {
+        Running::start_with(system, 3, set, &mut |_, _| Ok(Vec::new())).await
+    }
+
+    /// Starts three brokers and the controllers. Also returns when the processes were started.
+    pub(crate) async fn start_with(
+        system: System,
+        controllers: u16,
+        set: &[(&str, String)],
+        per_broker: PerBroker<'_>,
+    ) -> Outcome<(Running, Instant)> {
         Ok(match system {
             System::Minikafka => {
                 let started = Instant::now();
-                (Running::Ours(BenchCluster::start(3, set).await?), started)
+                (Running::Ours(BenchCluster::start(controllers, set, per_broker).await?), started)
             }
             System::Kafka => {
-                let kafka = Kafka::start(set).await?;
+                let kafka = Kafka::start(controllers, set, per_broker).await?;
                 let started = kafka.started;
                 (Running::Kafka(kafka), started)
             }
+        })
+    }
+
+    /// Replaces a broker's process with one that has these overrides. It may not be ready yet.
+    pub(crate) async fn restart(&mut self, id: i32, overrides: &[(&str, String)]) -> Outcome {
+        match self {
+            Running::Ours(cluster) => {
+                cluster.signal(id, Signal::TERM)?;
+                cluster.wait_for_exit(id).await?;
+                cluster.restart(id, overrides).await
+            }
+            Running::Kafka(kafka) => kafka.spawn(id as u16, overrides).await,
+        }
+    }
+
+    pub(crate) fn log_dir(&self, id: i32) -> Outcome<PathBuf> {
+        Ok(match self {
+            Running::Ours(cluster) => cluster.node(id)?.data.clone(),
+            Running::Kafka(kafka) => kafka.log_dir(id),
         })
     }
 
@@ -50,11 +81,19 @@ pub(crate) fn client(bootstrap: &str, set: &[(&str, &str)]) -> Outcome<Client> {
     builder.build().map_err(Failure::usage)
 }
 
+pub(crate) async fn wait_for_brokers(client: &Client) -> Outcome {
+    wait_for("three brokers", async || Ok(has_three_brokers(client).await)).await
+}
+
+async fn has_three_brokers(client: &Client) -> bool {
+    client.admin().describe_cluster().await.is_ok_and(|cluster| cluster.nodes.len() == 3)
+}
+
 /// Returns the time from process start to the first write acknowledged by three replicas.
 pub(crate) async fn first_write(client: &Client, started: Instant) -> Outcome<Duration> {
     let producer = client.producer();
     while started.elapsed() < TIMEOUT {
-        let three = client.admin().describe_cluster().await.is_ok_and(|cluster| cluster.nodes.len() == 3);
+        let three = has_three_brokers(client).await;
         if three && topic::create_if_missing(client, "first", &TopicShape::default(), &[]).await.is_ok() {
             producer.send(Record::to("first").value("first")).await?.await?;
             return Ok(started.elapsed());

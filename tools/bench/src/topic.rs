@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use minikafka_client::{Client, NewTopic};
+use minikafka_client::{Client, NewTopic, OffsetSpec};
 use minikafka_command::{Failure, Outcome};
 use minikafka_model::ErrorCode;
 
@@ -72,4 +72,13 @@ pub(crate) async fn remove(client: &Client, name: &str) -> Outcome {
         result.map_err(|error| Failure::kafka(error.code, format!("topic {name}: {error}")))?;
     }
     Ok(())
+}
+
+/// Returns an offset of every partition.
+pub(crate) async fn offsets(client: &Client, name: &str, spec: OffsetSpec) -> Outcome<Vec<i64>> {
+    let topics = client.admin().describe_topics(&[name.to_owned()]).await?;
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.keys());
+    let wanted: Vec<_> = partitions.map(|index| (name.to_owned(), index.0, spec)).collect();
+    let found = client.admin().list_offsets(&wanted).await;
+    found.into_iter().map(|(_, found)| Ok(found?.offset.map_or(0, |offset| offset.0))).collect()
 }

@@ -1,91 +1,172 @@
 //! `minikafka bench fetchers`: measures follower catch-up by threads, round-trip time, partitions and fetch
 //! size.
 
+mod advice;
 mod cell;
 mod limit;
+mod link;
 mod page;
+mod subject;
 mod threads;
 
-use minikafka_command::{Failure, Outcome, explained, print_line};
+use std::time::{Duration, Instant};
+
+use minikafka_command::{Failure, Outcome, print_line};
 use serde_json::{Value, json};
 
-use crate::args::Fetchers;
+use crate::args::{FetchSize, Fetchers, System, ThreadSpread};
 use crate::metrics::{format_metric, spread};
-use crate::{cluster, machine};
-use cell::{Bench, Cell};
+use crate::paired::{Summary, alternate};
+use crate::table::optional;
+use crate::{cluster, kafka, machine};
+pub(crate) use advice::overview;
+use cell::{CatchUp, Cell};
+pub(crate) use page::charts;
+use subject::Subject;
+
+/// Without `--volume`, the first runs of a cell copy as much as they can in this time.
+const FIRST_WINDOW: Duration = Duration::from_millis(1200);
+/// The round-trip time and the duration of the slow-leader measurement.
+const SLOW_RTT_MS: u64 = 100;
+const SLOW_TIME: Duration = Duration::from_secs(2);
 
 /// Measures every combination, prints the results and writes the HTML page.
 pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
-    let watch = machine::CpuBaseline::begin();
-    cluster::run(async {
-        let mut bench = Bench::start().await?;
-        let measured = measure(args, &mut bench).await;
-        let measured = explained(measured, bench.bootstrap()).await;
-        drop(bench);
-        let mut report = measured?;
-        limit::explain(&mut report.cells);
-        if !args.json {
-            print_line(&table(&report.cells))?;
-            print_line(&slow_source_text(&report.slow_source))?;
-        }
-        let document = json!({
-            "schema": 1,
-            "bench": "fetchers",
-            "machine": machine::describe(watch),
-            "volume_mb": args.volume,
-            "repeat": args.repeat,
-            "cells": report.cells,
-            "slow_source": report.slow_source,
-        });
-        if let Some(path) = &args.html {
-            let page = page::page(&document);
-            std::fs::write(path, page)
-                .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
-            eprintln!("wrote {}", path.display());
-        }
-        if args.json { print_line(&document.to_string()) } else { Ok(()) }
-    })
+    let baseline = machine::CpuBaseline::begin();
+    let (cells, slow_source) = cluster::run(Box::pin(measure(args)))?;
+    let recommendations = advice::advise(&cells);
+    let document = json!({
+        "schema": 1,
+        "bench": "fetchers",
+        "command": machine::command_line(),
+        "machine": machine::describe(baseline),
+        "kafka_version": args.kafka.then_some(kafka::VERSION),
+        "volume_mb": args.topic_mb(),
+        "repeat": args.repeat,
+        "cells": cells,
+        "slow_source": slow_source,
+        "recommendations": recommendations,
+    });
+    if args.json {
+        print_line(&document.to_string())?;
+    } else {
+        print_line(&format!("{}\n{}\n", table(&cells), slow_source_text(&slow_source)))?;
+        recommendations.iter().try_for_each(|advice| print_line(&advice.sentence))?;
+    }
+    if let Some(path) = &args.html {
+        std::fs::write(path, page::page(&document))
+            .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
+        eprintln!("wrote {}", path.display());
+    }
+    Ok(())
 }
 
-struct Report {
-    cells: Vec<Value>,
-    slow_source: Value,
-}
-
-async fn measure(args: &Fetchers, bench: &mut Bench) -> Outcome<Report> {
-    let cells = cells(args);
+/// Returns the results of the cells and of the slow leader.
+async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
+    let (cells, started) = (cells(args), Instant::now());
+    let budget = args.time_budget.unwrap_or(Duration::from_secs(if args.kafka { 480 } else { 300 }));
+    let mut subjects = Vec::new();
+    for system in std::iter::once(System::Minikafka).chain(args.kafka.then_some(System::Kafka)) {
+        eprintln!("starting {}", system.to_text());
+        subjects.push(Subject::start(system, args, &cells[0]).await?);
+    }
     let mut results = Vec::new();
-    for partitions in &args.partitions {
-        bench.fill(*partitions, args.volume).await?;
-        for cell in cells.iter().filter(|cell| cell.partitions == *partitions) {
-            let mut runs = Vec::new();
-            for _ in 0..args.repeat {
-                runs.push(bench.measure(cell).await?);
+    for (index, cell) in cells.iter().enumerate() {
+        for subject in &mut subjects {
+            let prepared = prepare(args, subject, cell).await;
+            subject.explained(prepared).await?;
+        }
+        // The slow leader counts as one more cell.
+        let later_cells = (cells.len() - index) as u32;
+        let time_left = budget.saturating_sub(started.elapsed());
+        let result = measure_cell(args, &subjects, cell, time_left, later_cells).await?;
+        eprintln!(
+            "[{} s] {} of {}: {cell}: MB/s {}; limited by {}",
+            started.elapsed().as_secs(),
+            index + 1,
+            cells.len(),
+            advice::rate_text(&result),
+            result["limit"]["short"].as_str().unwrap_or_default(),
+        );
+        results.push(result);
+    }
+    subjects.truncate(1);
+    let slow_source = slow_source(args, &mut subjects[0], cells[cells.len() - 1]).await;
+    Ok((results, subjects[0].explained(slow_source).await?))
+}
+
+/// Configures a cluster for a cell, and warms up whatever is new.
+async fn prepare(args: &Fetchers, subject: &mut Subject, cell: &Cell) -> Outcome {
+    if subject.configure(cell, args.topic_mb()).await? {
+        let started = Instant::now();
+        let time = if subject.system == System::Kafka { args.warmup } else { Duration::ZERO };
+        loop {
+            let rate = subject.catch_up([0, 0], Some(FIRST_WINDOW.max(time / 6))).await?.mb_per_s();
+            eprintln!("warming up {}: {rate:.0} MB/s", subject.system.to_text());
+            if started.elapsed() >= time {
+                break;
             }
-            let metrics: Vec<Value> = runs.iter().map(|run| run.metrics.clone()).collect();
-            let spread = spread(&metrics);
-            eprintln!(
-                "{} of {}: {cell}: {} MB/s",
-                results.len() + 1,
-                cells.len(),
-                format_metric(&spread, "/mb_per_s", 0)
-            );
-            let mut value = cell.to_json();
-            value["figures"] = spread;
-            value["threads_of"] = runs.pop().map_or(Value::Null, |run| run.threads);
-            results.push(value);
         }
     }
-    let slow_source = bench.slow_source().await?;
-    Ok(Report { cells: results, slow_source })
+    Ok(())
+}
+
+/// Repeats a cell's runs with twice the volume while they disagree, as far as the topic and the time allow.
+async fn measure_cell(
+    args: &Fetchers,
+    subjects: &[Subject],
+    cell: &Cell,
+    time_left: Duration,
+    later_cells: u32,
+) -> Outcome<Value> {
+    let rates = |runs: &[CatchUp]| runs.iter().map(CatchUp::mb_per_s).collect::<Vec<_>>();
+    let needs_more = |runs: &Vec<CatchUp>| {
+        !Summary::of(&rates(runs)).is_some_and(advice::agree) && runs.iter().any(|run| !run.is_complete)
+    };
+    let pairs = async |window: Option<Duration>| {
+        let run = async |it: &Subject| it.explained(it.catch_up([cell.rtt_ms; 2], window).await).await;
+        alternate(subjects, args.repeat.into(), run).await
+    };
+    let started = Instant::now();
+    let mut runs = pairs(args.volume.is_none().then_some(FIRST_WINDOW)).await?;
+    let steady = subjects[0].explained(subjects[0].steady().await).await?;
+    let cell_time = started.elapsed();
+    for factor in [2, 4] {
+        if runs.iter().any(needs_more) && started.elapsed() + cell_time * (factor + later_cells) < time_left {
+            eprintln!("{cell}: the runs disagree; doubling the volume");
+            runs = pairs(Some(FIRST_WINDOW * factor)).await?;
+        }
+    }
+    let mut result = cell.to_json();
+    result["figures"] = spread(&runs[0].iter().map(|run| run.figures(steady)).collect::<Vec<_>>());
+    result["threads_of"] = json!(runs[0].last().map(|run| &run.threads));
+    for (subject, runs) in subjects.iter().zip(&runs) {
+        result["runs"][subject.system.name()] = rates(runs).into();
+    }
+    limit::explain(std::slice::from_mut(&mut result));
+    Ok(result)
+}
+
+/// Measures the catch-up rate per leader with and without a delay on the first leader.
+async fn slow_source(args: &Fetchers, subject: &mut Subject, last: Cell) -> Outcome<Value> {
+    let cell = Cell { threads: 2, size: FetchSize::Small, spread: ThreadSpread::Even, ..last };
+    subject.configure(&cell, args.topic_mb()).await?;
+    let mut result = json!({"rtt_ms": SLOW_RTT_MS});
+    for (name, delays) in [("near", [0, 0]), ("slow", [SLOW_RTT_MS, 0])] {
+        let run = subject.catch_up(delays, Some(SLOW_TIME)).await?;
+        result[name] = json!({"1": run.mb_per_s_of(|it| it[0]), "2": run.mb_per_s_of(|it| it[1])});
+    }
+    Ok(result)
 }
 
 /// Returns every combination of the flag values.
 fn cells(args: &Fetchers) -> Vec<Cell> {
     let mut cells = Vec::new();
+    let spreads =
+        if args.spread.is_empty() { &[ThreadSpread::Even, ThreadSpread::Kafka] } else { &args.spread[..] };
     for partitions in &args.partitions {
         for size in &args.sizes {
-            for spread in &args.spread {
+            for spread in spreads {
                 for rtt_ms in &args.rtt {
                     for threads in &args.threads {
                         let (partitions, size, spread) = (*partitions, *size, *spread);
@@ -94,6 +175,11 @@ fn cells(args: &Fetchers) -> Vec<Cell> {
                 }
             }
         }
+    }
+    if args.spread.is_empty() {
+        // Idle threads matter only where the round trip is the limit.
+        let shows_hash = |cell: &Cell| !args.kafka && cell.size == FetchSize::Small && cell.rtt_ms > 0;
+        cells.retain(|cell| cell.spread == ThreadSpread::Even || shows_hash(cell));
     }
     cells
 }
@@ -122,11 +208,11 @@ fn table(cells: &[Value]) -> String {
             cell["partitions"].to_string(),
             format!("{} KiB", cell["response_bytes"].as_u64().unwrap_or(0) / 1024),
             cell["spread"].as_str().unwrap_or_default().to_owned(),
-            figure("/mb_per_s", 0),
+            advice::rate_text(cell),
             figure("/cpu_percent", 0),
             figure("/busiest_thread_percent", 0),
             figure("/threads_with_partitions", 0),
-            figure("/steady_latency_ms/p99", 1),
+            optional(cell["figures"]["steady_latency_ms"]["p99"]["median"].as_f64(), 1),
             cell["limit"]["short"].as_str().unwrap_or_default().to_owned(),
         ]);
     }

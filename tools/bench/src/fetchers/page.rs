@@ -5,25 +5,35 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
+use super::advice::{advise, kafka_rate, rate, rate_text};
 use crate::chart::{Chart, Curve, Line, Point, escape};
+use crate::paired::Summary;
 
 const STYLE: &str = include_str!("../page.css");
 
+/// Splits the cells by partition count and response size, and draws each part.
+pub(crate) fn charts(cells: &[Value]) -> impl Iterator<Item = (Chart, &[Value])> {
+    cells.chunk_by(|a, b| title(a) == title(b)).map(|cells| (chart(cells), cells))
+}
+
+fn title(cell: &Value) -> String {
+    format!(
+        "{} partitions, responses of at most {}",
+        cell["partitions"],
+        size(number(cell, "response_bytes"))
+    )
+}
+
 pub(super) fn page(report: &Value) -> String {
-    let cells: Vec<&Value> = report["cells"].as_array().into_iter().flatten().collect();
-    let mut charts: BTreeMap<(u64, u64), Vec<&Value>> = BTreeMap::new();
-    for cell in &cells {
-        charts.entry((number(cell, "partitions"), number(cell, "response_bytes"))).or_default().push(cell);
-    }
+    let cells = report["cells"].as_array().map_or(&[][..], Vec::as_slice);
     let mut body = String::new();
-    for ((partitions, bytes), cells) in &charts {
+    for (chart, cells) in charts(cells) {
+        let advice: String = advise(cells).iter().map(|it| format!("<li>{}", escape(&it.sentence))).collect();
         let _ = write!(
             body,
-            "<section><h2>{partitions} partitions, responses of at most {}</h2><div \
-             class=\"wide\">{}</div><p>{}</p></section>",
-            size(*bytes),
-            chart(cells).svg(),
-            escape(&reading(cells)),
+            "<section><h2>{}</h2><div class=\"wide\">{}</div><ul>{advice}</ul></section>",
+            title(&cells[0]),
+            chart.svg(),
         );
     }
     let machine = &report["machine"];
@@ -32,7 +42,7 @@ pub(super) fn page(report: &Value) -> String {
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>How many fetcher \
          threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1><p>A follower with \
-         an empty disk catches up with {} MB from two leaders. Each fetcher thread has one fetch in \
+         an empty disk copies up to {} MB from two leaders. Each fetcher thread has one fetch in \
          flight, so</p><p class=\"law\">rate &le; threads with partitions &times; response size / (round \
          trip + service time)</p><p>until the CPU is saturated. More threads help when the round trip is \
          long and responses are small; with Kafka's default sizes one thread moves 10 MiB per round trip, \
@@ -40,11 +50,11 @@ pub(super) fn page(report: &Value) -> String {
          Dashed: by Kafka's hash, which leaves threads without partitions where leaders alternate. Bars \
          span the minimum and maximum of the runs ({}).</p>{body}{}{}<p class=\"machine\">{}, {} cores, {} \
          GiB, kernel {}; {} % CPU steal time; minikafka {}; {} UTC. Leaders, follower and controller share \
-         the machine; fault injection adds the round-trip time.</p></main></html>\n",
+         the machine; a proxy adds the round-trip time.</p></main></html>\n",
         report["volume_mb"],
         report["repeat"],
         slow_source(&report["slow_source"]),
-        table(&cells),
+        table(cells),
         text("processor"),
         text("cores"),
         text("memory_gib"),
@@ -67,60 +77,40 @@ fn size(bytes: u64) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
 }
 
-/// Builds one curve per round-trip time and assignment strategy.
-fn chart(cells: &[&Value]) -> Chart {
-    let mut curves: BTreeMap<(u64, bool), Vec<Point>> = BTreeMap::new();
+/// Builds one curve per round-trip time, assignment strategy and system.
+fn chart(cells: &[Value]) -> Chart {
+    let mut curves: BTreeMap<(u64, Line), Vec<Point>> = BTreeMap::new();
     for cell in cells {
-        let point = Point {
-            x: number(cell, "threads"),
-            y: figure(cell, "mb_per_s/median"),
-            least: figure(cell, "mb_per_s/min"),
-            most: figure(cell, "mb_per_s/max"),
-        };
-        curves.entry((number(cell, "rtt_ms"), cell["spread"] == "kafka")).or_default().push(point);
+        let line = if cell["spread"] == "kafka" { Line::Dashed } else { Line::Solid };
+        let kafka = kafka_rate(cell).filter(|_| cell["spread"] == cells[0]["spread"]);
+        for (line, rate) in [(line, rate(cell)), (Line::Dotted, kafka)] {
+            if let Some(Summary { median, min, max }) = rate {
+                let point = Point { x: number(cell, "threads"), y: median, least: min, most: max };
+                curves.entry((number(cell, "rtt_ms"), line)).or_default().push(point);
+            }
+        }
     }
     let mut colors: Vec<u64> = curves.keys().map(|(rtt, _)| *rtt).collect();
     colors.dedup();
     let color = |rtt: u64| colors.iter().position(|known| *known == rtt).unwrap_or(0);
     let drawn: Vec<Curve> = curves
         .into_iter()
-        .map(|((rtt, by_hash), points)| Curve {
-            name: format!("{rtt} ms{}", if by_hash { ", Kafka's hash" } else { "" }),
+        .map(|((rtt, line), points)| Curve {
+            name: match line {
+                Line::Solid => format!("{rtt} ms, minikafka"),
+                Line::Dashed => format!("{rtt} ms, with Kafka's hash"),
+                Line::Dotted => format!("{rtt} ms, Apache Kafka"),
+            },
             color: color(rtt),
-            line: if by_hash { Line::Dashed } else { Line::Solid },
+            line,
             points,
         })
         .collect();
     Chart {
         x_label: "num.replica.fetchers".to_owned(),
-        y_label: "MB/s, logarithmic".to_owned(),
+        y_label: format!("MB/s, logarithmic; {}", title(&cells[0])),
         curves: drawn,
     }
-}
-
-/// Summarizes the speed-up at the longest round trip, and the bottlenecks with the fewest and most threads.
-fn reading(cells: &[&Value]) -> String {
-    let even: Vec<&&Value> = cells.iter().filter(|cell| cell["spread"] == "even").collect();
-    let Some(farthest) = even.iter().map(|cell| number(cell, "rtt_ms")).max() else { return String::new() };
-    let mut far: Vec<&&Value> = even.into_iter().filter(|cell| number(cell, "rtt_ms") == farthest).collect();
-    far.sort_by_key(|cell| number(cell, "threads"));
-    let (Some(few), Some(many)) = (far.first(), far.last()) else { return String::new() };
-    let rate = |cell: &Value| figure(cell, "mb_per_s/median");
-    let gain = rate(many) / rate(few).max(1e-9);
-    let verdict = if gain < 1.5 { "one thread is enough" } else { "more threads help" };
-    format!(
-        "At {farthest} ms {} for each leader give{} {:.0} MB/s and {} give {:.0}, {gain:.1} times as much: \
-         {verdict}. Bottleneck with {} per leader: {}. With {}: {}.",
-        if few["threads"] == 1 { "one thread".to_owned() } else { format!("{} threads", few["threads"]) },
-        if few["threads"] == 1 { "s" } else { "" },
-        rate(few),
-        many["threads"],
-        rate(many),
-        few["threads"],
-        few["limit"]["sentence"].as_str().unwrap_or_default(),
-        many["threads"],
-        many["limit"]["sentence"].as_str().unwrap_or_default(),
-    )
 }
 
 fn slow_source(found: &Value) -> String {
@@ -137,19 +127,19 @@ fn slow_source(found: &Value) -> String {
     )
 }
 
-fn table(cells: &[&Value]) -> String {
+fn table(cells: &[Value]) -> String {
     let mut rows = String::new();
     for cell in cells {
         let spread = cell["spread"].as_str().unwrap_or_default();
         let _ = write!(
             rows,
-            "<tr><td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{:.0}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
+            "<tr><td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
              <td>{:.1}<td class=\"text\">{}",
             cell["threads"],
             cell["rtt_ms"],
             cell["partitions"],
             size(number(cell, "response_bytes")),
-            figure(cell, "mb_per_s/median"),
+            rate_text(cell),
             figure(cell, "cpu_percent/median"),
             figure(cell, "busiest_thread_percent/median"),
             figure(cell, "threads_with_partitions/median"),
@@ -190,7 +180,7 @@ mod tests {
         let report =
             json!({"cells": [cell(1, 21.0), cell(8, 160.0)], "machine": {}, "volume_mb": 256, "repeat": 1});
         let page = page(&report);
-        assert!(page.contains("7.6 times as much: more threads help") && page.contains("a &lt; b"));
+        assert!(page.contains("use num.replica.fetchers=8") && page.contains("a &lt; b"));
         assert!(!page.contains("Apache Kafka"), "the page shows measured results only");
         assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("<script"));
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use minikafka_command::{Failure, Outcome, print_line};
 
 use crate::args::{Groups, System};
-use crate::{cluster, kafka, machine};
+use crate::{cluster, kafka, machine, paired};
 use results::Metric;
 pub(crate) use results::Results;
 use subject::Subject;
@@ -39,7 +39,7 @@ pub(crate) fn groups(args: &Groups) -> Outcome {
     print_line(&if args.json {
         serde_json::to_string(&results).map_err(Failure::error)?
     } else {
-        results.table()
+        results.table().text()
     })
 }
 
@@ -94,22 +94,17 @@ struct Runs<'a> {
 }
 
 impl Runs<'_> {
-    /// Measures in pairs, and swaps the order within each pair so that drift favours neither system.
+    /// Measures in pairs, and discards the first `warmup` of them.
     async fn alternate(
         &mut self,
         mut metric: Metric,
         warmup: usize,
         run: impl AsyncFn(&Subject) -> Outcome<f64>,
     ) -> Outcome {
-        let mut order: Vec<&Subject> = self.subjects.iter().collect();
-        for round in 0..warmup + self.repeat {
-            for subject in &order {
-                let value = subject.explained(run(subject).await).await?;
-                if round >= warmup {
-                    metric.add(subject.system, value);
-                }
-            }
-            order.reverse();
+        let run = async |subject: &Subject| subject.explained(run(subject).await).await;
+        let runs = paired::alternate(self.subjects, warmup + self.repeat, run).await?;
+        for (subject, values) in self.subjects.iter().zip(runs) {
+            values[warmup..].iter().for_each(|value| metric.add(subject.system, *value));
         }
         eprintln!("{}", metric.row().join("  "));
         self.metrics.push(metric);

@@ -1,0 +1,179 @@
+//! `minikafka bench compare --costs`: compares minikafka with and without a setting.
+//!
+//! Retention cannot bound a thousand partitions without tiny segments, so each run writes a fixed volume to
+//! a new cluster instead.
+
+use std::time::Duration;
+
+use minikafka_command::{Failure, Outcome, explained, print_line};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::workload::{Mode, SINGLE, SMALL_BATCHES, Settings, TOP_RATE, Workload};
+use crate::args::{Compare, Cost, System, TopicShape, borrow_keys};
+use crate::load::{Amount, Collector, Load, RoundRobin, send, send_all};
+use crate::page_reserve::PageReserve;
+use crate::paired::{Ratio, Summary, alternate};
+use crate::system::{Running, client, first_write};
+use crate::table::{Table, optional};
+use crate::{cluster, machine, topic};
+
+const TOPIC: &str = "cost";
+const REPLICAS: u64 = 3;
+const RELEASE_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The topic of one side.
+#[derive(Clone, Copy)]
+struct Side {
+    partitions: i32,
+    configs: Settings,
+}
+
+const BASELINE: Side = Side { partitions: 6, configs: &[] };
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Results {
+    schema: u8,
+    bench: String,
+    command: String,
+    machine: Value,
+    volume_mb: u64,
+    metrics: Vec<Metric>,
+}
+
+/// Runs with the same index are a pair.
+#[derive(Serialize, Deserialize)]
+struct Metric {
+    setting: String,
+    name: String,
+    with: Vec<f64>,
+    without: Vec<f64>,
+}
+
+pub(super) fn costs(args: &Compare) -> Outcome {
+    let baseline = machine::CpuBaseline::begin();
+    let metrics = cluster::run(Box::pin(measure(args)))?;
+    let results = Results {
+        schema: 1,
+        bench: "costs".to_owned(),
+        command: machine::command_line(),
+        machine: machine::describe(baseline),
+        volume_mb: args.volume,
+        metrics,
+    };
+    print_line(&if args.json {
+        serde_json::to_string(&results).map_err(Failure::error)?
+    } else {
+        results.table().text()
+    })
+}
+
+async fn measure(args: &Compare) -> Outcome<Vec<Metric>> {
+    let reserve = PageReserve::new(args.volume * 1_000_000 * REPLICAS)?;
+    let mut metrics = Vec::new();
+    for cost in &args.costs {
+        // Each workload comes with the number of records that fill one of its batches.
+        let (setting, side, workloads) = match cost {
+            Cost::Partitions => (
+                "1,000 partitions",
+                Side { partitions: 1000, ..BASELINE },
+                [(SMALL_BATCHES, 15), (TOP_RATE, 63)],
+            ),
+            Cost::Flush => (
+                "flush.messages=1",
+                Side { configs: &[("flush.messages", "1")], ..BASELINE },
+                [(TOP_RATE, 63), (SINGLE, 1)],
+            ),
+        };
+        for (workload, batch) in workloads {
+            let unit = if workload.mode == Mode::OneAtATime { "p50 µs" } else { "MB/s" };
+            let name = format!("{}, {unit}", workload.name);
+            let sides = [(setting, side), ("baseline", BASELINE)];
+            let mut runs = alternate(&sides, args.repeat.into(), async |(label, side)| {
+                let figure = run(args, *side, &workload, batch, &reserve).await?;
+                eprintln!("{label}: {name}: {figure:.0}");
+                Ok(figure)
+            })
+            .await?;
+            let metric =
+                Metric { setting: setting.to_owned(), name, with: runs.remove(0), without: runs.remove(0) };
+            eprintln!("  => {}", metric.row().join(" | "));
+            metrics.push(metric);
+        }
+    }
+    Ok(metrics)
+}
+
+async fn run(
+    args: &Compare,
+    side: Side,
+    workload: &Workload,
+    batch: u64,
+    reserve: &PageReserve,
+) -> Outcome<f64> {
+    reserve.refill()?;
+    let (running, started) = Running::start(System::Minikafka, &borrow_keys(&args.node_config)).await?;
+    let client = client(running.bootstrap(), workload.client)?;
+    let Side { partitions, configs } = side;
+    let load = |amount, records| Load {
+        partitions: Some(RoundRobin { partitions, records }),
+        ..Load::new(TOPIC, workload.values(), amount)
+    };
+    let measure = async {
+        first_write(&client, started).await?;
+        topic::create_if_missing(
+            &client,
+            TOPIC,
+            &TopicShape { partitions, ..TopicShape::default() },
+            configs,
+        )
+        .await?;
+        let producer = client.producer();
+        // Once each partition has committed a record, every replica exists and is being fetched.
+        send_all(&producer, &load(Amount::Records(partitions as u64), 1)).await?;
+        if workload.mode == Mode::OneAtATime {
+            let load = Load { window: Some(1), ..load(Amount::For(args.duration / 10), batch) };
+            return Ok(send_all(&producer, &load).await?.latencies.quantile_ms(0.5) * 1000.0);
+        }
+        let load = load(Amount::Records(args.volume * 1_000_000 / workload.record_bytes as u64), batch);
+        let collector = Collector::default();
+        let mut sending = std::pin::pin!(send(&producer, &load, &collector));
+        let mut ticks = tokio::time::interval(RELEASE_INTERVAL);
+        let took = loop {
+            tokio::select! {
+                biased;
+                _ = ticks.tick() => reserve.release(collector.bytes() * REPLICAS)?,
+                took = &mut sending => break took?,
+            }
+        };
+        Ok(collector.take().checked()?.bytes as f64 / 1e6 / took.as_secs_f64())
+    };
+    explained(measure.await, running.bootstrap()).await
+}
+
+impl Metric {
+    fn row(&self) -> Vec<String> {
+        let [with, without] = [&self.with, &self.without].map(|runs| optional(Summary::of(runs), 0));
+        let ratio = optional(Ratio::of(&self.with, &self.without), 2);
+        vec![self.setting.clone(), self.name.clone(), with, without, ratio]
+    }
+}
+
+impl Results {
+    fn table(&self) -> Table {
+        Table {
+            header: vec!["setting", "workload", "with", "without", "with / without"],
+            rows: self.metrics.iter().map(Metric::row).collect(),
+        }
+    }
+
+    pub(crate) fn markdown(&self) -> String {
+        format!(
+            "## Cost of settings\n\n\
+             Each throughput run writes {} MB in full batches to a new minikafka cluster, without retention.\n\
+             The baseline has six partitions and does not sync.\n\n{}",
+            self.volume_mb,
+            self.table().markdown()
+        )
+    }
+}

@@ -1,0 +1,141 @@
+//! `minikafka bench compare`: runs the same workloads alternately on minikafka and on Apache Kafka.
+
+pub(crate) mod costs;
+mod java;
+mod results;
+mod subject;
+mod workload;
+
+use std::time::{Duration, Instant};
+
+use minikafka_command::{Failure, Outcome, print_line};
+
+use crate::args::{Compare, System};
+use crate::metrics::{Metrics, spread};
+use crate::{cluster, kafka, machine, paired};
+pub(crate) use results::Results;
+use subject::Subject;
+use workload::{DEFAULT, Mode, SINGLE, SMALL_BATCHES, TOP_RATE, WORKLOADS, Workload};
+
+/// A run at half rate lasts this many times `--duration`, so that its p99 covers rare stalls.
+const HALF_RATE_FACTOR: u32 = 4;
+
+pub(crate) fn compare(args: &Compare) -> Outcome {
+    if !args.costs.is_empty() {
+        return costs::costs(args);
+    }
+    let workloads = select(args)?;
+    let results = cluster::run(Box::pin(measure(args, &workloads)))?;
+    print_line(&if args.json {
+        serde_json::to_string(&results).map_err(Failure::error)?
+    } else {
+        results.table().text()
+    })
+}
+
+fn select(args: &Compare) -> Outcome<Vec<Workload>> {
+    let unknown = |text: &str| {
+        let known: Vec<String> = WORKLOADS.iter().map(|it| format!("\n  {:14}{}", it.id, it.name)).collect();
+        Failure::usage(format!("no workload matches `{text}`; the workloads are:{}", known.concat()))
+    };
+    let find = |id: &str| WORKLOADS.iter().find(|it| it.id == id).copied().ok_or_else(|| unknown(id));
+    if let Some(text) = &args.only {
+        let found: Vec<Workload> = WORKLOADS.iter().filter(|it| it.name.contains(text)).copied().collect();
+        return if found.is_empty() { Err(unknown(text)) } else { Ok(found) };
+    }
+    if args.workloads.is_empty() {
+        let has_java = args.systems.contains(&System::Kafka);
+        return DEFAULT.into_iter().filter(|id| has_java || *id != "java").map(find).collect();
+    }
+    args.workloads.iter().map(|id| find(id)).collect()
+}
+
+async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
+    let (baseline, started) = (machine::CpuBaseline::begin(), Instant::now());
+    let mut results = Results {
+        schema: 1,
+        bench: "compare".to_owned(),
+        command: Some(machine::command_line()),
+        repeat: args.repeat,
+        seconds: args.duration.as_secs_f64(),
+        segment_mib: Some(args.segment_mib),
+        kafka_version: kafka::VERSION.to_owned(),
+        ..Results::default()
+    };
+    let mut subjects = Vec::new();
+    // minikafka starts first, because a new JVM stays busy and would slow down the next start.
+    for system in [System::Minikafka, System::Kafka].into_iter().filter(|it| args.systems.contains(it)) {
+        eprintln!("starting {}", system.to_text());
+        let subject = Subject::start(system, args).await?;
+        let startup = serde_json::to_value(&subject.startup).map_err(Failure::error)?;
+        results.system(system).start = spread(&[startup]);
+        warm_up(&subject, if system == System::Kafka { args.warmup } else { args.duration / 5 }).await?;
+        subjects.push(subject);
+    }
+    subjects.sort_by_key(|subject| args.systems.iter().position(|system| *system == subject.system));
+    let mut outcome = Ok(());
+    for (index, workload) in workloads.iter().enumerate() {
+        let elapsed = started.elapsed().as_secs();
+        eprintln!("[{elapsed} s] {} of {}: {}", index + 1, workloads.len(), workload.name);
+        if let Err(failure) = measure_workload(args, &subjects, *workload, &mut results).await {
+            eprintln!("  {failure}");
+            outcome = outcome.and(Err(failure));
+        }
+        results.machine = machine::describe(baseline);
+        if let Some(path) = &args.save {
+            let text = serde_json::to_string(&results).map_err(Failure::error)?;
+            std::fs::write(path, text)
+                .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
+        }
+    }
+    outcome.map(|()| results)
+}
+
+/// Alternates full load with single records, which leave CPU time to the JIT compiler.
+async fn warm_up(subject: &Subject, time: Duration) -> Outcome {
+    let rounds = (time.as_secs() / 15).max(1) as u32;
+    for _ in 0..rounds {
+        subject.run(&SINGLE, time / rounds / 3).await?;
+        eprintln!("  warming up: {}", subject.run(&SMALL_BATCHES, time / rounds * 2 / 3).await?);
+    }
+    Ok(())
+}
+
+async fn measure_workload(
+    args: &Compare,
+    subjects: &[Subject],
+    mut workload: Workload,
+    results: &mut Results,
+) -> Outcome {
+    let mut time = args.duration;
+    if workload.mode == Mode::HalfRate {
+        let reference = subjects.iter().find(|it| it.system == System::Kafka).unwrap_or(&subjects[0]);
+        let top = match results.summary(reference.system, TOP_RATE.name, "/records_per_s") {
+            Some(rate) => rate.median,
+            None => reference.run(&TOP_RATE, time).await?.records_per_s,
+        };
+        workload.mode = Mode::Paced((top / 2.0).max(1.0));
+        time *= HALF_RATE_FACTOR;
+    }
+    for subject in subjects {
+        subject.set_up(&workload).await?;
+        if subject.system == System::Kafka && workload.mode != Mode::JavaProducer {
+            subject.run(&workload, args.warmup / 25).await?;
+        }
+    }
+    let run = async |subject: &Subject| {
+        let metrics: Metrics = subject.run(&workload, time).await?;
+        eprintln!("  {:>12}: {metrics}", subject.system.to_text());
+        serde_json::to_value(metrics).map_err(Failure::error)
+    };
+    for (subject, runs) in subjects.iter().zip(paired::alternate(subjects, args.repeat.into(), run).await?) {
+        let system = results.system(subject.system);
+        system.rows.insert(workload.name.to_owned(), spread(&runs));
+        system.runs.insert(workload.name.to_owned(), runs);
+        subject.tear_down(&workload).await?;
+    }
+    for row in results.rows(workload.name) {
+        eprintln!("  => {}", row.cells().join(" | "));
+    }
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! The results of `bench compare`, as JSON, a table and a plot.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::workload::{Mode, WORKLOADS};
+use crate::args::System;
+use crate::chart;
+use crate::paired::{Ratio, Summary};
+use crate::table::{Table, optional};
+
+/// The order of the columns.
+const SYSTEMS: [System; 2] = [System::Minikafka, System::Kafka];
+/// A system that is slower by this factor has not sustained a fixed rate, so its latency is meaningless.
+const BEHIND: f64 = 1.1;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Results {
+    pub(super) schema: u8,
+    pub(super) bench: String,
+    pub(super) command: Option<String>,
+    pub(super) machine: Value,
+    pub(super) repeat: u16,
+    pub(super) seconds: f64,
+    /// Absent from results whose runs did not alternate.
+    pub(super) segment_mib: Option<u64>,
+    pub(super) kafka_version: String,
+    pub(super) systems: BTreeMap<String, SystemResults>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct SystemResults {
+    pub(super) start: Value,
+    /// The median and range of every metric, by workload.
+    pub(super) rows: BTreeMap<String, Value>,
+    /// The metrics of every run, by workload. The systems' runs with the same index are a pair.
+    pub(super) runs: BTreeMap<String, Vec<Value>>,
+}
+
+/// One metric of one workload.
+#[derive(Default)]
+pub(super) struct Row {
+    name: String,
+    figures: [String; 2],
+    ratio: Option<Ratio>,
+    cpu: [String; 2],
+}
+
+impl Row {
+    pub(super) fn cells(self) -> Vec<String> {
+        [&[self.name][..], &self.figures, &[optional(self.ratio, 2)], &self.cpu].concat()
+    }
+}
+
+impl Results {
+    pub(super) fn system(&mut self, system: System) -> &mut SystemResults {
+        self.systems.entry(system.name().to_owned()).or_default()
+    }
+
+    pub(super) fn summary(&self, system: System, workload: &str, path: &str) -> Option<Summary> {
+        Summary::deserialize(self.systems.get(system.name())?.rows.get(workload)?.pointer(path)?).ok()
+    }
+
+    /// Returns a metric of every run, or only its median if the runs were not recorded.
+    fn runs(&self, system: System, workload: &str, path: &str) -> Vec<f64> {
+        match self.systems.get(system.name()).and_then(|results| results.runs.get(workload)) {
+            Some(runs) => runs.iter().filter_map(|run| run.pointer(path)?.as_f64()).collect(),
+            None => self.summary(system, workload, path).map(|it| it.median).into_iter().collect(),
+        }
+    }
+
+    pub(super) fn rows(&self, name: &str) -> Vec<Row> {
+        let medians = |path| SYSTEMS.map(|system| Some(self.summary(system, name, path)?.median));
+        let row = |unit: &str, path: &str, is_rate: bool| {
+            let [ours, kafka] = SYSTEMS.map(|system| self.runs(system, name, path));
+            let digits = if is_rate { 0 } else { 2 };
+            Row {
+                name: format!("{name}, {unit}"),
+                figures: SYSTEMS.map(|system| optional(self.summary(system, name, path), digits)),
+                ratio: Ratio::lead(&ours, &kafka, is_rate),
+                ..Row::default()
+            }
+        };
+        let p99 = row("p99 ms", "/latency_ms/p99", false);
+        match WORKLOADS.iter().find(|it| it.name == name).map_or(Mode::FullSpeed, |it| it.mode) {
+            Mode::FullSpeed | Mode::JavaProducer | Mode::Backlog => {
+                let cpu = ["/cpu_s_per_gb/brokers", "/cpu_s_per_gb/client"]
+                    .map(|path| medians(path).map(|seconds| optional(seconds, 1)).join(" / "));
+                vec![Row { cpu, ..row("MB/s", "/mb_per_s", true) }]
+            }
+            Mode::OneAtATime | Mode::EndToEnd => vec![row("p50 ms", "/latency_ms/p50", false), p99],
+            Mode::Paced(_) | Mode::HalfRate => {
+                let rates = medians("/mb_per_s");
+                let fastest = rates.into_iter().flatten().fold(0.0, f64::max);
+                let mut row = Row { name: format!("{} at {fastest:.0} MB/s", p99.name), ..p99 };
+                for (figure, rate) in row.figures.iter_mut().zip(rates) {
+                    if let Some(rate) = rate.filter(|rate| rate * BEHIND < fastest) {
+                        *figure = format!("sustains only {rate:.0} MB/s");
+                        row.ratio = None;
+                    }
+                }
+                vec![row]
+            }
+        }
+    }
+
+    fn workload_rows(&self) -> impl Iterator<Item = Row> {
+        let mut names: Vec<&String> = self.systems.values().flat_map(|system| system.rows.keys()).collect();
+        names.sort_by_key(|name| (WORKLOADS.iter().position(|it| it.name == *name), *name));
+        names.dedup();
+        names.into_iter().flat_map(|name| self.rows(name))
+    }
+
+    fn startup_row(&self, name: &str, field: &str, digits: usize) -> Row {
+        let [ours, kafka] =
+            SYSTEMS.map(|system| self.systems.get(system.name())?.start[field]["median"].as_f64());
+        Row {
+            name: name.to_owned(),
+            figures: [optional(ours, digits), optional(kafka, digits)],
+            ratio: Ratio::of(kafka.as_slice(), ours.as_slice()),
+            ..Row::default()
+        }
+    }
+
+    pub(super) fn table(&self) -> Table {
+        let startup = [
+            self.startup_row("start to the first acknowledged write, s", "first_write_s", 2),
+            self.startup_row("memory of an idle broker, MB", "idle_broker_mb", 0),
+        ];
+        Table {
+            header: vec![
+                "workload",
+                "minikafka",
+                "Apache Kafka",
+                "ratio",
+                "broker CPU s/GB",
+                "client CPU s/GB",
+            ],
+            rows: self.workload_rows().chain(startup).map(Row::cells).collect(),
+        }
+    }
+
+    pub(crate) fn plot(&self) -> String {
+        let bars: Vec<_> = self.workload_rows().filter_map(|row| Some((row.name, row.ratio?))).collect();
+        chart::ratio_bars("times better than Apache Kafka", &bars)
+    }
+
+    pub(crate) fn markdown(&self, plot: &str) -> String {
+        let Results { repeat, seconds, kafka_version, .. } = self;
+        let method = match self.segment_mib {
+            None => format!(
+                "- The systems ran one after the other, {repeat} times for {seconds} s, with 16 MiB segments.\n  \
+                 These runs are not paired, so the ratios are those of the medians."
+            ),
+            Some(mib) => format!(
+                "- Each workload has {repeat} pairs of {seconds} s runs. Half of Kafka's top rate with 64 KiB \
+                 batches runs four\n  times as long, and its latency counts from each record's scheduled \
+                 time. Start-up is measured once.\n\
+                 - Kafka has a 1 GiB heap, the JVM flags of its start script, WARN logging and kernel-sized \
+                 socket\n  buffers. It is warmed up at the start and again for each workload of our client.\n\
+                 - Both use {mib} MiB segments and a short retention to bound the data\n  \
+                 ([reasons](decisions/0008-what-a-benchmark-measures.md)). The backlog is in the page cache.\n\
+                 - `ProducerPerformance` cross-checks our load generator, with 1 KiB records in 64 KiB batches."
+            ),
+        };
+        format!(
+            "## Compared with Apache Kafka {kafka_version}\n\n\
+             {plot}\n{}\n\
+             - Each cluster has three controllers and three brokers. One client uses six partitions with \
+             three\n  replicas, acks=all and min.insync.replicas=2. CPU time is given as minikafka / Kafka.\n\
+             {method}\n",
+            self.table().markdown()
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::metrics::spread;
+
+    fn cells(workload: &str, rates: [[f64; 3]; 2], paired: bool) -> Vec<String> {
+        let mut results = Results::default();
+        for (system, rates) in SYSTEMS.into_iter().zip(rates) {
+            let runs = rates.map(|rate| json!({"mb_per_s": rate, "latency_ms": {"p99": 1.0}}));
+            results.system(system).rows.insert(workload.to_owned(), spread(&runs));
+            results.system(system).runs.extend(paired.then(|| (workload.to_owned(), runs.to_vec())));
+        }
+        results.table().rows.remove(0)
+    }
+
+    #[test]
+    fn ratios_come_from_pairs_or_else_from_medians() {
+        let rates = [[100.0, 300.0, 400.0], [50.0, 150.0, 100.0]];
+        assert_eq!(cells("any", rates, true)[3], "2.00 (2.00-4.00), inconclusive");
+        assert_eq!(cells("any", rates, false)[1..4], ["300 (100-400)", "100 (50-150)", "3.00"]);
+    }
+
+    #[test]
+    fn latency_is_withheld_from_either_system_that_falls_behind() {
+        let paced = |rates| cells("50 MB/s of 1000 B records, linger 1 ms", rates, true);
+        assert_eq!(paced([[50.0; 3], [40.0; 3]])[1..4], ["1.00", "sustains only 40 MB/s", "-"]);
+        assert_eq!(paced([[40.0; 3], [50.0; 3]])[1..4], ["sustains only 40 MB/s", "1.00", "-"]);
+    }
+}

@@ -1,0 +1,182 @@
+//! A cluster under comparison, and one run of a workload on it.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use minikafka_client::{Client, Record, Start};
+use minikafka_command::{Failure, Kind, Outcome, explained};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::java;
+use super::workload::{Mode, TOP_RATE, Workload};
+use crate::args::{Compare, System, TopicShape, borrow_keys};
+use crate::brokers::BrokerProcesses;
+use crate::latency::Latencies;
+use crate::load::{Amount, Load, RoundRobin, send_all};
+use crate::metrics::{CpuClock, LatencyMs, Metrics};
+use crate::produce::one_run;
+use crate::system::{Running, client, first_write};
+use crate::{consume, topic};
+
+const TOPIC: &str = "load";
+const BACKLOG: &str = "backlog";
+const PARTITIONS: i32 = 6;
+/// The most that a partition retains beyond one segment.
+const RETENTION_BYTES: u64 = 64 << 20;
+/// Both systems get these, so that retention bounds the data within a run.
+const NODE_SETTINGS: [(&str, &str); 3] = [
+    ("log.initial.task.delay.ms", "500"),
+    ("log.retention.check.interval.ms", "500"),
+    ("log.segment.delete.delay.ms", "500"),
+];
+/// The wait before idle memory is measured.
+const IDLE: Duration = Duration::from_secs(3);
+/// Unmeasured writes before each run, which open the connections and obtain a producer id.
+const LEAD_IN: Duration = Duration::from_millis(100);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Serialize)]
+pub(super) struct Startup {
+    first_write_s: f64,
+    idle_broker_mb: Option<f64>,
+}
+
+pub(super) struct Subject {
+    pub(super) system: System,
+    pub(super) startup: Startup,
+    running: Running,
+    backlog_records: u64,
+}
+
+impl Subject {
+    pub(super) async fn start(system: System, args: &Compare) -> Outcome<Subject> {
+        let mut settings = borrow_keys(&args.node_config);
+        for (key, value) in NODE_SETTINGS {
+            if !settings.iter().any(|(known, _)| *known == key) {
+                settings.push((key, value.to_owned()));
+            }
+        }
+        let (running, started) = Running::start(system, &settings).await?;
+        let client = client(running.bootstrap(), TOP_RATE.client)?;
+        let prepare = async {
+            let first_write_s = first_write(&client, started).await?.as_secs_f64();
+            tokio::time::sleep(IDLE.min(args.duration)).await;
+            let idle_broker_mb = BrokerProcesses::of(&client).await?.resident_mb();
+            create_staggered(&client, args.segment_mib << 20).await?;
+            Ok(Startup { first_write_s, idle_broker_mb })
+        };
+        let startup = explained(prepare.await, running.bootstrap()).await?;
+        let backlog_records = args.volume * 1_000_000 / TOP_RATE.record_bytes as u64;
+        Ok(Subject { system, startup, running, backlog_records })
+    }
+
+    fn client(&self, workload: &Workload) -> Outcome<Client> {
+        client(self.running.bootstrap(), workload.client)
+    }
+
+    /// Writes the data that a workload reads.
+    pub(super) async fn set_up(&self, workload: &Workload) -> Outcome {
+        if workload.mode == Mode::Backlog {
+            let client = self.client(workload)?;
+            topic::create_if_missing(&client, BACKLOG, &TopicShape::default(), &[]).await?;
+            let load = Load {
+                partitions: Some(RoundRobin { partitions: PARTITIONS, records: 63 }),
+                ..Load::new(BACKLOG, workload.values(), Amount::Records(self.backlog_records))
+            };
+            send_all(&client.producer(), &load).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn tear_down(&self, workload: &Workload) -> Outcome {
+        if workload.mode == Mode::Backlog {
+            topic::remove(&self.client(workload)?, BACKLOG).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a workload once. The caller replaces [`Mode::HalfRate`] by the rate that it stands for.
+    pub(super) async fn run(&self, workload: &Workload, time: Duration) -> Outcome<Metrics> {
+        let (client, bootstrap) = (self.client(workload)?, self.running.bootstrap());
+        let load = Load::new(TOPIC, workload.values(), Amount::For(time));
+        let measured = match workload.mode {
+            Mode::FullSpeed | Mode::HalfRate => write(&client, &load).await,
+            Mode::OneAtATime => write(&client, &Load { window: Some(1), ..load }).await,
+            Mode::Paced(rate) => write(&client, &Load { rate: Some(rate), ..load }).await,
+            Mode::JavaProducer => java::produce(&client, bootstrap, TOPIC, workload, time).await,
+            Mode::Backlog => self.read_backlog(&client, workload, time).await,
+            Mode::EndToEnd => self.end_to_end(&client, workload, time).await,
+        };
+        explained(measured, bootstrap).await
+    }
+
+    async fn read_backlog(&self, client: &Client, workload: &Workload, time: Duration) -> Outcome<Metrics> {
+        let processes = BrokerProcesses::of(client).await?;
+        let (cpu, started) = (CpuClock::start(&processes), Instant::now());
+        let (mut records, mut bytes) = (0, 0);
+        while started.elapsed() < time {
+            // New connections, because the previous pass leaves fetches waiting at the end of the log.
+            let client = self.client(workload)?;
+            let builder =
+                (0..PARTITIONS).fold(client.consumer(), |b, index| b.assign(BACKLOG, index, Start::Earliest));
+            let pass = consume::read(&mut builder.start(), self.backlog_records, READ_TIMEOUT).await?;
+            records += pass.records;
+            bytes += pass.bytes;
+        }
+        let metrics = Metrics::new(records, bytes, started.elapsed());
+        Ok(Metrics { cpu_s_per_gb: Some(cpu.per_gb(bytes)), ..metrics })
+    }
+
+    async fn end_to_end(&self, client: &Client, workload: &Workload, time: Duration) -> Outcome<Metrics> {
+        let (producer, reader) = (client.producer(), self.client(workload)?);
+        let record = Record::to(TOPIC).partition(0).value(vec![b'x'; workload.record_bytes]);
+        let first = producer.send(record.clone()).await?.await?.offset;
+        let first = first.ok_or_else(|| Failure::error("the broker returned no offset"))?;
+        let mut consumer = reader.consumer().assign(TOPIC, 0, Start::At(first)).start();
+        consume::read(&mut consumer, 1, READ_TIMEOUT).await?;
+        let (mut latencies, started) = (Latencies::default(), Instant::now());
+        while started.elapsed() < time {
+            let sent = Instant::now();
+            let delivery = producer.send(record.clone()).await?;
+            let received = tokio::time::timeout(READ_TIMEOUT, consumer.next()).await.ok().flatten();
+            latencies.add(sent.elapsed());
+            delivery.await?;
+            received
+                .ok_or_else(|| Failure::of(Kind::TimedOut, "a stored record did not reach the consumer"))??;
+        }
+        let records = latencies.count();
+        let metrics = Metrics::new(records, records * workload.record_bytes as u64, started.elapsed());
+        Ok(Metrics { latency_ms: Some(LatencyMs::from(&latencies)), ..metrics })
+    }
+}
+
+async fn write(client: &Client, load: &Load) -> Outcome<Metrics> {
+    let producer = client.producer();
+    let lead_in = Load { amount: Amount::For(LEAD_IN), window: load.window.or(Some(1024)), ..load.clone() };
+    send_all(&producer, &lead_in).await?;
+    one_run(client, &producer, load, None).await
+}
+
+/// Creates the topic at its steady size, with each partition at a different position in its segment.
+///
+/// Otherwise all partitions roll together and free their memory in one burst. A virtual machine returns that
+/// memory to its host before the slower system can reuse it, which penalizes only that system.
+async fn create_staggered(client: &Client, segment_bytes: u64) -> Outcome {
+    let retained = segment_bytes.min(RETENTION_BYTES);
+    let (segment, retention) = (segment_bytes.to_string(), retained.to_string());
+    let configs =
+        [("segment.bytes", &*segment), ("retention.bytes", &*retention), ("file.delete.delay.ms", "0")];
+    topic::create_if_missing(client, TOPIC, &TopicShape::default(), &configs).await?;
+    let producer = client.producer();
+    for partitions in 1..=PARTITIONS {
+        let each = if partitions == PARTITIONS { retained } else { segment_bytes / PARTITIONS as u64 };
+        let records = each * partitions as u64 / TOP_RATE.record_bytes as u64;
+        let load = Load {
+            partitions: Some(RoundRobin { partitions, records: 63 }),
+            ..Load::new(TOPIC, TOP_RATE.values(), Amount::Records(records))
+        };
+        send_all(&producer, &load).await?;
+    }
+    Ok(())
+}

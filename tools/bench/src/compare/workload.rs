@@ -1,0 +1,110 @@
+//! The workloads of `bench compare`.
+
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use crate::load::Values;
+
+/// How a workload drives the cluster.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    /// Writes as fast as the cluster acknowledges.
+    FullSpeed,
+    /// The same, with Kafka's `ProducerPerformance` as the generator.
+    JavaProducer,
+    /// Reads a topic from its beginning, repeatedly.
+    Backlog,
+    /// Writes one record and waits for its acknowledgement.
+    OneAtATime,
+    /// Writes one record and waits until a consumer has it.
+    EndToEnd,
+    /// Writes this many records per second.
+    Paced(f64),
+    /// Writes at half of the rate that Kafka reaches in [`TOP_RATE`].
+    HalfRate,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Workload {
+    /// The value for `--workloads`.
+    pub(super) id: &'static str,
+    /// The key in the JSON results.
+    pub(super) name: &'static str,
+    pub(super) mode: Mode,
+    pub(super) record_bytes: usize,
+    pub(super) client: Settings,
+}
+
+pub(super) type Settings = &'static [(&'static str, &'static str)];
+
+const BATCH_16K: Settings = &[("batch.size", "16384"), ("linger.ms", "2")];
+const BATCH_64K: Settings = &[("batch.size", "65536"), ("linger.ms", "2")];
+const BATCH_256K: Settings = &[("batch.size", "262144"), ("linger.ms", "2")];
+const LZ4: Settings = &[("batch.size", "65536"), ("linger.ms", "2"), ("compression.type", "lz4")];
+const NO_LINGER: Settings = &[("linger.ms", "0")];
+const LEADER_ACK: Settings = &[("linger.ms", "0"), ("acks", "1")];
+const PACED: Settings = &[("linger.ms", "1")];
+const PACED_64K: Settings = &[("batch.size", "65536"), ("linger.ms", "1")];
+
+const fn row(
+    id: &'static str,
+    name: &'static str,
+    mode: Mode,
+    record_bytes: usize,
+    client: Settings,
+) -> Workload {
+    Workload { id, name, mode, record_bytes, client }
+}
+
+pub(super) const SMALL_BATCHES: Workload =
+    row("16k", "1 KiB records, batches of 16 KiB", Mode::FullSpeed, 1024, BATCH_16K);
+pub(super) const TOP_RATE: Workload =
+    row("64k", "1 KiB records, batches of 64 KiB", Mode::FullSpeed, 1024, BATCH_64K);
+pub(super) const SINGLE: Workload =
+    row("single", "one 1 KiB record at a time, acks=all", Mode::OneAtATime, 1024, NO_LINGER);
+
+/// Every workload, in the order of the report.
+pub(super) const WORKLOADS: &[Workload] = &[
+    SMALL_BATCHES,
+    TOP_RATE,
+    row("256k", "1 KiB records, batches of 256 KiB", Mode::FullSpeed, 1024, BATCH_256K),
+    row("100b-16k", "100 B records, batches of 16 KiB", Mode::FullSpeed, 100, BATCH_16K),
+    row("100b", "100 B records, batches of 64 KiB", Mode::FullSpeed, 100, BATCH_64K),
+    row("lz4", "1 KiB records of text, lz4", Mode::FullSpeed, 1024, LZ4),
+    row("java", "Kafka's ProducerPerformance", Mode::JavaProducer, 1024, BATCH_64K),
+    row("backlog", "consuming a backlog", Mode::Backlog, 1024, BATCH_64K),
+    SINGLE,
+    row("single-acks1", "one 1 KiB record at a time, acks=1", Mode::OneAtATime, 1024, LEADER_ACK),
+    row("end-to-end", "one record from producer to consumer", Mode::EndToEnd, 1024, NO_LINGER),
+    row("half-rate", "half of the top rate, linger 1 ms", Mode::HalfRate, 1024, PACED_64K),
+    row("50mb", "50 MB/s of 1000 B records, linger 1 ms", Mode::Paced(50e3), 1000, PACED),
+    row("100mb", "100 MB/s of 1000 B records, linger 1 ms", Mode::Paced(100e3), 1000, PACED),
+];
+
+/// The default run. Workloads with many small requests gain most from JIT compilation, so they come last.
+pub(super) const DEFAULT: [&str; 10] =
+    ["lz4", "java", "backlog", "256k", "100b", "64k", "half-rate", "16k", "end-to-end", "single"];
+
+impl Workload {
+    pub(super) fn values(&self) -> Values {
+        if !self.client.iter().any(|(key, _)| *key == "compression.type") {
+            return Values::filler(self.record_bytes);
+        }
+        let mut rng = StdRng::seed_from_u64(0);
+        Values::Drawn((0..4096).map(|_| log_lines(&mut rng, self.record_bytes)).collect())
+    }
+}
+
+/// Returns text with fixed field names and random values, which compresses like an application's log.
+fn log_lines(rng: &mut StdRng, bytes: usize) -> Bytes {
+    let mut text = String::new();
+    while text.len() < bytes {
+        let (trace, user, item): (u64, u32, u16) = (rng.random(), rng.random(), rng.random());
+        text.push_str(&format!(
+            "level=info event=page_view trace={trace:x} user={user} path=/items/{item}\n"
+        ));
+    }
+    text.truncate(bytes);
+    text.into()
+}

@@ -1,0 +1,329 @@
+//! A cluster of either system whose third broker repeatedly catches up with the other two.
+//!
+//! A reassignment gives the follower its empty replicas, so that it keeps running and a JVM stays warm.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use minikafka_client::{BrokerId, Client, ConfigChange, ConfigResource, NewTopic, PartitionIndex};
+use minikafka_command::{Failure, Kind, Outcome, explained};
+use tokio::time::Instant;
+
+use super::cell::{CatchUp, Cell, Thread};
+use super::link::Link;
+use super::threads::{fetcher_cpu, machine_cpu};
+use crate::args::{Fetchers, System, borrow_keys};
+use crate::cluster::{Overrides, wait_for};
+use crate::load::{Amount, Load, RoundRobin, Values, send_all};
+use crate::metrics::LatencyMs;
+use crate::page_reserve::PageReserve;
+use crate::system::{self, Running};
+use crate::topic;
+
+const FOLLOWER: i32 = 3;
+const LEADERS: [i32; 2] = [1, 2];
+/// The prefix of the topic names, and so of the partition directories.
+const TOPIC: &str = "catch-up";
+const THREADS_KEY: &str = "num.replica.fetchers";
+const RECORD_BYTES: usize = 1000;
+/// Consecutive records per partition, which fill one batch.
+const BATCH_RECORDS: u64 = 64;
+/// A first segment below this size has not rolled.
+const UNROLLED_BYTES: u64 = 1000 << 20;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
+/// The time for a follower to start its fetchers after it has created the logs.
+const SETTLE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// The records per second and the duration of the steady-state measurement.
+const STEADY_RATE: f64 = 2000.0;
+const STEADY_TIME: Duration = Duration::from_secs(1);
+
+pub(super) struct Subject {
+    pub(super) system: System,
+    running: Running,
+    client: Client,
+    /// The proxy of each leader.
+    links: Vec<Link>,
+    follower_listeners: Overrides,
+    follower_settings: Overrides,
+    /// Whether each leader has consecutive partitions, which Kafka's hash spreads evenly over the threads.
+    consecutive: bool,
+    partitions: i32,
+    reserve: PageReserve,
+}
+
+impl Subject {
+    pub(super) async fn start(system: System, args: &Fetchers, first: &Cell) -> Outcome<Subject> {
+        let mut settings = borrow_keys(&args.node_config);
+        settings.push(("log.initial.task.delay.ms", "100".to_owned()));
+        settings.push(("log.segment.delete.delay.ms", "100".to_owned()));
+        // A follower may learn of its new replica before the leader does.
+        settings.push(("replica.fetch.backoff.ms", "50".to_owned()));
+        let (mut links, mut follower_listeners) = (Vec::new(), Vec::new());
+        let follower_settings = first.static_settings(system);
+        let (running, _) = Running::start_with(system, 1, &settings, &mut |id, port| {
+            if id == FOLLOWER {
+                follower_listeners = listeners(port, port + 1);
+                return Ok([&follower_listeners[..], &follower_settings].concat());
+            }
+            let link = Link::open(port + 1).map_err(Failure::error)?;
+            let overrides = listeners(port, link.port);
+            links.push(link);
+            Ok(overrides)
+        })
+        .await?;
+        let client = system::client(running.bootstrap(), &[("linger.ms", "1"), ("batch.size", "65536")])?;
+        system::wait_for_brokers(&client).await?;
+        let reserve = PageReserve::new(args.topic_mb() * 1_000_000)?;
+        let consecutive = args.kafka;
+        Ok(Subject {
+            system,
+            running,
+            client,
+            links,
+            follower_listeners,
+            follower_settings,
+            consecutive,
+            partitions: 0,
+            reserve,
+        })
+    }
+
+    /// Adds this cluster's explanation to a failure.
+    pub(super) async fn explained<T>(&self, outcome: Outcome<T>) -> Outcome<T> {
+        explained(outcome, self.running.bootstrap()).await
+    }
+
+    /// Applies a cell's parameters, and returns whether the topic or the follower's process is new.
+    pub(super) async fn configure(&mut self, cell: &Cell, topic_mb: u64) -> Outcome<bool> {
+        let settings = cell.static_settings(self.system);
+        let (restart, fill) = (settings != self.follower_settings, cell.partitions != self.partitions);
+        if restart {
+            self.running.restart(FOLLOWER, &[&self.follower_listeners[..], &settings].concat()).await?;
+            self.follower_settings = settings;
+            wait_for("the follower to restart", async || Ok(self.configured_threads().await.is_ok())).await?;
+            system::wait_for_brokers(&self.client).await?;
+        }
+        if fill {
+            eprintln!("writing {topic_mb} MB to {}", self.system.to_text());
+            self.fill(cell.partitions, topic_mb).await?;
+        }
+        let mut threads = self.configured_threads().await?;
+        while threads != cell.threads {
+            // One change may at most halve or double a thread pool.
+            threads = cell.threads.clamp(threads.div_ceil(2), threads * 2);
+            let change = [(THREADS_KEY.to_owned(), ConfigChange::Set(threads.to_string()))];
+            self.client
+                .admin()
+                .alter_configs(&ConfigResource::Broker(BrokerId(FOLLOWER)), &change, false)
+                .await?;
+            wait_for("the new thread count", async || Ok(self.configured_threads().await? == threads))
+                .await?;
+        }
+        Ok(restart || fill)
+    }
+
+    async fn configured_threads(&self) -> Outcome<u16> {
+        let (follower, keys) = (ConfigResource::Broker(BrokerId(FOLLOWER)), [THREADS_KEY.to_owned()]);
+        let entries = self.client.admin().describe_configs(&follower, Some(&keys)).await?;
+        let threads = entries.first().and_then(|entry| entry.value.as_ref()?.parse().ok());
+        threads.ok_or_else(|| Failure::error(format!("broker {FOLLOWER} does not report {THREADS_KEY}")))
+    }
+
+    fn topic(&self) -> String {
+        format!("{TOPIC}-{}", self.partitions)
+    }
+
+    /// Returns the index in [`LEADERS`] of a partition's leader.
+    fn source(&self, partition: i32) -> usize {
+        usize::from(if self.consecutive { partition >= self.partitions / 2 } else { partition % 2 == 1 })
+    }
+
+    fn replicas(&self, partition: i32, follower: Option<i32>) -> impl Iterator<Item = i32> {
+        std::iter::once(LEADERS[self.source(partition)]).chain(follower)
+    }
+
+    /// Returns the directory of every partition on a broker, or else on its leader.
+    fn directories(&self, broker: Option<i32>) -> Outcome<Vec<PathBuf>> {
+        let directory = |partition| {
+            let data = self.running.log_dir(broker.unwrap_or(LEADERS[self.source(partition)]))?;
+            Ok(data.join(format!("{}-{partition}", self.topic())))
+        };
+        (0..self.partitions).map(directory).collect()
+    }
+
+    fn bytes_by_source(&self, directories: &[PathBuf]) -> [u64; 2] {
+        let mut bytes = [0, 0];
+        for (partition, directory) in (0..).zip(directories) {
+            bytes[self.source(partition)] += log_bytes(directory);
+        }
+        bytes
+    }
+
+    async fn create(&self, name: &str, follower: Option<i32>) -> Outcome {
+        let new = (0..self.partitions)
+            .fold(NewTopic::new(name), |new, p| new.assign(p, self.replicas(p, follower)));
+        for (_, created) in self.client.admin().create_topics(&[new], false).await? {
+            created.map_err(|error| Failure::kafka(error.code, &error))?;
+        }
+        topic::wait_until_in_sync(&self.client, name).await
+    }
+
+    fn load(&self, name: &str, amount: Amount, records: u64) -> Load {
+        let partitions = Some(RoundRobin { partitions: self.partitions, records });
+        Load { partitions, ..Load::new(name, Values::filler(RECORD_BYTES), amount) }
+    }
+
+    async fn fill(&mut self, partitions: i32, megabytes: u64) -> Outcome {
+        if self.partitions > 0 {
+            topic::remove(&self.client, &self.topic()).await?;
+        }
+        self.partitions = partitions;
+        self.create(&self.topic(), None).await?;
+        let amount = Amount::Records(megabytes * 1_000_000 / RECORD_BYTES as u64);
+        send_all(&self.client.producer(), &self.load(&self.topic(), amount, BATCH_RECORDS)).await?;
+        // Otherwise the kernel writes the leaders' logs to disk during a measurement.
+        for segment in self.directories(None)?.iter().flat_map(|directory| segments(directory)) {
+            File::open(segment).and_then(|file| file.sync_data()).map_err(Failure::error)?;
+        }
+        Ok(())
+    }
+
+    async fn reassign(&self, follower: Option<i32>) -> Outcome {
+        let target =
+            |p| ((self.topic(), PartitionIndex(p)), Some(self.replicas(p, follower).map(BrokerId).collect()));
+        let targets: Vec<_> = (0..self.partitions).map(target).collect();
+        for (_, result) in self.client.admin().alter_reassignments(&targets).await? {
+            result.map_err(|error| Failure::kafka(error.code, &error))?;
+        }
+        Ok(())
+    }
+
+    async fn wait_until_follower_is_empty(&self) -> Outcome {
+        let data = self.running.log_dir(FOLLOWER)?;
+        wait_for("the follower to delete its replicas", async || {
+            let mut entries = std::fs::read_dir(&data).map_err(Failure::error)?.flatten();
+            Ok(!entries.any(|entry| entry.file_name().to_string_lossy().starts_with(TOPIC)))
+        })
+        .await
+    }
+
+    /// Lets the follower copy the topic, for at most `window` after its first byte, and empties it again.
+    pub(super) async fn catch_up(&self, rtt_ms: [u64; 2], window: Option<Duration>) -> Outcome<CatchUp> {
+        let total = self.bytes_by_source(&self.directories(None)?);
+        let logs = self.directories(Some(FOLLOWER))?;
+        self.reserve.refill()?;
+        self.links.iter().for_each(Link::hold);
+        self.reassign(Some(FOLLOWER)).await?;
+        wait_for("the follower to fetch every partition", async || {
+            let fetched: u64 = self.threads().await?.iter().map(|thread| thread.partitions).sum();
+            let all_fetched = self.system == System::Kafka || fetched == logs.len() as u64;
+            Ok(all_fetched && logs.iter().all(|log| log.exists()))
+        })
+        .await?;
+        tokio::time::sleep(SETTLE).await;
+        let (threads_before, machine_before) = (self.threads().await?, machine_cpu());
+        let started = Instant::now();
+        self.links.iter().zip(rtt_ms).for_each(|(link, rtt)| link.set_rtt(rtt));
+        let (mut samples, mut copied, mut first_byte) = (vec![(Duration::ZERO, [0, 0])], [0, 0], started);
+        while copied != total && window.is_none_or(|window| first_byte.elapsed() < window) {
+            if started.elapsed() > TIMEOUT {
+                let text = format!("the follower has not caught up after {TIMEOUT:?}");
+                return Err(Failure::of(Kind::TimedOut, text));
+            }
+            self.reserve.release(copied.iter().sum())?;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            copied = self.bytes_by_source(&logs);
+            samples.push((started.elapsed(), copied));
+            if copied == [0, 0] {
+                first_byte = Instant::now();
+            }
+        }
+        let (busy, all) = machine_cpu();
+        let cpu_percent = 100.0 * busy.saturating_sub(machine_before.0) as f64
+            / all.saturating_sub(machine_before.1).max(1) as f64;
+        let mut threads = self.threads().await?;
+        for thread in &mut threads {
+            let before = threads_before.iter().find(|it| it.thread == thread.thread);
+            let used = thread.cpu_seconds - before.map_or(0.0, |it| it.cpu_seconds);
+            thread.busy_percent = (100.0 * used / started.elapsed().as_secs_f64()).round();
+        }
+        self.reassign(None).await?;
+        self.wait_until_follower_is_empty().await?;
+        // The pages of the deleted replicas are cheap to take back only now.
+        self.reserve.refill()?;
+        Ok(CatchUp { samples, is_complete: copied == total, cpu_percent, threads })
+    }
+
+    /// Returns the fetcher threads that have partitions. Kafka does not report them.
+    async fn threads(&self) -> Outcome<Vec<Thread>> {
+        let Running::Ours(cluster) = &self.running else { return Ok(Vec::new()) };
+        let fetchers = cluster.state(FOLLOWER).await?["fetchers"].take();
+        let mut threads: Vec<Thread> = serde_json::from_value(fetchers).map_err(Failure::error)?;
+        threads.retain(|thread| thread.partitions > 0);
+        let cpu = fetcher_cpu(cluster.pid(FOLLOWER)?);
+        for thread in &mut threads {
+            thread.cpu_seconds = cpu.get(&thread.thread).copied().unwrap_or(0.0);
+        }
+        Ok(threads)
+    }
+
+    /// Measures write latency with the follower in sync, under the delays of the last catch-up.
+    pub(super) async fn steady(&self) -> Outcome<LatencyMs> {
+        let name = format!("{TOPIC}-steady-{}", rand::random::<u32>());
+        self.create(&name, Some(FOLLOWER)).await?;
+        let producer = self.client.producer();
+        send_all(&producer, &self.load(&name, Amount::Records(self.partitions as u64), 1)).await?;
+        let load =
+            Load { rate: Some(STEADY_RATE), ..self.load(&name, Amount::For(STEADY_TIME), BATCH_RECORDS) };
+        let results = send_all(&producer, &load).await?;
+        topic::remove(&self.client, &name).await?;
+        self.wait_until_follower_is_empty().await?;
+        Ok(LatencyMs::from(&results.latencies))
+    }
+}
+
+/// Gives a broker a replication listener next to its client port, which followers reach at `advertised`.
+fn listeners(port: u16, advertised: u16) -> Overrides {
+    let both =
+        |replication: u16| format!("PLAINTEXT://127.0.0.1:{port},REPLICATION://127.0.0.1:{replication}");
+    let protocols = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,REPLICATION:PLAINTEXT";
+    vec![
+        ("listeners", both(port + 1)),
+        ("advertised.listeners", both(advertised)),
+        ("listener.security.protocol.map", protocols.to_owned()),
+        ("inter.broker.listener.name", "REPLICATION".to_owned()),
+        // The client still refreshes the metadata of deleted topics.
+        ("auto.create.topics.enable", "false".to_owned()),
+    ]
+}
+
+fn segments(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+}
+
+/// Returns the size of a log. Sampling competes with the brokers, so it avoids listing the directory.
+fn log_bytes(directory: &Path) -> u64 {
+    let size = |path: PathBuf| path.metadata().map_or(0, |metadata| metadata.len());
+    let first = size(directory.join("00000000000000000000.log"));
+    if first < UNROLLED_BYTES { first } else { segments(directory).map(size).sum() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_segment_and_no_index_is_counted() {
+        let log = tempfile::tempdir().unwrap();
+        let write = |name: &str, bytes| File::create(log.path().join(name)).unwrap().set_len(bytes).unwrap();
+        write("00000000000000000000.index", 100);
+        write("00000000000000000000.log", 5);
+        assert_eq!(log_bytes(log.path()), 5);
+        write("00000000000000000000.log", 1 << 30);
+        write("00000000000001000000.log", 7);
+        assert_eq!(log_bytes(log.path()), (1 << 30) + 7);
+    }
+}

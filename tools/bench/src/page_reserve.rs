@@ -1,0 +1,43 @@
+//! Supplies a growing log with memory that has been touched before.
+//!
+//! A virtual machine with free page reporting returns unused memory to its host within seconds, and the next
+//! access is several times slower than a write to the page cache. A log's speed then depends on which pages
+//! it happens to get. The reserve holds clean pages of a sparse file and frees them just ahead of the log.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
+use minikafka_command::{Failure, Outcome};
+
+/// How far the released memory runs ahead of the log.
+const HEADROOM: u64 = 96 << 20;
+const READ_BYTES: usize = 256 << 10;
+
+pub(crate) struct PageReserve {
+    file: File,
+    capacity: u64,
+}
+
+impl PageReserve {
+    /// Creates an empty reserve for a log of up to `capacity` bytes.
+    pub(crate) fn new(capacity: u64) -> Outcome<PageReserve> {
+        Ok(PageReserve { file: tempfile::tempfile().map_err(Failure::error)?, capacity })
+    }
+
+    /// Takes back as much memory as was released.
+    pub(crate) fn refill(&self) -> Outcome {
+        let held = self.file.metadata().map_err(Failure::error)?.len();
+        self.file.set_len(self.capacity).map_err(Failure::error)?;
+        let mut buffer = vec![0; READ_BYTES];
+        for offset in (held..self.capacity).step_by(READ_BYTES) {
+            self.file.read_at(&mut buffer, offset).map_err(Failure::error)?;
+        }
+        Ok(())
+    }
+
+    /// Frees memory for a log that has grown by `written` bytes since the last refill.
+    pub(crate) fn release(&self, written: u64) -> Outcome {
+        let released = (written + HEADROOM).next_multiple_of(HEADROOM / 6);
+        self.file.set_len(self.capacity.saturating_sub(released)).map_err(Failure::error)
+    }
+}

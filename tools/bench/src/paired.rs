@@ -1,0 +1,111 @@
+//! Paired measurements: two sides run alternately, and each pair of runs yields one ratio.
+
+use std::fmt;
+
+use minikafka_command::Outcome;
+
+use crate::metrics::median;
+
+/// A ratio is inconclusive if a pair differs from the median by more than this fraction.
+const NOISE: f64 = 0.25;
+/// Two sides are equal if every pair is within this fraction of 1.
+const TIE: f64 = 0.05;
+
+/// Runs every side `repeat` times and returns each side's results. Results with the same index are a pair.
+///
+/// The order is reversed after each round, so that drift does not always favour the same side.
+pub(crate) async fn alternate<S, T>(
+    sides: &[S],
+    repeat: usize,
+    mut run: impl AsyncFnMut(&S) -> Outcome<T>,
+) -> Outcome<Vec<Vec<T>>> {
+    let mut results: Vec<Vec<T>> = sides.iter().map(|_| Vec::new()).collect();
+    let mut order: Vec<usize> = (0..sides.len()).collect();
+    for _ in 0..repeat {
+        for index in &order {
+            results[*index].push(run(&sides[*index]).await?);
+        }
+        order.reverse();
+    }
+    Ok(results)
+}
+
+/// The median and range of several runs. It is displayed with the formatter's precision.
+#[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) median: f64,
+    pub(crate) min: f64,
+    pub(crate) max: f64,
+}
+
+impl Summary {
+    pub(crate) fn of(runs: &[f64]) -> Option<Summary> {
+        let mut sorted = runs.to_vec();
+        sorted.sort_by(f64::total_cmp);
+        Some(Summary { median: median(&sorted), min: *sorted.first()?, max: *sorted.last()? })
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let digits = f.precision().unwrap_or(0);
+        write!(f, "{:.digits$}", self.median)?;
+        if self.min < self.max {
+            write!(f, " ({:.digits$}-{:.digits$})", self.min, self.max)?;
+        }
+        Ok(())
+    }
+}
+
+/// The ratios of several pairs of runs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ratio(pub(crate) Summary);
+
+impl Ratio {
+    /// Returns `None` if there is no pair or a ratio is undefined.
+    pub(crate) fn of(numerators: &[f64], denominators: &[f64]) -> Option<Ratio> {
+        let ratios: Vec<f64> = numerators.iter().zip(denominators).map(|(a, b)| a / b).collect();
+        Summary::of(&ratios).filter(|_| ratios.iter().all(|ratio| ratio.is_finite())).map(Ratio)
+    }
+
+    /// Returns ratios that exceed 1 when `ours` is better.
+    pub(crate) fn lead(ours: &[f64], theirs: &[f64], higher_is_better: bool) -> Option<Ratio> {
+        if higher_is_better { Ratio::of(ours, theirs) } else { Ratio::of(theirs, ours) }
+    }
+
+    /// Whether the pairs scatter widely or disagree on which side is better.
+    pub(crate) fn is_inconclusive(self) -> bool {
+        let Summary { median, min, max } = self.0;
+        let near =
+            |center: f64, margin: f64| min >= center * (1.0 - margin) && max <= center * (1.0 + margin);
+        !near(median, NOISE) || (min < 1.0 && max > 1.0 && !near(1.0, TIE))
+    }
+}
+
+impl fmt::Display for Ratio {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.2}{}", self.0, if self.is_inconclusive() { ", inconclusive" } else { "" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ratios_are_paired_and_flagged_when_noisy() {
+        let lead = |theirs: [f64; 3]| Ratio::lead(&[1.0, 10.0, 100.0], &theirs, false).unwrap().to_string();
+        assert_eq!(lead([2.0, 22.0, 190.0]), "2.00 (1.90-2.20)");
+        assert_eq!(lead([2.0, 40.0, 200.0]), "2.00 (2.00-4.00), inconclusive");
+        assert_eq!(lead([0.9, 11.0, 110.0]), "1.10 (0.90-1.10), inconclusive");
+        assert_eq!(lead([0.98, 10.0, 102.0]), "1.00 (0.98-1.02)");
+        assert!(Ratio::of(&[1.0], &[]).is_none() && Ratio::of(&[1.0], &[0.0]).is_none());
+    }
+
+    #[tokio::test]
+    async fn the_order_is_reversed_after_each_round() {
+        let mut positions = 0..;
+        let runs = alternate(&['a', 'b'], 3, async |_| Ok(positions.next().unwrap())).await;
+        assert_eq!(runs.unwrap(), [[0, 3, 4], [1, 2, 5]]);
+    }
+}
