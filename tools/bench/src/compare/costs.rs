@@ -170,7 +170,8 @@ impl Results {
     pub(crate) fn markdown(&self) -> String {
         format!(
             "## Cost of settings\n\n\
-             Each throughput run writes {} MB in full batches to a new minikafka cluster, without retention.\n\
+             Each throughput run writes {} MB in full batches to a new minikafka cluster, \
+             without retention.\n\
              The baseline has six partitions and does not sync.\n\n{}",
             self.volume_mb,
             self.table().markdown()

@@ -153,18 +153,21 @@ impl Results {
         let Results { repeat, seconds, kafka_version, .. } = self;
         let method = match self.segment_mib {
             None => format!(
-                "- The systems ran one after the other, {repeat} times for {seconds} s, with 16 MiB segments.\n  \
+                "- The systems ran one after the other, {repeat} times for {seconds} s, with \
+                 16 MiB segments.\n  \
                  These runs are not paired, so the ratios are those of the medians."
             ),
             Some(mib) => format!(
-                "- Each workload has {repeat} pairs of {seconds} s runs. Half of Kafka's top rate with 64 KiB \
-                 batches runs four\n  times as long, and its latency counts from each record's scheduled \
-                 time. Start-up is measured once.\n\
+                "- Each workload has {repeat} pairs of {seconds} s runs. Half of Kafka's top rate with \
+                 64 KiB batches runs four\n  times as long, and its latency counts from each record's \
+                 scheduled time. Start-up is measured once.\n\
                  - Kafka has a 1 GiB heap, the JVM flags of its start script, WARN logging and kernel-sized \
                  socket\n  buffers. It is warmed up at the start and again for each workload of our client.\n\
                  - Both use {mib} MiB segments and a short retention to bound the data\n  \
-                 ([reasons](decisions/0008-what-a-benchmark-measures.md)). The backlog is in the page cache.\n\
-                 - `ProducerPerformance` cross-checks our load generator, with 1 KiB records in 64 KiB batches."
+                 ([reasons](decisions/0008-what-a-benchmark-measures.md)). The backlog \
+                 is in the page cache.\n\
+                 - `ProducerPerformance` cross-checks our load generator, with 1 KiB records \
+                 in 64 KiB batches."
             ),
         };
         format!(

@@ -105,19 +105,17 @@ impl Subject {
             Mode::OneAtATime => write(&client, &Load { window: Some(1), ..load }).await,
             Mode::Paced(rate) => write(&client, &Load { rate: Some(rate), ..load }).await,
             Mode::JavaProducer => java::produce(&client, bootstrap, TOPIC, workload, time).await,
-            Mode::Backlog => self.read_backlog(&client, workload, time).await,
+            Mode::Backlog => self.read_backlog(&client, time).await,
             Mode::EndToEnd => self.end_to_end(&client, workload, time).await,
         };
         explained(measured, bootstrap).await
     }
 
-    async fn read_backlog(&self, client: &Client, workload: &Workload, time: Duration) -> Outcome<Metrics> {
+    async fn read_backlog(&self, client: &Client, time: Duration) -> Outcome<Metrics> {
         let processes = BrokerProcesses::of(client).await?;
         let (cpu, started) = (CpuClock::start(&processes), Instant::now());
         let (mut records, mut bytes) = (0, 0);
         while started.elapsed() < time {
-            // New connections, because the previous pass leaves fetches waiting at the end of the log.
-            let client = self.client(workload)?;
             let builder =
                 (0..PARTITIONS).fold(client.consumer(), |b, index| b.assign(BACKLOG, index, Start::Earliest));
             let pass = consume::read(&mut builder.start(), self.backlog_records, READ_TIMEOUT).await?;

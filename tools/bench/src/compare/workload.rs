@@ -42,6 +42,8 @@ const BATCH_16K: Settings = &[("batch.size", "16384"), ("linger.ms", "2")];
 const BATCH_64K: Settings = &[("batch.size", "65536"), ("linger.ms", "2")];
 const BATCH_256K: Settings = &[("batch.size", "262144"), ("linger.ms", "2")];
 const LZ4: Settings = &[("batch.size", "65536"), ("linger.ms", "2"), ("compression.type", "lz4")];
+/// Near the end of a pass, a long poll for a finished partition would delay the broker's other partition.
+const BACKLOG: Settings = &[("batch.size", "65536"), ("linger.ms", "2"), ("fetch.max.wait.ms", "10")];
 const NO_LINGER: Settings = &[("linger.ms", "0")];
 const LEADER_ACK: Settings = &[("linger.ms", "0"), ("acks", "1")];
 const PACED: Settings = &[("linger.ms", "1")];
@@ -73,7 +75,7 @@ pub(super) const WORKLOADS: &[Workload] = &[
     row("100b", "100 B records, batches of 64 KiB", Mode::FullSpeed, 100, BATCH_64K),
     row("lz4", "1 KiB records of text, lz4", Mode::FullSpeed, 1024, LZ4),
     row("java", "Kafka's ProducerPerformance", Mode::JavaProducer, 1024, BATCH_64K),
-    row("backlog", "consuming a backlog", Mode::Backlog, 1024, BATCH_64K),
+    row("backlog", "consuming a backlog", Mode::Backlog, 1024, BACKLOG),
     SINGLE,
     row("single-acks1", "one 1 KiB record at a time, acks=1", Mode::OneAtATime, 1024, LEADER_ACK),
     row("end-to-end", "one record from producer to consumer", Mode::EndToEnd, 1024, NO_LINGER),

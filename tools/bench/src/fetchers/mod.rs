@@ -78,7 +78,10 @@ async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
         }
         // The slow leader counts as one more cell.
         let later_cells = (cells.len() - index) as u32;
-        let time_left = budget.saturating_sub(started.elapsed());
+        let setups = cells[index..].chunk_by(|a, b| (a.size, a.partitions) == (b.size, b.partitions));
+        let later_warmups = if args.kafka { setups.count() as u32 - 1 } else { 0 };
+        // A restart of Kafka's follower takes about as long as its warm-up.
+        let time_left = budget.saturating_sub(started.elapsed() + args.warmup * 2 * later_warmups);
         let result = measure_cell(args, &subjects, cell, time_left, later_cells).await?;
         eprintln!(
             "[{} s] {} of {}: {cell}: MB/s {}; limited by {}",

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use minikafka_client::{BrokerId, Client, ConfigChange, ConfigResource, NewTopic, PartitionIndex};
+use minikafka_client::{BrokerId, Client, ConfigChange, ConfigResource, ErrorCode, NewTopic, PartitionIndex};
 use minikafka_command::{Failure, Kind, Outcome, explained};
 use tokio::time::Instant;
 
@@ -200,6 +200,21 @@ impl Subject {
         Ok(())
     }
 
+    async fn remove_follower(&self) -> Outcome {
+        // Kafka never completes a reassignment that removes a replica which is still being added.
+        let cancel: Vec<_> =
+            (0..self.partitions).map(|p| ((self.topic(), PartitionIndex(p)), None)).collect();
+        for (_, result) in self.client.admin().alter_reassignments(&cancel).await? {
+            if let Err(error) = result
+                && error.code != ErrorCode::NoReassignmentInProgress
+            {
+                return Err(Failure::kafka(error.code, &error));
+            }
+        }
+        self.reassign(None).await?;
+        self.wait_until_follower_is_empty().await
+    }
+
     async fn wait_until_follower_is_empty(&self) -> Outcome {
         let data = self.running.log_dir(FOLLOWER)?;
         wait_for("the follower to delete its replicas", async || {
@@ -249,8 +264,7 @@ impl Subject {
             let used = thread.cpu_seconds - before.map_or(0.0, |it| it.cpu_seconds);
             thread.busy_percent = (100.0 * used / started.elapsed().as_secs_f64()).round();
         }
-        self.reassign(None).await?;
-        self.wait_until_follower_is_empty().await?;
+        self.remove_follower().await?;
         // The pages of the deleted replicas are cheap to take back only now.
         self.reserve.refill()?;
         Ok(CatchUp { samples, is_complete: copied == total, cpu_percent, threads })
