@@ -7,29 +7,35 @@
 //! Lock order: the states of files by ascending id, then the registry. Dropping a file locks the registry.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 use std::{fmt, mem};
 
 use bytes::Bytes;
 use minikafka_model::WallMs;
-use minikafka_storage::{DirEntry, Disk, File, OpenMode, is_resource_exhaustion};
+use minikafka_storage::{DirEntry, Disk, File, OpenMode};
 use parking_lot::Mutex;
+use rustix::io::Errno;
 
 use crate::os_disk::{OsDisk, OsFile};
+use crate::platform::sync_file_system;
 
-/// How many idle files a reopen may close when the process is out of descriptors. A new connection can take
+/// How many idle files an open may close when the process is out of descriptors. A new connection can take
 /// the freed one first.
-const REOPEN_RETRIES: usize = 16;
+const OPEN_RETRIES: usize = 16;
 
 /// The operating system's disk, with a limit on the descriptors that idle files hold.
 #[derive(Clone)]
 pub struct DescriptorCache {
     capacity: usize,
     registry: Arc<Mutex<Registry>>,
+    /// Set when busy files or concurrent opens have exceeded the capacity. The next operation restores it.
+    over_capacity: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -41,16 +47,47 @@ struct Registry {
     open: BTreeMap<u64, Weak<CachedFile>>,
     /// The id at which the search for an idle file continues.
     clock_hand: u64,
+    /// An open directory on each device, for syncing a file that cannot be reopened.
+    file_systems: BTreeMap<u64, Arc<std::fs::File>>,
 }
 
 impl DescriptorCache {
     /// Creates a disk that exceeds `capacity` descriptors only for files that are in use or unlinked.
     pub fn new(capacity: usize) -> DescriptorCache {
-        DescriptorCache { capacity, registry: Arc::default() }
+        DescriptorCache { capacity, registry: Arc::default(), over_capacity: Arc::default() }
     }
 
-    fn make_space(&self) {
-        while self.registry.lock().open.len() >= self.capacity && self.close_one() {}
+    /// Closes idle files until at most `limit` are open. Returns whether that was reached.
+    fn shrink_to(&self, limit: usize) -> bool {
+        while self.registry.lock().open.len() > limit {
+            if !self.close_one() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Opens a file. If the process is out of descriptors, closes idle files while more than `keep` are open.
+    fn open_descriptor(&self, path: &Path, mode: OpenMode, keep: usize) -> io::Result<OsFile> {
+        self.shrink_to(self.capacity.saturating_sub(1));
+        let mut retries = 0..OPEN_RETRIES;
+        loop {
+            match OsFile::open(path, mode) {
+                Err(error)
+                    if is_out_of_descriptors(&error)
+                        && retries.next().is_some()
+                        && self.registry.lock().open.len() > keep
+                        && self.close_one() => {}
+                result => return result,
+            }
+        }
+    }
+
+    fn mark_open(&self, registry: &mut Registry, file: &CachedFile) {
+        registry.open.insert(file.id, file.this.clone());
+        if registry.open.len() > self.capacity {
+            self.over_capacity.store(true, Ordering::Release);
+        }
     }
 
     /// Closes a file that was not used since the clock hand last passed it. Returns whether there was one.
@@ -121,8 +158,9 @@ impl fmt::Debug for DescriptorCache {
 
 impl Disk for DescriptorCache {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        self.make_space();
-        let descriptor = OsFile::open(path, mode)?;
+        // Most of these files are short-lived, and connections take the descriptors that they leave. An empty
+        // cache would have none to exchange for a reopen.
+        let descriptor = self.open_descriptor(path, mode, self.capacity / 2)?;
         let (identity, path) = (identity(&descriptor)?, Arc::<Path>::from(path));
         let state = State {
             path: Arc::clone(&path),
@@ -131,6 +169,12 @@ impl Disk for DescriptorCache {
             unlinked: false,
         };
         let mut registry = self.registry.lock();
+        if let Entry::Vacant(entry) = registry.file_systems.entry(identity.0)
+            && let Some(Ok(directory)) = path.parent().map(std::fs::File::open)
+            && directory.metadata().is_ok_and(|it| it.dev() == identity.0)
+        {
+            entry.insert(Arc::new(directory));
+        }
         registry.next_id += 1;
         let file = Arc::new_cyclic(|this| CachedFile {
             this: Weak::clone(this),
@@ -142,7 +186,7 @@ impl Disk for DescriptorCache {
             sync_failed: Mutex::new(false),
         });
         registry.by_path.insert((path, file.id), file.this.clone());
-        registry.open.insert(file.id, file.this.clone());
+        self.mark_open(&mut registry, &file);
         Ok(file)
     }
 
@@ -183,11 +227,15 @@ impl Disk for DescriptorCache {
     }
 }
 
-/// The inode number and, because those are reused, the creation time where the file system records it.
-type Identity = (u64, Option<SystemTime>);
+fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
+/// The device, the inode number and, because those are reused, the creation time where it is recorded.
+type Identity = (u64, u64, Option<SystemTime>);
 
 fn identity(file: &OsFile) -> io::Result<Identity> {
-    file.0.metadata().map(|it| (it.ino(), it.created().ok()))
+    file.0.metadata().map(|it| (it.dev(), it.ino(), it.created().ok()))
 }
 
 #[derive(Debug)]
@@ -212,7 +260,15 @@ struct State {
 
 impl CachedFile {
     fn descriptor(&self) -> io::Result<Arc<OsFile>> {
-        self.open_locked(&mut self.state.lock())
+        let descriptor = self.open_locked(&mut self.state.lock())?;
+        let DescriptorCache { capacity, over_capacity, .. } = &self.cache;
+        if over_capacity.load(Ordering::Relaxed)
+            && over_capacity.swap(false, Ordering::AcqRel)
+            && !self.cache.shrink_to(*capacity)
+        {
+            over_capacity.store(true, Ordering::Release);
+        }
+        Ok(descriptor)
     }
 
     fn open_locked(&self, state: &mut State) -> io::Result<Arc<OsFile>> {
@@ -220,21 +276,11 @@ impl CachedFile {
         if let Some(descriptor) = &state.descriptor {
             return Ok(Arc::clone(descriptor));
         }
-        self.cache.make_space();
-        let mut retries = 0..REOPEN_RETRIES;
-        let file = loop {
-            match OsFile::open(&state.path, self.reopen_mode) {
-                Err(error)
-                    if is_resource_exhaustion(&error)
-                        && retries.next().is_some()
-                        && self.cache.close_one() => {}
-                result => break result?,
-            }
-        };
+        let file = self.cache.open_descriptor(&state.path, self.reopen_mode, 0)?;
         if identity(&file)? != self.identity {
             return Err(io::Error::new(io::ErrorKind::NotFound, "another process has replaced the file"));
         }
-        self.cache.registry.lock().open.insert(self.id, self.this.clone());
+        self.cache.mark_open(&mut self.cache.registry.lock(), self);
         Ok(Arc::clone(state.descriptor.insert(Arc::new(file))))
     }
 }
@@ -277,12 +323,19 @@ impl File for CachedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let descriptor = self.descriptor()?;
         let mut failed = self.sync_failed.lock();
         if *failed {
             return Err(io::Error::other("an earlier sync of this file failed"));
         }
-        descriptor.sync().inspect_err(|_| *failed = true)
+        let result = match self.descriptor() {
+            // A failed sync stops the broker, so a slow one is better.
+            Err(error) if is_out_of_descriptors(&error) => {
+                let directory = self.cache.registry.lock().file_systems.get(&self.identity.0).cloned();
+                directory.and_then(|it| sync_file_system(&it)).ok_or(error)?
+            }
+            descriptor => descriptor?.sync(),
+        };
+        result.inspect_err(|_| *failed = true)
     }
 }
 
@@ -331,6 +384,19 @@ mod tests {
         std::fs::rename(b, &a)?;
         assert_eq!(file.write_at(b"x", 0).map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
         disk.remove_file(&a)
+    }
+
+    #[test]
+    fn an_exceeded_capacity_is_restored_without_another_open() -> io::Result<()> {
+        let (root, disk) = (tempfile::tempdir()?, DescriptorCache::new(2));
+        let files = ["a", "b", "c", "d"].map(|it| create(&disk, &root.path().join(it), it).expect("a file"));
+        let cached: Vec<_> = disk.registry.lock().by_path.values().filter_map(Weak::upgrade).collect();
+        let busy = cached.iter().map(|file| file.descriptor()).collect::<io::Result<Vec<_>>>()?;
+        assert_eq!(disk.registry.lock().open.len(), 4);
+        drop(busy);
+        files[0].size()?;
+        assert_eq!(disk.registry.lock().open.len(), 2);
+        Ok(())
     }
 
     #[test]

@@ -40,6 +40,11 @@ pub fn preallocate(file: &File, len: u64) -> io::Result<()> {
     }
 }
 
+/// Syncs every file on the file system of `file`. Returns `None` if the system cannot do that.
+pub(crate) fn sync_file_system(file: &File) -> Option<io::Result<()>> {
+    Some(rustix::fs::syncfs(file).map_err(Into::into))
+}
+
 /// CPU time and memory of a process.
 pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
     Some(ProcessUsage {

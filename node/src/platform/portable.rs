@@ -36,6 +36,12 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns `None`: POSIX `sync` neither waits for the writes nor reports their errors.
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+pub(crate) fn sync_file_system(_file: &File) -> Option<io::Result<()>> {
+    None
+}
+
 /// CPU time and memory of a process, from `ps`.
 pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
     parse_usage(&output("ps", &["-o", "rss=", "-o", "time=", "-p", &pid.to_string()])?)
