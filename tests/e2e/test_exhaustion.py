@@ -8,7 +8,8 @@ import sys
 
 import cluster as lab
 import pytest
-from clients import Raw, produce_all, read_all
+from clients import TOPIC, Raw, configure, produce_all, read_all
+from standalone import Standalone
 
 SMALL = ("--brokers", "1", "--controllers", "1")
 STORAGE_ERROR = 56
@@ -82,6 +83,30 @@ def test_writes_and_new_partitions_resume_after_descriptors_ran_out():
         lab.eventually("every log is open", lambda: roles() == {"leader"}, 60)
         assert_recovered(c, "rolling", written)
         assert produce_all(c.bootstrap, "wide", [b"a"], 127) == [(b"a", None, 0)]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_writes_do_not_wait_for_the_sync_of_a_closed_segment_that_is_missing(tmp_path):
+    config = {"minikafka.log.scrub.bytes.per.second": 0}
+    with Standalone(tmp_path) as c:
+        c.add("controller")
+        broker = c.add("broker", config, ulimit="-n 160")
+        with contextlib.closing(Raw(broker)) as raw:
+            c.create("lost", [[2]])
+            assert raw.produce("lost", b"unsynced")[0] == 0
+            c.create("wide", [[2]] * 120)
+            segment = broker.data / "lost-0" / f"{0:020}.log"
+
+            def evicted():
+                for partition in range(120):
+                    raw.produce("wide", b"x", partition=partition)
+                return not any(map(segment.samefile, pathlib.Path(f"/proc/{broker.pid}/fd").iterdir()))
+
+            lab.eventually("the segment is closed", evicted, 60)
+            segment.unlink()
+            assert configure(broker, TOPIC, "lost", flush_ms=0, flush_messages=1) == (0, None)
+            lab.eventually("the sync has failed", lambda: c.state("lost", 0, 2)["repair"], 30)
+            assert raw.produce("lost", b"more")[0] == STORAGE_ERROR
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")

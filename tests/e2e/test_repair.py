@@ -202,6 +202,46 @@ def test_a_sole_replica_without_its_directory_waits_for_the_operator(whole, topi
     assert produce_all(c.bootstrap, topic, [b"more"]) == [(b"more", None, 0)]
 
 
+def test_damage_that_extends_past_the_log_start_is_not_forgotten(whole, topic):
+    c, node = whole, whole.brokers[1]
+    damaged = segments(fill(c, topic, [1]))[1]
+    os.truncate(damaged, 30)
+    start_offset = int(damaged.stem) + 1
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": start_offset}]}]
+    ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})
+    assert fetch(node, topic, start_offset)["ErrorCode"] == STORAGE_ERROR
+    blocked(c, topic, 1)
+    assert "repair_completed" not in kinds(c, topic, 1)
+
+
+def test_records_are_served_only_if_their_topic_id_is_recognisable(whole):
+    c, node = whole, whole.brokers[1]
+    own, foreign, lost = (fill(c, name, [1]) / "partition.metadata" for name in ("own", "foreign", "lost"))
+    node.stop()
+    flip(own, 2)
+    shutil.copy(own, foreign)
+    lost.unlink()
+    for _ in range(2):
+        start(node)
+        for name, error in {"own": 0, "foreign": STORAGE_ERROR, "lost": STORAGE_ERROR}.items():
+            blocked(c, name, 1)
+            assert bool(fetch(node, name, 0)["Records"]) == (not error)
+            assert fetch(node, name, 100)["ErrorCode"] == error
+        node.stop()
+    for file in (own, foreign, lost):
+        file.with_name("accept-data-loss").touch()
+    start(node)
+    assert read_all(c.bootstrap, "lost", count=len(VALUES)) == RECORDS
+
+
+def test_the_damaged_copy_of_an_unassigned_replica_becomes_a_stray(whole):
+    node, name = whole.brokers[1], f"a-damaged.topic-0.{7:032x}"
+    node.stop()
+    (node.data / f"{name}-damaged").mkdir()
+    start(node)
+    assert [path.name for path in node.data.glob(f"{name}-*")] == [f"{name}-stray"]
+
+
 def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
     with lab.Cluster("--controllers", "1", config={SCRUB_INTERVAL: 100, SCRUB_RATE: 200000}) as scrubbed:
         fill(scrubbed, topic)

@@ -10,7 +10,7 @@ use minikafka_model::{
 use minikafka_replication::Severity;
 use minikafka_storage::{
     Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, Log, LogConfig,
-    LogDirectory, LogError, META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionDir,
+    LogDirectory, LogError, META_PROPERTIES, OpenMode, Opening, PARTITION_METADATA, PartitionDir,
     RECOVERY_POINT_CHECKPOINT, Reach,
 };
 
@@ -18,6 +18,8 @@ use crate::event::LogEvent;
 
 /// An operator creates this file in a partition's directory to have the log truncated at its first damage.
 pub const ACCEPT_DATA_LOSS: &str = "accept-data-loss";
+/// The extension of a file that was set aside because it cannot be parsed.
+const MALFORMED: &str = "malformed";
 
 /// What a broker's registration says about its log directory.
 #[derive(Debug, Clone)]
@@ -88,7 +90,7 @@ impl Store {
             match LogDirectory::open(&disk, path, cluster, broker.0) {
                 Err(DirectoryError::Log(error)) => {
                     let Some(file) = dispensable_file(&error) else { return Err(error.into()) };
-                    let renamed = disk.rename(file, &file.with_added_extension("malformed"));
+                    let renamed = disk.rename(file, &file.with_added_extension(MALFORMED));
                     renamed.map_err(io_error(DiskOp::Rename, file))?;
                     // Without recovery points a shortened log would pass as complete.
                     trusted &= !file.ends_with(RECOVERY_POINT_CHECKPOINT);
@@ -158,14 +160,35 @@ impl Store {
         offset(Checkpoint::RecoveryPoint).max(offset(Checkpoint::HighWatermark)).unwrap_or(Offset::ZERO)
     }
 
-    /// Whether a directory holds this topic rather than a deleted one of the same name.
-    pub(crate) fn holds(&self, dir: &PartitionDir, topic: TopicId) -> bool {
+    /// Whether a directory may hold this topic rather than a deleted one of the same name.
+    pub(crate) fn may_hold(&self, dir: &PartitionDir, topic: TopicId) -> bool {
         match dir.topic_id {
             // One damaged base64 digit changes at most six bits; two random ids differ in about sixty.
             Some(found) => (found.0.0 ^ topic.0.0).count_ones() <= 6,
             // Without records it is what a crash during creation leaves.
             None => self.had_records(&(dir.topic.clone(), dir.partition)),
         }
+    }
+
+    /// Whether a malformed `partition.metadata` still has this topic id, with at most one wrong byte.
+    fn malformed_file_names(&self, dir: &PartitionDir, topic: TopicId) -> Result<bool, LogError> {
+        let path = dir.path.join(PARTITION_METADATA).with_added_extension(MALFORMED);
+        let text = match self.disk.open(&path, OpenMode::Read).and_then(|file| file.read_bytes_at(0, 4096)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+            text => text.map_err(io_error(DiskOp::Read, &path))?,
+        };
+        let id = topic.to_string().into_bytes();
+        Ok(text.windows(id.len()).any(|it| it.iter().zip(&id).filter(|(a, b)| a != b).count() <= 1))
+    }
+
+    /// Renames a `*-damaged` directory to `*-stray`, which only an operator removes.
+    pub(crate) fn keep_as_stray(&self, copy: &Path) -> Result<PathBuf, LogError> {
+        let extension = copy.extension().unwrap_or_default().to_string_lossy();
+        let stray = copy.with_extension(extension.replace("-damaged", "-stray"));
+        if self.disk.exists(copy).map_err(io_error(DiskOp::List, copy))? {
+            self.disk.rename(copy, &stray).map_err(io_error(DiskOp::Rename, copy))?;
+        }
+        Ok(stray)
     }
 
     /// Occupies descriptors, so that opening logs cannot take the last ones.
@@ -212,8 +235,11 @@ impl Store {
             let change = format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
             return Ok(Opened::Healthy { log, scanned: true, change: Some(change) });
         }
+        if dir.topic_id.is_none() && !self.malformed_file_names(dir, at.topic)? {
+            return self.withhold(dir, at.topic, config, now);
+        }
         if dir.topic_id != Some(at.topic) {
-            let reason = format!("partition.metadata in {} is missing or damaged", dir.path.display());
+            let reason = format!("partition.metadata in {} is damaged", dir.path.display());
             return self.salvage(dir, config, now, reason, None);
         }
         match self.directory.open_partition(dir, config.clone(), now) {
@@ -232,6 +258,28 @@ impl Store {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Leaves a directory closed because its records may be those of a deleted topic. The replica gets the
+    /// empty log of a missing directory, with which it can still hand over leadership.
+    fn withhold(
+        &self,
+        dir: &PartitionDir,
+        topic: TopicId,
+        config: &LogConfig,
+        now: WallMs,
+    ) -> Result<Opened, LogError> {
+        let opening =
+            Opening { clean: false, recovery_point: None, start_offset: None, high_watermark: None, now };
+        Ok(Opened::Damaged {
+            log: Log::open_damaged(&self.disk, &dir.path.join("withheld"), config.clone(), opening)?,
+            severity: Severity::TailLost(self.checkpointed_end(&(dir.topic.clone(), dir.partition))),
+            reason: format!(
+                "partition.metadata in {} is missing or damaged, so its records are not known to belong to \
+                 topic id {topic} and are not served",
+                dir.path.display()
+            ),
+        })
     }
 
     fn salvage(

@@ -49,7 +49,11 @@ impl Replica {
     pub fn clear_deleted_damage(&mut self, out: &mut Vec<Effect>) -> bool {
         let cleared = self.run(out, |online, _| {
             let start = online.log.start_offset();
-            Ok(online.damage.take_if(|it| matches!(it.severity, Severity::Unreadable(at) if at < start)))
+            Ok(online.damage.take_if(|it| {
+                // Damage that begins below the log start can extend beyond it.
+                matches!(it.severity, Severity::Unreadable(at) if at < start)
+                    && online.log.reader().verify(start, 1).is_ok()
+            }))
         });
         cleared.flatten().inspect(|_| out.push(Effect::AskChanged)).is_some()
     }

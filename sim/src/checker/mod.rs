@@ -16,6 +16,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use minikafka_raft::Entry;
 use minikafka_replication::{Replica, ReplicaEvent};
+use minikafka_storage::PARTITION_METADATA;
 
 use crate::broker::Broker;
 use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observation};
@@ -185,12 +186,17 @@ impl Checker {
         match observation {
             Observation::Follower(_, event) => self.partition(at).fencing.follower_event(*event, &replica),
             Observation::Replica(_, event) => self.replica_event(broker, &replica, event),
-            Observation::Log(_, event @ LogEvent::ReplicaDamaged { .. }) => {
+            Observation::Log(_, event @ LogEvent::ReplicaDamaged { reason, .. }) => {
                 self.cx.count(Event::DamageFound);
                 // A wiped broker reports the logs that it would have to lead as missing.
                 let wiped = self.wiped == Some(broker.id) && self.impaired == self.wiped;
+                // Without its topic id, a deleted topic's directory passes to a new topic of the same name.
+                let mut namesakes =
+                    self.partitions.values().filter(|it| it.name == self.partitions[&at].name);
+                let inherited = reason.starts_with(PARTITION_METADATA)
+                    && namesakes.any(|it| it.durability.damaged.contains(&broker.id));
                 ensure!(
-                    wiped || self.partition(at).durability.damaged.contains(&broker.id),
+                    wiped || inherited || self.partition(at).durability.damaged.contains(&broker.id),
                     "no damage was injected: {event}"
                 );
                 Ok(())

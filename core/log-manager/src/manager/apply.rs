@@ -82,7 +82,7 @@ impl<H: Clone> LogManager<H> {
             let leads_next =
                 state.last_known_elr == Some(self.config.broker) || state.isr == [self.config.broker];
             let source = match partitions.get(&name).cloned() {
-                Some(dir) if self.store.holds(&dir, at.topic) => {
+                Some(dir) if self.store.may_hold(&dir, at.topic) => {
                     partitions.remove(&name);
                     Source::Existing(dir)
                 }
@@ -112,20 +112,22 @@ impl<H: Clone> LogManager<H> {
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
             self.directory_error(rt, &error);
         }
-        for copy in
-            damaged.iter().filter(|it| !damaged_copies.values().flatten().any(|path| *path == it.path))
-        {
-            let reason = format!("{} belongs to no assigned replica and can be deleted", copy.path.display());
-            rt.emit(LogEvent::FileSetAside { reason });
-        }
+        let mut orphaned_copies: Vec<_> = damaged.into_iter().map(|it| it.path).collect();
+        orphaned_copies.retain(|it| !damaged_copies.values().flatten().any(|path| path == it));
         self.checkpoint_metadata(rt, &image);
 
         for at in damaged_copies.keys() {
             self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
         }
         let leaving = partitions.into_keys().map(|name| (name, Departure::Stray)).collect();
-        let mut logs =
-            Logs { image, hosted: BTreeMap::new(), unhealthy: BTreeMap::new(), damaged_copies, leaving };
+        let mut logs = Logs {
+            image,
+            hosted: BTreeMap::new(),
+            unhealthy: BTreeMap::new(),
+            damaged_copies,
+            orphaned_copies,
+            leaving,
+        };
         self.rename_leaving(rt, &mut logs);
         let existing = sources.iter().filter(|(_, source)| matches!(source, Source::Existing(_))).count();
         let recovered = self.open_logs(rt, &mut logs, sources);
@@ -178,6 +180,13 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn rename_leaving(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
+        logs.orphaned_copies.retain(|copy| {
+            let renamed = self.store.keep_as_stray(copy).map(|path| {
+                let reason = format!("{} belongs to no assigned replica and can be deleted", path.display());
+                rt.emit(LogEvent::FileSetAside { reason });
+            });
+            renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
+        });
         let directory = &self.store.directory;
         logs.leaving.retain(|(topic, partition), departure| {
             let id = Uuid(rt.random());

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use minikafka_model::{Mono, TopicPartition};
-use minikafka_storage::{Log, LogError, SyncUpto};
+use minikafka_replication::Severity;
+use minikafka_storage::{Log, LogError, Reach, SyncUpto};
 
 use super::{Hosted, LogManager, lock};
 use crate::config::LogManagerConfig;
@@ -188,7 +189,14 @@ impl<H: Clone> LogManager<H> {
 
 fn sync<R: Runtime>(rt: &R, handle: &R::Handle, upto: SyncUpto) -> Result<(), LogError> {
     let plan = rt.update(handle, |replica, _| replica.writable_log()?.sync_plan(upto));
-    let synced = plan.map(|plan| plan.run()).transpose()?;
+    let synced = plan.map(|plan| plan.run()).transpose().inspect_err(|error| {
+        // No later sync can succeed either, so the writes that wait for one must fail.
+        if error.reach() == Reach::Replica {
+            rt.update(handle, |replica, out| {
+                replica.mark_damaged(error.to_string(), Severity::ReadOnly, out);
+            });
+        }
+    })?;
     let now = rt.now().mono;
     rt.update(handle, |replica, out| {
         replica.with_log(out, |log, _| Ok(synced.map(|synced| log.synced(synced))));

@@ -74,6 +74,8 @@ struct Logs<H> {
     unhealthy: BTreeMap<TopicPartition, Condition>,
     /// The damaged files of replicas under repair.
     damaged_copies: BTreeMap<TopicPartition, Vec<PathBuf>>,
+    /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
+    orphaned_copies: Vec<PathBuf>,
     /// Directories that could not be renamed yet. Their names are not free for new logs.
     leaving: BTreeMap<CheckpointName, Departure>,
 }

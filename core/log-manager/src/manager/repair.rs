@@ -7,14 +7,14 @@
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{LeaderEpoch, TopicPartition, Uuid};
 use minikafka_replication::{IsrProposal, Replica};
-use minikafka_storage::{DiskOp, LogError};
+use minikafka_storage::LogError;
 
 use super::{Condition, Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
 use crate::metadata::Unelectable;
 use crate::runtime::Runtime;
-use crate::store::{Source, io_error};
+use crate::store::Source;
 use crate::tasks::{Garbage, Task};
 
 impl<H: Clone> LogManager<H> {
@@ -103,7 +103,8 @@ impl<H: Clone> LogManager<H> {
         state: &PartitionState,
         reason: String,
     ) {
-        if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
+        // A new copy is better, because damage below the log start can still stop the cleaner.
+        if !self.has_successor(logs, state) && rt.update(&hosted.handle, Replica::clear_deleted_damage) {
             logs.unhealthy.remove(&hosted.at);
             return self.repaired(rt, hosted, "the damaged records are below the log start offset");
         }
@@ -167,9 +168,8 @@ impl<H: Clone> LogManager<H> {
         for path in logs.damaged_copies.get(&hosted.at).into_iter().flatten() {
             if caught_up {
                 lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(path.clone()));
-            } else if self.store.disk.exists(path).map_err(io_error(DiskOp::List, path))? {
-                let stray = path.with_extension(format!("{:032x}-stray", rt.random()));
-                self.store.disk.rename(path, &stray).map_err(io_error(DiskOp::Rename, path))?;
+            } else {
+                self.store.keep_as_stray(path)?;
             }
         }
         logs.damaged_copies.remove(&hosted.at);
