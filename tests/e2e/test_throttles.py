@@ -90,6 +90,20 @@ def test_a_starved_replica_delays_nothing_else_and_resumes_when_the_throttle_is_
     wait("the replica is in sync", lambda: log.state()["isr"] == [1, 2, 3])
 
 
+def test_a_restarted_follower_that_waits_for_its_throttle_delays_no_write(c):
+    log = throttled_log(c, "follower", 0, (1, 2, 3), partitions=1, kilobytes=10)
+    c.brokers[3].stop()
+    log.append(acks=-1)
+    c.brokers[3].start()
+    c.brokers[3].ready()
+    wait("the leader sees it unfenced", lambda: len(c.metadata(log.name, 1)["Brokers"]) == 3)
+    for _ in range(5):
+        log.append(acks=-1)
+    assert log.state()["isr"] == [1, 2]
+    set_rate(c, "follower", None)
+    wait("the replica is in sync", lambda: log.state()["isr"] == [1, 2, 3])
+
+
 @pytest.mark.parametrize("rate", ["-1", "fast"])
 def test_an_invalid_rate_is_rejected(c, rate):
     code, message = configure(c.brokers[1], BROKER, "1", leader_replication_throttled_rate=rate)

@@ -27,7 +27,8 @@ pub(crate) struct Leader {
     pub(crate) isr: Isr,
     pub(crate) progress: BTreeMap<BrokerId, Progress>,
     pub(crate) samples: CaughtUpSamples,
-    /// Throttled followers whose last fetch did not reach the log end.
+    /// Throttled followers whose last fetch did not reach the log end, and followers that have not fetched
+    /// since their registration changed.
     pub(crate) throttled: BTreeSet<BrokerId>,
     pub(crate) waiters: Waiters,
     /// Batches of this epoch that some in-sync replica still lacks.

@@ -269,7 +269,7 @@ impl Replica {
     /// The brokers' registrations changed: fenced, unfenced, in controlled shutdown, a new epoch.
     pub fn brokers_changed(&mut self, now: Mono, brokers: &Brokers, out: &mut Vec<Effect>) {
         let _ = self.run(out, |online, out| {
-            online.context.brokers.clone_from(brokers);
+            online.set_brokers(brokers);
             online.raise_high_watermark(now, out);
             online.expand_by_waiting(now, out);
             Ok(())
@@ -612,7 +612,7 @@ impl Online {
         brokers: &Brokers,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        self.context.brokers.clone_from(brokers);
+        self.set_brokers(brokers);
         if self.partition_epoch.is_some_and(|applied| facts.partition_epoch < applied) {
             return Ok(());
         }
@@ -636,6 +636,16 @@ impl Online {
         out.push(Effect::AskChanged);
         // A former leader's first fetch acknowledges the records that it had not synced yet.
         self.awaiting_sync.take().map_or(Ok(()), |range| self.flush(range.start, out))
+    }
+
+    /// A follower that returns after a restart or fencing may wait for its own throttle before it fetches, so
+    /// its earlier progress must not hold back the high watermark.
+    fn set_brokers(&mut self, brokers: &Brokers) {
+        if let Role::Leader(leader) = &mut self.role {
+            let changed = leader.progress.keys().filter(|id| self.context.brokers.get(id) != brokers.get(id));
+            leader.throttled.extend(changed);
+        }
+        self.context.brokers.clone_from(brokers);
     }
 
     fn epochs_written(
