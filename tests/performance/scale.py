@@ -21,6 +21,7 @@ from cluster import Cluster, Node, eventually
 
 TOPICS = [f"scale{n}" for n in range(10)]
 TIMEOUT = 600
+TOPIC_ALREADY_EXISTS = 36
 
 
 def peak_megabytes(node: Node) -> int:
@@ -74,7 +75,8 @@ class Check:
         for name in TOPICS:
             topic = {"Name": name, "NumPartitions": self.per_topic, "ReplicationFactor": 3}
             response = ask(self.live()[0], "CreateTopics", 7, {"Topics": [topic], "timeoutMs": 30000})
-            assert response["Topics"][0]["ErrorCode"] == 0, response
+            # A broker that loses its controller sends the request again. The ISR check finds the topic.
+            assert response["Topics"][0]["ErrorCode"] in (0, TOPIC_ALREADY_EXISTS), response
 
     def write(self, value: str) -> None:
         batch = codec.batch(value=value.encode(), ts=int(time.time() * 1000))

@@ -122,7 +122,11 @@ impl ReplicaFetcherManager {
         loop {
             updates.changed().await;
             updates.threads().into_iter().for_each(|threads| self.resize(threads));
-            updates.take().into_iter().for_each(|at| self.route(at));
+            for at in updates.take() {
+                self.route(at);
+                // Routing waits for the replica's lock, and this thread also sends the heartbeats.
+                tokio::task::yield_now().await;
+            }
         }
     }
 

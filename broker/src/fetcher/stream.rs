@@ -1,5 +1,6 @@
 //! The follower side of a replication stream.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use minikafka_proto::replica::{
     FetchRequest, FetchResponse, Hello, PartitionData, PartitionKey, ReplicaOffsetsRequest,
 };
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
-use minikafka_replication::{FetchLimits, FetchState, Fetched, FollowerSession, LeaderBounds, Next};
+use minikafka_replication::{Effect, FetchLimits, FetchState, Fetched, FollowerSession, LeaderBounds, Next};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -28,6 +29,7 @@ use super::messages::{decode_partition, message};
 use super::state::Fetcher;
 use super::throttle::ThrottleQueue;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
+use crate::partition::Partition;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A quiet leader is pinged after this, so that a healthy connection always carries bytes.
@@ -79,6 +81,9 @@ pub(super) struct LeaderStream {
     progress: (Instant, u64),
     response_count: u64,
 }
+
+/// Partitions whose batches wait for an epoch checkpoint, with their effects and the leader's log end offset.
+type Held = BTreeMap<TopicPartition, (Arc<Partition>, Vec<Effect>, Offset)>;
 
 impl LeaderStream {
     /// Connects and opens a stream whose first request lists all of the fetcher's partitions.
@@ -250,15 +255,35 @@ impl LeaderStream {
             self.session.answered();
             self.response_count += 1;
         }
-        for data in response.partitions {
+        let mut held = Held::new();
+        let result = response.partitions.into_iter().try_for_each(|data| {
             let at = data.key()?;
+            if held.contains_key(&at) {
+                self.append_held(fetcher, std::mem::take(&mut held));
+            }
             self.throttled.record(at, data.batches.iter().map(bytes::Bytes::len).sum());
             if self.session.expects(at, data.generation) {
                 self.throttled.responded(at);
-                self.partition(fetcher, at, data)?;
+                self.partition(fetcher, at, data, &mut held)?;
             }
+            Ok(())
+        });
+        self.append_held(fetcher, held);
+        result
+    }
+
+    /// Writes the epoch checkpoints in parallel. After a failover, thousands of partitions may need one.
+    fn append_held(&mut self, fetcher: &Fetcher, held: Held) {
+        if held.is_empty() {
+            return;
         }
-        Ok(())
+        let (effects, leader_ends): (Vec<_>, BTreeMap<_, _>) =
+            held.into_iter().map(|(at, (hosted, effects, end))| ((hosted, effects), (at, end))).unzip();
+        fetcher.traffic.start_append(fetcher.context.clock.mono());
+        for (at, next) in fetcher.context.replicas.perform_all(effects) {
+            self.follow_within_throttle(at, next, leader_ends[&at]);
+        }
+        fetcher.traffic.appended(fetcher.context.clock.mono());
     }
 
     fn partition(
@@ -266,6 +291,7 @@ impl LeaderStream {
         fetcher: &Fetcher,
         at: TopicPartition,
         mut data: PartitionData,
+        held: &mut Held,
     ) -> Result<(), StreamEnd> {
         let context = &fetcher.context;
         let Some(hosted) = context.replicas.get(at) else {
@@ -286,18 +312,27 @@ impl LeaderStream {
         let now = context.clock.now();
         let (next, effects) =
             context.replicas.input(&hosted, |replica, out| replica.fetched(now, fetched, out));
+        if traced.is_empty() && effects.iter().any(|it| matches!(it, Effect::WriteEpochs { .. })) {
+            fetcher.traffic.appended(context.clock.mono());
+            held.insert(at, (hosted, effects, leader_end));
+            return Ok(());
+        }
         let next = context.replicas.perform(&hosted, effects).unwrap_or(next);
         fetcher.traffic.appended(context.clock.mono());
         if !traced.is_empty() {
             context.diagnostics.tracer.record_replicated(&hosted, &traced);
         }
+        self.follow_within_throttle(at, next, leader_end);
+        Ok(())
+    }
+
+    fn follow_within_throttle(&mut self, at: TopicPartition, next: Next, leader_end: Offset) {
         // A follower that has reached the log end reports it without delay, in order to join the ISR.
         if matches!(next, Next::Ask(state) if state.position < leader_end) && self.throttled.delay(at) {
             self.session.remove(at);
         } else {
             self.follow(at, next);
         }
-        Ok(())
     }
 
     fn follow(&mut self, at: TopicPartition, next: Next) {

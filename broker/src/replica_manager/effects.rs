@@ -1,10 +1,11 @@
 //! Performs the effects of replicas, in order and never under their locks. Two threads may do so for the same
 //! replica at once, so no effect here may depend on the order between inputs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_log_manager::Runtime;
-use minikafka_model::LeaderEpoch;
+use minikafka_model::{LeaderEpoch, TopicPartition};
 use minikafka_replication::{Effect, Next, ProduceDone};
 use minikafka_storage::{EpochCheckpoint, SyncUpto};
 
@@ -12,7 +13,7 @@ use super::replicas::ReplicaManager;
 use crate::event::BrokerEvent;
 use crate::partition::Partition;
 
-/// Threads that write the epoch checkpoints of one metadata change.
+/// Threads that write the epoch checkpoints of one metadata change or fetch response.
 const CHECKPOINT_THREADS: usize = 8;
 
 impl ReplicaManager {
@@ -30,8 +31,12 @@ impl ReplicaManager {
         next
     }
 
-    /// Performs the effects of many replicas, writing their epoch checkpoints in parallel.
-    pub(super) fn perform_all(&self, all: Vec<(Arc<Partition>, Vec<Effect>)>) {
+    /// Performs the effects of many replicas, writing their epoch checkpoints in parallel. Returns what the
+    /// fetcher does next for each partition that wrote one.
+    pub(crate) fn perform_all(
+        &self,
+        all: Vec<(Arc<Partition>, Vec<Effect>)>,
+    ) -> BTreeMap<TopicPartition, Next> {
         let mut to_write = Vec::new();
         for (hosted, effects) in all {
             for effect in effects {
@@ -42,9 +47,10 @@ impl ReplicaManager {
                 }
             }
         }
-        self.parallel(&to_write, CHECKPOINT_THREADS, |(hosted, epoch, file)| {
-            self.write_epochs(hosted, *epoch, file)
+        let next = self.parallel(&to_write, CHECKPOINT_THREADS, |(hosted, epoch, file)| {
+            (hosted.at, self.write_epochs(hosted, *epoch, file))
         });
+        next.into_iter().collect()
     }
 
     fn write_epochs(
