@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Buf;
+use futures::future::maybe_done;
 use minikafka_wire::Frame;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -23,6 +24,9 @@ pub(crate) const MAX_IN_FLIGHT: usize = 256;
 /// Maximum buffered response bytes per connection. At the limit no further request starts. A larger response
 /// is buffered alone.
 const MAX_BUFFERED_BYTES: u32 = 16 << 20;
+
+/// Responses are gathered into one write until they reach this size.
+const GATHER_BYTES: usize = 4 << 10;
 
 /// Identifies a client in log lines and events.
 #[derive(Debug, Clone)]
@@ -166,37 +170,52 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
     }
 }
 
-async fn write_responses<W: AsyncWrite + Unpin>(
+/// A finished response, with its share of the connection's buffer limit if it was queued.
+type Ready<'a> = (Counted<'a>, Stopwatch<'a>, Option<SemaphorePermit<'a>>);
+
+/// Writes responses in order. Those that are ready together share one system call.
+async fn write_responses<'a, W: AsyncWrite + Unpin>(
     mut to: W,
-    mut queue: mpsc::Receiver<Next<'_>>,
-    unsent: &AtomicUsize,
+    mut queue: mpsc::Receiver<Next<'a>>,
+    unsent: &'a AtomicUsize,
 ) -> ConnectionEnd {
+    let (mut frames, mut gathered) = (Frame::default(), Vec::<Ready<'a>>::new());
     loop {
-        let response = match queue.recv().await {
-            Some(Next::Frame(frame, watch, held)) => Ok((frame, watch, Some(held))),
-            Some(Next::Later(wait, watch)) => {
-                wait.await.map(|frame| (Counted::new(frame, unsent), watch, None))
+        let mut next = std::pin::pin!(maybe_done(next_response(&mut queue, unsent)));
+        let joins = !gathered.is_empty()
+            && frames.len() < GATHER_BYTES
+            && futures::poll!(&mut next).is_ready()
+            && matches!(next.as_mut().output_mut(), Some(Ok(_)));
+        if !joins {
+            if let Err(error) = write_frame(&mut to, &mut frames).await {
+                return error.into();
             }
-            Some(Next::Close(reason)) => Err(reason),
-            None => return ConnectionEnd::Frame(FrameEnd::Closed),
-        };
-        let written = match response {
+            gathered.drain(..).for_each(|(_, watch, _)| watch.sent());
+            next.as_mut().await;
+        }
+        match next.take_output().expect("the future has completed") {
             Ok((mut response, mut watch, held)) => {
                 watch.end_remote();
-                let written = write_frame(&mut to, &mut response.frame).await;
-                drop((response, held));
-                watch.sent();
-                written
+                frames.append(std::mem::take(&mut response.frame));
+                gathered.push((response, watch, held));
             }
-            Err(reason) => {
+            Err(end) => {
                 // The client may be gone already. The close reason is the error worth reporting.
                 let _half_closed = to.shutdown().await;
-                return reason.into();
+                return end;
             }
-        };
-        if let Err(error) = written {
-            return error.into();
         }
+    }
+}
+
+async fn next_response<'a>(
+    queue: &mut mpsc::Receiver<Next<'a>>,
+    unsent: &'a AtomicUsize,
+) -> Result<Ready<'a>, ConnectionEnd> {
+    match queue.recv().await.ok_or(FrameEnd::Closed)? {
+        Next::Frame(frame, watch, held) => Ok((frame, watch, Some(held))),
+        Next::Later(wait, watch) => Ok((Counted::new(wait.await?, unsent), watch, None)),
+        Next::Close(reason) => Err(reason.into()),
     }
 }
 

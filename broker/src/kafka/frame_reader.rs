@@ -62,40 +62,51 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             .ok()
             .filter(|wanted| *wanted <= self.max_bytes)
             .ok_or(FrameEnd::Length { length, max: self.max_bytes })?;
+        // Return to reading ahead when small frames follow a large one.
+        if self.ahead.len() < wanted && wanted < READ_AHEAD {
+            self.read_ahead().await?;
+        }
         if self.ahead.len() >= wanted {
             let frame = Bytes::copy_from_slice(&self.ahead[..wanted]);
             self.ahead.advance(wanted);
             return Ok(frame);
         }
-        let mut frame = BytesMut::with_capacity(wanted.min(INITIAL_CAPACITY.max(self.largest)));
+        // Reading the next length too saves a system call, whether or not another frame follows.
+        let limit = wanted + 4;
+        let mut frame = BytesMut::with_capacity(wanted.min(INITIAL_CAPACITY.max(self.largest)) + 4);
         frame.put_slice(&self.ahead);
         self.ahead.clear();
         while frame.len() < wanted {
             if frame.len() == frame.capacity() {
                 // Grow to at most twice the bytes received.
-                frame.reserve(frame.len().min(wanted - frame.len()));
+                frame.reserve(frame.len().min(limit - frame.len()));
             }
-            let remaining = wanted - frame.len();
+            let remaining = limit - frame.len();
             if self.from.read_buf(&mut (&mut frame).limit(remaining)).await? == 0 {
                 return Err(FrameEnd::Truncated { got: frame.len(), length: wanted });
             }
         }
+        self.ahead.put_slice(&frame[wanted..]);
+        frame.truncate(wanted);
         self.arrived = Instant::now();
         self.largest = self.largest.max(wanted);
         Ok(frame.freeze())
     }
 
     async fn fill(&mut self) -> Result<(), FrameEnd> {
-        self.ahead.reserve(READ_AHEAD);
         let before = self.ahead.len();
-        match self.from.read_buf(&mut (&mut self.ahead).limit(READ_AHEAD)).await? {
+        match self.read_ahead().await? {
             0 if before == 0 => Err(FrameEnd::Closed),
             0 => Err(FrameEnd::Truncated { got: before, length: 4 }),
-            _ => {
-                self.arrived = Instant::now();
-                Ok(())
-            }
+            _ => Ok(()),
         }
+    }
+
+    async fn read_ahead(&mut self) -> std::io::Result<usize> {
+        self.ahead.reserve(READ_AHEAD);
+        let read = self.from.read_buf(&mut (&mut self.ahead).limit(READ_AHEAD)).await?;
+        self.arrived = Instant::now();
+        Ok(read)
     }
 }
 

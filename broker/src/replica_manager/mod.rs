@@ -7,6 +7,7 @@ mod append;
 mod coordinator_log;
 mod effects;
 mod fetcher_updates;
+mod flush_queue;
 mod flusher;
 mod isr_queue;
 mod log_runtime;

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep_until;
 
 use super::fetcher_updates::FetcherUpdates;
-use super::flusher::FlushQueue;
+use super::flush_queue::FlushQueue;
 use super::isr_queue::IsrQueue;
 use super::purgatory::Purgatory;
 use super::throttle::Throttle;

@@ -284,22 +284,23 @@ async fn write_all(
         let mut burst = Vec::with_capacity(WRITE_BURST);
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
             shared.throttle.over_for(Duration::ZERO).await;
-            for Outgoing { mut frame, correlation_id, response } in burst.drain(..) {
+            let (mut frames, mut unanswered) = (Frame::default(), Vec::new());
+            for Outgoing { frame, correlation_id, response } in burst.drain(..) {
                 // Register the request before its response can arrive.
-                let written = match response {
+                match response {
                     ResponseSlot::Awaited(response) => {
                         if pending.send(Pending { correlation_id, response }).await.is_err() {
                             return Ok(());
                         }
-                        None
                     }
-                    ResponseSlot::None(written) => Some(written),
-                };
-                socket.write_all_buf(&mut frame).await?;
-                if let Some(written) = written {
-                    // The caller may have stopped waiting.
-                    let _ = written.send(());
+                    ResponseSlot::None(written) => unanswered.push(written),
                 }
+                frames.append(frame);
+            }
+            socket.write_all_buf(&mut frames).await?;
+            for written in unanswered {
+                // The caller may have stopped waiting.
+                let _ = written.send(());
             }
         }
         io::Result::Ok(())

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::batch::{Batch, Order};
 use super::delivery::{BatchResult, Delivery, Outcome};
 use super::failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
+use super::partitioner::Backlog;
 use super::record::Record;
 use super::rules::Rules;
 use crate::error::Error;
@@ -100,18 +101,23 @@ enum Next {
     Open,
 }
 
+/// The partition comes first, so that a lookup compares few names.
+type QueueKey = (PartitionIndex, Arc<str>);
+
 /// A ready batch: its order, its partition and its location in the queue.
-type Candidate = (Order, (Arc<str>, PartitionIndex), Next);
+type Candidate = (Order, QueueKey, Next);
 
 /// All queued and in-flight batches.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
     pub(super) rules: Rules,
-    pub(super) queues: BTreeMap<(Arc<str>, PartitionIndex), Queue>,
+    pub(super) queues: BTreeMap<QueueKey, Queue>,
     pub(super) identity: Option<Identity>,
     /// The last InitProducerId error.
     pub(super) identity_error: Option<Error>,
     next_order: u64,
+    /// A lower bound on the creation time of incomplete batches. It spares most searches for expired ones.
+    oldest: Option<Instant>,
     /// Batches up to this order do not linger.
     flush_upto: Option<u64>,
     pub(super) in_flight: BTreeMap<BrokerId, usize>,
@@ -128,6 +134,7 @@ impl Accumulator {
             identity: None,
             identity_error: None,
             next_order: 1,
+            oldest: None,
             flush_upto: None,
             in_flight: BTreeMap::new(),
             unresolved: BTreeSet::new(),
@@ -147,7 +154,7 @@ impl Accumulator {
         now: impl FnOnce() -> Instant,
     ) -> (Delivery, bool) {
         let batch_size = self.rules.batch_size;
-        let queue = self.queues.entry((record.topic.clone(), partition)).or_insert_with(Queue::new);
+        let queue = self.queues.entry((partition, record.topic.clone())).or_insert_with(Queue::new);
         let mut wake_sender = false;
         if let Some(open) = queue.open.take_if(|open| open.size() + size > batch_size) {
             queue.close_batch(open);
@@ -162,13 +169,21 @@ impl Accumulator {
             Batch::new(record.topic.clone(), partition, order, now(), capacity)
         });
         let delivery = open.push(record, timestamp, size);
-        if open.size() >= batch_size
+        // The batch is full if a record like this one would not fit.
+        if open.size() + size > batch_size
             && let Some(open) = queue.open.take()
         {
             queue.close_batch(open);
             wake_sender = true;
         }
         (delivery, wake_sender)
+    }
+
+    pub(crate) fn backlog(&self, topic: &Arc<str>, partition: PartitionIndex) -> Backlog {
+        self.queues.get(&(partition, topic.clone())).map_or_else(Backlog::default, |queue| Backlog {
+            open: queue.open.is_some(),
+            closed: queue.full.len() + queue.again.len(),
+        })
     }
 
     /// Makes all queued batches ready and returns the order to wait for.
@@ -220,11 +235,15 @@ impl Accumulator {
         let mut plan = Plan::default();
         let waiting = self.unresolved.len();
         plan.released += self.expire(view, now);
+        plan.wake_at = self
+            .oldest
+            .filter(|_| !self.unresolved.is_empty())
+            .map(|oldest| oldest + self.rules.delivery_timeout);
         plan.expired = self.unresolved.len() < waiting;
         let mut candidates: BTreeMap<BrokerId, Vec<Candidate>> = BTreeMap::new();
         for (key, queue) in &mut self.queues {
             raise_epoch(queue, &mut self.identity);
-            let leader = view.leader(&key.0, key.1).map(|leader| leader.id);
+            let leader = || view.leader(&key.1, key.0).map(|leader| leader.id);
             let rules = &self.rules;
             let Some(next) = next_of(queue, rules, self.flush_upto, now, leader, short_of_memory, &mut plan)
             else {
@@ -235,7 +254,8 @@ impl Accumulator {
                 plan.needs_identity = true;
                 continue;
             }
-            match leader {
+            match leader() {
+                Some(leader) if self.in_flight.get(&leader) >= Some(&self.rules.max_in_flight) => {}
                 Some(leader) => {
                     candidates.entry(leader).or_default().push((batch.order, key.clone(), next));
                 }
@@ -247,9 +267,7 @@ impl Accumulator {
             }
         }
         for (broker, candidates) in candidates {
-            if self.in_flight.get(&broker).is_none_or(|count| *count < self.rules.max_in_flight) {
-                plan.jobs.extend(self.fill(broker, candidates));
-            }
+            plan.jobs.extend(self.fill(broker, candidates));
         }
         plan
     }
@@ -282,19 +300,23 @@ impl Accumulator {
 
     /// Fails batches older than `delivery.timeout.ms` and returns the bytes of buffer memory freed.
     fn expire(&mut self, view: &ClusterView, now: Instant) -> usize {
-        let Some(limit) = now.checked_sub(self.rules.delivery_timeout) else { return 0 };
+        let timeout = self.rules.delivery_timeout;
+        let expired = |created: Instant| created + timeout <= now;
+        if self.oldest.is_some_and(|oldest| !expired(oldest)) {
+            return 0;
+        }
         let why = GaveUp::Deadline { limit: self.rules.delivery_timeout };
-        let is_late = |batch: &Batch| batch.created <= limit;
+        let is_late = |batch: &Batch| expired(batch.created);
         let mut late: Vec<Batch> = Vec::new();
         let mut under_way: Vec<FailedBatch> = Vec::new();
-        for ((topic, partition), queue) in &mut self.queues {
+        for ((partition, topic), queue) in &mut self.queues {
             for batches in [&mut queue.again, &mut queue.full] {
                 let count = batches.iter().take_while(|batch| is_late(batch)).count();
                 late.extend(batches.drain(..count));
             }
             late.extend(queue.open.take_if(|batch| is_late(batch)));
             // In-flight batches fail now. Their responses later update the sequences and free the memory.
-            let flights = queue.in_flight.iter().filter(|flight| flight.created <= limit);
+            let flights = queue.in_flight.iter().filter(|flight| expired(flight.created));
             under_way.extend(
                 flights
                     .filter(|flight| !flight.outcome.is_settled())
@@ -322,6 +344,7 @@ impl Accumulator {
             failing.outcome.note(Attempt { at: SystemTime::now(), broker, outcome });
             self.fail_batch(failing, why.clone(), view);
         }
+        self.oldest = self.queues.values().filter_map(Queue::oldest).min();
         late.iter().map(|batch| batch.reserved).sum()
     }
 
@@ -337,7 +360,7 @@ impl Accumulator {
     /// Reclaims the sequences of a batch that was definitely not stored.
     pub(super) fn take_back_sequences(&mut self, batch: &Batch) {
         if batch.outcome.history().persisted() == Persisted::No
-            && let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition))
+            && let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone()))
         {
             reclaim_sequences(queue, batch);
         }
@@ -364,7 +387,7 @@ impl Accumulator {
     /// Fails all incomplete batches because the producer is closed.
     pub(crate) fn close(&mut self, view: &ClusterView) {
         let mut left: Vec<FailedBatch> = Vec::new();
-        for ((topic, partition), queue) in &mut self.queues {
+        for ((partition, topic), queue) in &mut self.queues {
             for flight in queue.in_flight.drain(..) {
                 let is_sent = flight.outcome.give_up();
                 let why = if is_sent { AttemptOutcome::NoAnswer } else { AttemptOutcome::NotSent };
@@ -475,15 +498,12 @@ fn next_of(
     rules: &Rules,
     flush_upto: Option<u64>,
     now: Instant,
-    leader: Option<BrokerId>,
+    leader: impl FnOnce() -> Option<BrokerId>,
     short_of_memory: bool,
     plan: &mut Plan,
 ) -> Option<Next> {
     let mut wake =
         |moment: Instant| plan.wake_at = Some(plan.wake_at.map_or(moment, |known| known.min(moment)));
-    let waiting = queue.again.front().into_iter().chain(queue.full.front()).chain(&queue.open);
-    let oldest = waiting.map(|batch| batch.created).chain(queue.unsettled_since()).min()?;
-    wake(oldest + rules.delivery_timeout);
     if queue.raise_epoch {
         return None;
     }
@@ -492,7 +512,7 @@ fn next_of(
             return None;
         }
         // Skip the backoff if the leader has changed.
-        let leader_changed = leader.is_some() && leader != first.tried;
+        let leader_changed = leader().is_some_and(|leader| Some(leader) != first.tried);
         return match first.not_before {
             Some(moment) if moment > now && !leader_changed => {
                 wake(moment);
@@ -546,9 +566,10 @@ impl Queue {
         self.full.push_back(batch);
     }
 
-    /// The creation time of the oldest incomplete batch in flight.
-    fn unsettled_since(&self) -> Option<Instant> {
+    /// The creation time of the oldest incomplete batch.
+    fn oldest(&self) -> Option<Instant> {
+        let waiting = self.again.front().into_iter().chain(self.full.front()).chain(&self.open);
         let unsettled = self.in_flight.iter().filter(|flight| !flight.outcome.is_settled());
-        unsettled.map(|flight| flight.created).min()
+        waiting.map(|batch| batch.created).chain(unsettled.map(|flight| flight.created)).min()
     }
 }

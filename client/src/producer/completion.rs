@@ -73,7 +73,7 @@ impl Accumulator {
         let mut settled = Settled::default();
         // No batch of the request is in flight any more, whatever its result.
         for (batch, _) in &done.batches {
-            if let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) {
+            if let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) {
                 queue.in_flight.retain(|flight| flight.order != batch.order);
             }
         }
@@ -155,7 +155,7 @@ impl Accumulator {
         }
         self.unresolved.remove(&batch.order);
         let stamp = batch.stamp.map(|stamp| (stamp.id, stamp.epoch));
-        if let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition))
+        if let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone()))
             && stamp.is_some()
             && queue.identity == stamp
         {
@@ -203,7 +203,7 @@ impl Accumulator {
     /// Handles a sequence gap. If earlier batches await a retry, they will fill it. Otherwise no later batch
     /// of this epoch can be stored, so the sequences must restart.
     fn out_of_order(&mut self, batch: &Batch) {
-        let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return };
+        let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) else { return };
         let stamp = batch.stamp.map(|stamp| (stamp.id, stamp.epoch));
         let earlier = queue.again.iter().map(|other| other.order);
         let earlier = earlier.chain(queue.in_flight.iter().map(|flight| flight.order));
@@ -213,7 +213,7 @@ impl Accumulator {
     }
 
     fn put_back(&mut self, batch: Batch) {
-        if let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) {
+        if let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) {
             insert(queue, batch);
         }
     }
@@ -226,7 +226,7 @@ impl Accumulator {
             return;
         };
         tracing::info!("{}-{}: splitting a batch that was too large", batch.topic, batch.partition);
-        let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return };
+        let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) else { return };
         reclaim_sequences(queue, &batch);
         self.unresolved.remove(&batch.order);
         let outcomes = [halves[0].outcome.clone(), halves[1].outcome.clone()];

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::PartitionIndex;
+use minikafka_model::batch::HEADER_BYTES;
 
 use crate::metadata::TopicView;
 
@@ -37,7 +38,8 @@ pub fn partition_of_key(key: &[u8], partitions: i32) -> PartitionIndex {
     PartitionIndex((murmur2(key) & i32::MAX) % partitions.max(1))
 }
 
-/// Sends keyless records to one partition until it has received about one batch (KIP-794).
+/// Sends keyless records to one partition until it has received about one batch (KIP-794). It switches only
+/// between batches, so that no nearly empty batch is left behind.
 #[derive(Debug, Default)]
 pub(crate) struct Sticky {
     chosen: BTreeMap<String, Chosen>,
@@ -49,6 +51,15 @@ struct Chosen {
     bytes: usize,
 }
 
+/// The unsent batches of a partition.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Backlog {
+    /// Whether a batch accepts more records.
+    pub(crate) open: bool,
+    /// The number of other batches.
+    pub(crate) closed: usize,
+}
+
 impl Sticky {
     /// Chooses the partition for a record. `draw` returns a random number below its argument.
     pub(crate) fn choose(
@@ -56,26 +67,28 @@ impl Sticky {
         topic: &TopicView,
         size: usize,
         batch_size: usize,
-        draw: impl FnOnce(usize) -> usize,
+        backlog: impl Fn(PartitionIndex) -> Backlog,
+        mut draw: impl FnMut(usize) -> usize,
     ) -> PartitionIndex {
-        let kept = self.chosen.get_mut(&topic.name);
-        if let Some(kept) = kept
-            && kept.bytes < batch_size
-            && topic.partitions.get(&kept.partition).is_some_and(|partition| partition.leader.is_some())
+        let is_led =
+            |index: &PartitionIndex| topic.partitions.get(index).is_some_and(|it| it.leader.is_some());
+        if let Some(kept) = self.chosen.get_mut(&topic.name)
+            && (kept.bytes + size + HEADER_BYTES <= batch_size || backlog(kept.partition).open)
+            && is_led(&kept.partition)
         {
             kept.bytes += size;
             return kept.partition;
         }
-        let led: Vec<PartitionIndex> = topic
-            .partitions
-            .values()
-            .filter(|partition| partition.leader.is_some())
-            .map(|partition| partition.index)
-            .collect();
-        let all = || topic.partitions.keys().copied().collect();
-        let candidates = if led.is_empty() { all() } else { led };
-        let partition =
-            candidates.get(draw(candidates.len().max(1))).copied().unwrap_or(PartitionIndex::ZERO);
+        let mut candidate = || {
+            let any = PartitionIndex(i32::try_from(draw(topic.partitions.len().max(1))).unwrap_or(0));
+            if is_led(&any) {
+                return any;
+            }
+            let led: Vec<PartitionIndex> = topic.partitions.keys().copied().filter(is_led).collect();
+            led.get(draw(led.len().max(1))).copied().unwrap_or(any)
+        };
+        // Preferring the shorter of two queues keeps one slow partition from taking the whole buffer.
+        let partition = std::cmp::min_by_key(candidate(), candidate(), |index| backlog(*index).closed);
         self.chosen.insert(topic.name.clone(), Chosen { partition, bytes: size });
         partition
     }
@@ -113,22 +126,41 @@ mod tests {
         view.topic("t").expect("there")
     }
 
+    fn idle(_: PartitionIndex) -> Backlog {
+        Backlog::default()
+    }
+
+    #[test]
+    fn an_open_batch_is_filled_before_switching_to_the_shorter_queue() {
+        let view = test_view(&[(1, 0), (2, 0), (3, 0)]);
+        let mut sticky = Sticky::default();
+        sticky.choose(topic(&view), 150, 200, idle, |_| 0);
+        let open = |_| Backlog { open: true, closed: 0 };
+        assert_eq!(sticky.choose(topic(&view), 150, 200, open, |_| 1), PartitionIndex(0));
+        let first_is_slow =
+            |index: PartitionIndex| Backlog { open: false, closed: usize::from(index.0 == 0) };
+        for mut draws in [vec![0, 2], vec![2, 0]] {
+            let chosen = sticky.choose(topic(&view), 150, 200, first_is_slow, |_| draws.remove(0));
+            assert_eq!(chosen, PartitionIndex(2));
+        }
+    }
+
     #[test]
     fn a_partition_is_kept_for_a_batch() {
         let view = test_view(&[(1, 0), (2, 0), (3, 0)]);
         let mut sticky = Sticky::default();
-        let first = sticky.choose(topic(&view), 60, 100, |_| 1);
+        let first = sticky.choose(topic(&view), 60, 200, idle, |_| 1);
         assert_eq!(first, PartitionIndex(1));
-        assert_eq!(sticky.choose(topic(&view), 60, 100, |_| 2), first, "60 bytes are not a batch yet");
-        assert_eq!(sticky.choose(topic(&view), 60, 100, |_| 2), PartitionIndex(2));
+        assert_eq!(sticky.choose(topic(&view), 60, 200, idle, |_| 2), first, "60 bytes are not a batch yet");
+        assert_eq!(sticky.choose(topic(&view), 60, 200, idle, |_| 2), PartitionIndex(2));
     }
 
     #[test]
     fn partitions_without_a_leader_are_left_out() {
         let view = test_view(&[(-1, 0), (2, 0), (-1, 0)]);
         let mut sticky = Sticky::default();
-        assert_eq!(sticky.choose(topic(&view), 1, 100, |n| n - 1), PartitionIndex(1));
+        assert_eq!(sticky.choose(topic(&view), 1, 200, idle, |n| n - 1), PartitionIndex(1));
         let lost = test_view(&[(1, 0), (-1, 1), (-1, 0)]);
-        assert_eq!(sticky.choose(topic(&lost), 1, 100, |_| 0), PartitionIndex(0), "its leader is gone");
+        assert_eq!(sticky.choose(topic(&lost), 1, 200, idle, |_| 0), PartitionIndex(0), "its leader is gone");
     }
 }

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// One encoded request or response with its four length bytes, as a list of parts. It is a [`Buf`], so that a
 /// vectored write sends header parts and record slices together.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Frame {
     chunks: Vec<Bytes>,
     /// The first part not fully consumed.
@@ -39,6 +39,16 @@ impl Frame {
     pub fn into_chunks(mut self) -> Vec<Bytes> {
         self.chunks.drain(..self.next);
         self.chunks
+    }
+
+    /// Adds another frame behind this one, so that one vectored write sends both.
+    pub fn append(&mut self, next: Frame) {
+        if self.is_empty() {
+            *self = next;
+        } else {
+            self.len += next.len;
+            self.chunks.extend(next.into_chunks());
+        }
     }
 
     /// Returns the frame as one buffer, copying if it has several parts.
