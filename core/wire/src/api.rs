@@ -4,13 +4,14 @@ use std::fmt;
 
 use crate::codec::Codec;
 use crate::messages::{
-    alter_configs, alter_partition_reassignments, api_versions, consumer_group_describe,
-    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
-    describe_cluster, describe_configs, describe_groups, describe_log_dirs, describe_quorum,
-    describe_topic_partitions, elect_leaders, fetch, find_coordinator, heartbeat, incremental_alter_configs,
-    init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
-    list_partition_reassignments, metadata, offset_commit, offset_delete, offset_fetch,
-    offset_for_leader_epoch, produce, sync_group, unregister_broker, update_features,
+    add_offsets_to_txn, add_partitions_to_txn, alter_configs, alter_partition_reassignments, api_versions,
+    consumer_group_describe, consumer_group_heartbeat, create_partitions, create_topics, delete_groups,
+    delete_records, delete_topics, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
+    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions, elect_leaders,
+    end_txn, fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
+    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
+    list_transactions, metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
+    produce, sync_group, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 use crate::table::Table;
 use crate::{Versions, WireError};
@@ -148,6 +149,15 @@ apis! {
         init_producer_id::InitProducerIdRequest => InitProducerIdResponse;
     OffsetForLeaderEpoch = 23, 2-4, flexible(4+), served,
         offset_for_leader_epoch::OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse;
+    AddPartitionsToTxn = 24, 0-5, flexible(3+), served,
+        add_partitions_to_txn::AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
+    AddOffsetsToTxn = 25, 0-4, flexible(3+), served,
+        add_offsets_to_txn::AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
+    EndTxn = 26, 0-5, flexible(3+), served, end_txn::EndTxnRequest => EndTxnResponse;
+    WriteTxnMarkers = 27, 1-2, flexible(1+), served,
+        write_txn_markers::WriteTxnMarkersRequest => WriteTxnMarkersResponse;
+    TxnOffsetCommit = 28, 0-6, flexible(3+), served,
+        txn_offset_commit::TxnOffsetCommitRequest => TxnOffsetCommitResponse;
     DescribeConfigs = 32, 1-4, flexible(4+), served,
         describe_configs::DescribeConfigsRequest => DescribeConfigsResponse;
     AlterConfigs = 33, 0-2, flexible(2+), served, alter_configs::AlterConfigsRequest => AlterConfigsResponse;
@@ -170,8 +180,14 @@ apis! {
         update_features::UpdateFeaturesRequest => UpdateFeaturesResponse;
     DescribeCluster = 60, 0-2, flexible(0+), served,
         describe_cluster::DescribeClusterRequest => DescribeClusterResponse;
+    DescribeProducers = 61, 0-0, flexible(0+), served,
+        describe_producers::DescribeProducersRequest => DescribeProducersResponse;
     UnregisterBroker = 64, 0-0, flexible(0+), served,
         unregister_broker::UnregisterBrokerRequest => UnregisterBrokerResponse;
+    DescribeTransactions = 65, 0-0, flexible(0+), served,
+        describe_transactions::DescribeTransactionsRequest => DescribeTransactionsResponse;
+    ListTransactions = 66, 0-2, flexible(0+), served,
+        list_transactions::ListTransactionsRequest => ListTransactionsResponse;
     ConsumerGroupHeartbeat = 68, 0-1, flexible(0+), served,
         consumer_group_heartbeat::ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe = 69, 0-1, flexible(0+), served,

@@ -5,6 +5,7 @@ mod cluster;
 mod data;
 mod groups;
 mod topics;
+mod transactions;
 
 pub use cluster::{
     alter_configs, api_versions, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
@@ -19,4 +20,8 @@ pub use groups::{
 pub use topics::{
     alter_partition_reassignments, create_partitions, create_topics, delete_topics,
     describe_topic_partitions, elect_leaders, list_partition_reassignments, metadata,
+};
+pub use transactions::{
+    add_offsets_to_txn, add_partitions_to_txn, describe_producers, describe_transactions, end_txn,
+    list_transactions, transaction_state, txn_offset_commit, write_txn_markers,
 };

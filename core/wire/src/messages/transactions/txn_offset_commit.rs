@@ -1,0 +1,51 @@
+//! TxnOffsetCommit (28): stores a group's positions as part of a transaction.
+
+use minikafka_model::Uuid;
+
+wire_structs! {
+    /// The offsets to store.
+    pub struct TxnOffsetCommitRequest {
+        transactional_id: String = TransactionalId(0+),
+        group_id: String = GroupId(0+),
+        producer_id: i64 = ProducerId(0+),
+        producer_epoch: i16 = ProducerEpoch(0+),
+        generation_id_or_member_epoch: i32 = GenerationIdOrMemberEpoch(3+) default(-1),
+        member_id: String = MemberId(3+) default(String::new()),
+        group_instance_id: Option<String> = GroupInstanceId(3+) null(3+) default(null),
+        topics: Vec<CommitTopic> = Topics(0+),
+    }
+
+    /// The offsets of one topic.
+    pub struct CommitTopic {
+        name: String = Name(0-5),
+        topic_id: Uuid = TopicId(6+),
+        partitions: Vec<CommitPartition> = Partitions(0+),
+    }
+
+    /// One offset.
+    pub struct CommitPartition {
+        partition_index: i32 = PartitionIndex(0+),
+        committed_offset: i64 = CommittedOffset(0+),
+        committed_leader_epoch: i32 = CommittedLeaderEpoch(2+) default(-1),
+        committed_metadata: Option<String> = CommittedMetadata(0+) null(0+),
+    }
+
+    /// The result for each partition.
+    pub struct TxnOffsetCommitResponse {
+        throttle_time_ms: i32 = ThrottleTimeMs(0+),
+        topics: Vec<TopicResult> = Topics(0+),
+    }
+
+    /// The results of one topic.
+    pub struct TopicResult {
+        name: String = Name(0-5),
+        topic_id: Uuid = TopicId(6+),
+        partitions: Vec<PartitionResult> = Partitions(0+),
+    }
+
+    /// The result of one partition.
+    pub struct PartitionResult {
+        partition_index: i32 = PartitionIndex(0+),
+        error_code: i16 = ErrorCode(0+),
+    }
+}
