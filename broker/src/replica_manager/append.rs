@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_explain::StepKind;
-use minikafka_model::batch::{Batch, BatchRefusal, CheckRules, Checked, Received};
-use minikafka_model::{ErrorCode, TopicPartition, WallMs};
-use minikafka_replication::{Acks, Produce, ProduceDone, ProduceRefusal, Produced, Written};
+use minikafka_model::batch::{Batch, BatchRefusal, CheckRules, Checked, Marker, ProducerStamp, Received};
+use minikafka_model::{ErrorCode, Mono, Ticket, TopicPartition, WallMs};
+use minikafka_replication::{
+    Acks, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, TransactionRefusal, VerificationGuard,
+    WriteMarker, Written,
+};
 use tokio::sync::oneshot;
 
 use super::replicas::ReplicaManager;
@@ -31,6 +34,8 @@ pub(crate) enum WriteOutcome {
     Waited(ProduceDone),
     /// Nothing was written.
     Refused(ProduceRefusal),
+    /// Nothing was written, because of the state of the transaction.
+    TransactionRefused(TransactionRefusal),
     /// This broker hosts no replica of the partition.
     NotHosted,
 }
@@ -41,30 +46,39 @@ impl fmt::Display for WriteOutcome {
             WriteOutcome::Written(_) => f.write_str("it was written"),
             WriteOutcome::Waited(done) => done.fmt(f),
             WriteOutcome::Refused(refusal) => refusal.fmt(f),
+            WriteOutcome::TransactionRefused(refusal) => refusal.fmt(f),
             WriteOutcome::NotHosted => f.write_str("this broker hosts no replica of the partition"),
         }
     }
 }
 
 impl ReplicaManager {
+    /// Takes the guard for a transactional batch, before its coordinator is asked.
+    pub(crate) fn begin_verification(
+        &self,
+        at: TopicPartition,
+        stamp: ProducerStamp,
+        v2: bool,
+    ) -> Result<VerificationGuard, TransactionRefusal> {
+        let hosted = self.partitions.get(at).ok_or(TransactionRefusal::NotServed(NotServed::NotLeader))?;
+        hosted.lock().replica.begin_verification(stamp, v2)
+    }
+
     /// Validates and appends one batch. Expensive validation runs before the lock is taken, but its error is
     /// reported under the lock so that errors keep Kafka's precedence.
-    pub(crate) fn write(
+    pub(crate) fn write_verified(
         &self,
         at: TopicPartition,
         records: Bytes,
         acks: Acks,
         timeout: Duration,
+        guard: Option<VerificationGuard>,
     ) -> WriteStart {
         let Some(hosted) = self.partitions.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
         let now = self.clock.now();
         let settings = hosted.settings();
         let batch = check(&settings.rules, records, now.wall);
-        let started = self.diagnostics.disk.start_append();
-        if let Some(delay) = self.faults.disk_delay() {
-            // An injected disk delay blocks the thread, as a slow disk would.
-            std::thread::sleep(delay);
-        }
+        let started = self.start_append();
         let ticket = self.purgatory.ticket();
         let receiver = (acks != Acks::None).then(|| self.purgatory.write(ticket));
         let trace = batch.as_ref().ok().and_then(Batch::trace);
@@ -77,24 +91,62 @@ impl ReplicaManager {
             );
         }
         let produce = Produce { batch, acks, ticket, deadline: now.mono.after(timeout) };
-        let (produced, effects) = self.input(&hosted, |replica, out| replica.produce(now, produce, out));
+        let (produced, effects) =
+            self.input(&hosted, |replica, out| replica.produce_verified(now, produce, guard, out));
         self.diagnostics.disk.end_append(started);
-        if let Some(trace) = trace {
-            self.diagnostics.tracer.record_produce(&hosted, trace, &produced, ticket);
+        if let (Some(trace), Ok(produced)) = (trace, &produced) {
+            self.diagnostics.tracer.record_produce(&hosted, trace, produced, ticket);
         }
         self.perform(&hosted, effects);
-        hosted.traffic.wrote(&produced, size);
-        match (produced, receiver) {
-            (Produced::Waiting(_), Some(receiver)) => WriteStart::Waiting(receiver),
-            (Produced::Waiting(written) | Produced::Done(written), _) => {
-                self.purgatory.forget_write(ticket);
-                WriteStart::Done(WriteOutcome::Written(written))
-            }
-            (Produced::Refused(refusal), _) => {
-                self.purgatory.forget_write(ticket);
-                WriteStart::Done(WriteOutcome::Refused(refusal))
-            }
+        match &produced {
+            Ok(produced) => hosted.traffic.wrote(produced, size),
+            Err(_) => hosted.traffic.writes.one(),
         }
+        self.finish_or_wait(produced, ticket, receiver)
+    }
+
+    /// Appends a transaction marker with acks=all.
+    pub(crate) fn write_marker(
+        &self,
+        at: TopicPartition,
+        marker: Marker,
+        v2: bool,
+        timeout: Duration,
+    ) -> WriteStart {
+        let Some(hosted) = self.partitions.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
+        let (now, ticket) = (self.clock.now(), self.purgatory.ticket());
+        let receiver = self.purgatory.write(ticket);
+        let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline: now.mono.after(timeout) };
+        let started = self.start_append();
+        let (produced, effects) = self.input(&hosted, |replica, out| replica.write_marker(now, write, out));
+        self.diagnostics.disk.end_append(started);
+        self.perform(&hosted, effects);
+        self.finish_or_wait(produced, ticket, Some(receiver))
+    }
+
+    fn start_append(&self) -> Mono {
+        let started = self.diagnostics.disk.start_append();
+        if let Some(delay) = self.faults.disk_delay() {
+            // An injected disk delay blocks the thread, as a slow disk would.
+            std::thread::sleep(delay);
+        }
+        started
+    }
+
+    fn finish_or_wait(
+        &self,
+        produced: Result<Produced, TransactionRefusal>,
+        ticket: Ticket,
+        receiver: Option<oneshot::Receiver<ProduceDone>>,
+    ) -> WriteStart {
+        let outcome = match (produced, receiver) {
+            (Ok(Produced::Waiting(_)), Some(receiver)) => return WriteStart::Waiting(receiver),
+            (Ok(Produced::Waiting(written) | Produced::Done(written)), _) => WriteOutcome::Written(written),
+            (Ok(Produced::Refused(refusal)), _) => WriteOutcome::Refused(refusal),
+            (Err(refusal), _) => WriteOutcome::TransactionRefused(refusal),
+        };
+        self.purgatory.forget_write(ticket);
+        WriteStart::Done(outcome)
     }
 }
 
@@ -109,6 +161,7 @@ impl HasErrorCode for WriteOutcome {
             WriteOutcome::Written(_) => ErrorCode::None,
             WriteOutcome::Waited(done) => HasErrorCode::code(done),
             WriteOutcome::Refused(refusal) => refusal.code(),
+            WriteOutcome::TransactionRefused(refusal) => refusal.code(),
             WriteOutcome::NotHosted => ErrorCode::NotLeaderOrFollower,
         }
     }

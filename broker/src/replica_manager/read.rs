@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
-use minikafka_replication::{Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, NotServed};
-use minikafka_storage::LogError;
+use minikafka_replication::{
+    Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
+};
+use minikafka_storage::{AbortedTransaction, LogError};
 use tokio::sync::Notify;
 
 use super::replicas::ReplicaManager;
@@ -17,15 +19,16 @@ use crate::partition::Partition;
 pub(crate) struct ReadRequest {
     pub(crate) at: TopicPartition,
     pub(crate) params: ConsumerFetch,
+    pub(crate) isolation: Isolation,
 }
 
 /// The result of reading one partition.
 #[derive(Debug)]
 pub(crate) enum ReadResult {
-    /// Zero or more batches.
-    Records { records: Vec<Bytes>, bounds: Bounds },
+    /// Zero or more batches and, for `read_committed`, the aborted transactions among them.
+    Records { records: Vec<Bytes>, aborted: Vec<AbortedTransaction>, bounds: Bounds, last_stable: Offset },
     /// The consumer has read records that this log does not contain.
-    Diverging(Divergence, Bounds),
+    Diverging { divergence: Divergence, bounds: Bounds, last_stable: Offset },
     /// The offset is outside the log.
     OutOfRange,
     /// The replica cannot serve the request.
@@ -38,14 +41,13 @@ impl ReplicaManager {
     /// Reads without waiting. The read is planned under the replica's lock and runs outside it.
     pub(crate) fn read(&self, request: &ReadRequest) -> ReadResult {
         let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
-        let result = hosted.lock().replica.consumer_fetch(&request.params);
-        let result = self.execute_read(&hosted, result);
+        let result = self.execute_read(&hosted, request);
         hosted.traffic.reads.one();
         match &result {
             ReadResult::Records { records, .. } => {
                 hosted.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum());
             }
-            ReadResult::Diverging(..) => {}
+            ReadResult::Diverging { .. } => {}
             ReadResult::OutOfRange | ReadResult::Refused(_) | ReadResult::NotHosted => {
                 hosted.traffic.failed_reads.one();
             }
@@ -53,17 +55,34 @@ impl ReplicaManager {
         result
     }
 
-    fn execute_read(&self, hosted: &Arc<Partition>, result: ConsumerFetchResult) -> ReadResult {
+    fn execute_read(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> ReadResult {
+        let (result, last_stable) = {
+            let replica = &hosted.lock().replica;
+            (
+                replica.consumer_fetch_with(&request.params, request.isolation),
+                replica.last_stable_offset().unwrap_or(Offset::ZERO),
+            )
+        };
+        let run = |plan: ReadPlan| match request.isolation {
+            Isolation::ReadUncommitted => plan.run().map(|read| (read, Vec::new())),
+            Isolation::ReadCommitted => plan.run_committed(),
+        };
         match result {
-            ConsumerFetchResult::Read { plan, bounds } => match plan.run() {
-                Ok(read) => ReadResult::Records { records: read.batches, bounds },
+            ConsumerFetchResult::Read { plan, bounds } => match run(plan) {
+                Ok((read, aborted)) => {
+                    ReadResult::Records { records: read.batches, aborted, bounds, last_stable }
+                }
                 Err(error) => {
                     self.read_failed(hosted, &error);
                     ReadResult::Refused(NotServed::Offline)
                 }
             },
-            ConsumerFetchResult::Empty { bounds } => ReadResult::Records { records: Vec::new(), bounds },
-            ConsumerFetchResult::Diverging(divergence, bounds) => ReadResult::Diverging(divergence, bounds),
+            ConsumerFetchResult::Empty { bounds } => {
+                ReadResult::Records { records: Vec::new(), aborted: Vec::new(), bounds, last_stable }
+            }
+            ConsumerFetchResult::Diverging(divergence, bounds) => {
+                ReadResult::Diverging { divergence, bounds, last_stable }
+            }
             ConsumerFetchResult::OutOfRange(_) => ReadResult::OutOfRange,
             ConsumerFetchResult::Refused(refused) => ReadResult::Refused(refused),
         }
@@ -127,7 +146,7 @@ impl Drop for PartitionWatcher {
 impl HasErrorCode for ReadResult {
     fn code(&self) -> ErrorCode {
         match self {
-            ReadResult::Records { .. } | ReadResult::Diverging(..) => ErrorCode::None,
+            ReadResult::Records { .. } | ReadResult::Diverging { .. } => ErrorCode::None,
             ReadResult::OutOfRange => ErrorCode::OffsetOutOfRange,
             ReadResult::Refused(refused) => HasErrorCode::code(refused),
             ReadResult::NotHosted => ErrorCode::NotLeaderOrFollower,

@@ -6,6 +6,15 @@ use crate::follower_fetch::Place;
 use crate::replica::{Online, Role};
 use crate::{Bounds, Divergence, NotServed, OffsetLookup, ReadLimit, ReadPlan, SeededBug};
 
+/// A consumer's `isolation.level`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// It reads up to the high watermark.
+    ReadUncommitted,
+    /// It reads up to the last stable offset, and skips aborted transactions.
+    ReadCommitted,
+}
+
 /// A consumer's fetch of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConsumerFetch {
@@ -50,7 +59,7 @@ pub enum ConsumerFetchResult {
 pub enum OffsetSpec {
     /// -2 and -4: the log start offset.
     Earliest,
-    /// -1: the high watermark (there are no open transactions, so for either isolation level).
+    /// -1: the high watermark, or the last stable offset for `read_committed`.
     Latest,
     /// -3: the record with the largest timestamp.
     MaxTimestamp,
@@ -94,8 +103,15 @@ pub enum EpochEndResult {
 }
 
 impl Online {
+    fn readable_end(&self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.last_stable_offset(),
+        }
+    }
+
     /// Plans a consumer fetch on a leader or, if the request allows it, on a follower.
-    pub(crate) fn consumer_fetch(&self, ask: &ConsumerFetch) -> ConsumerFetchResult {
+    pub(crate) fn consumer_fetch(&self, ask: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
         if let Err(refused) = self.fence(ask.leader_epoch) {
             return ConsumerFetchResult::Refused(refused);
         }
@@ -115,7 +131,7 @@ impl Online {
         let upto = if self.context.config.has(SeededBug::ReadAboveHighWatermark) {
             bounds.log_end
         } else {
-            bounds.high_watermark
+            self.readable_end(isolation)
         };
         if ask.position < upto {
             let plan = self.plan_read(ask.position, upto, ask.limit);
@@ -139,6 +155,7 @@ impl Online {
         leader_epoch: Option<LeaderEpoch>,
         spec: OffsetSpec,
         any_role: bool,
+        isolation: Isolation,
     ) -> ListOffsetsResult {
         if let Err(refused) = self.fence(leader_epoch) {
             return ListOffsetsResult::Refused(refused);
@@ -149,6 +166,7 @@ impl Online {
             _ => return ListOffsetsResult::Refused(NotServed::NotLeader),
         };
         let behind_epoch_start = leader.is_some_and(|leader| self.high_watermark < leader.epoch_start);
+        let upto = self.readable_end(isolation);
         let at_or_after = match spec {
             OffsetSpec::Earliest => {
                 let offset = self.log.start_offset();
@@ -158,13 +176,17 @@ impl Online {
             OffsetSpec::Latest if behind_epoch_start => return ListOffsetsResult::NotAvailable,
             OffsetSpec::Latest => {
                 let leader_epoch = Some(self.leader_epoch());
-                return ListOffsetsResult::At { offset: self.high_watermark, timestamp: None, leader_epoch };
+                return ListOffsetsResult::At { offset: upto, timestamp: None, leader_epoch };
             }
             OffsetSpec::MaxTimestamp => None,
             OffsetSpec::AtOrAfter(time) => Some(time),
         };
-        let (reader, high_watermark) = (self.log.reader(), self.high_watermark);
-        ListOffsetsResult::Lookup(OffsetLookup { reader, at_or_after, high_watermark, behind_epoch_start })
+        ListOffsetsResult::Lookup(OffsetLookup {
+            reader: self.log.reader(),
+            at_or_after,
+            upto,
+            behind_epoch_start,
+        })
     }
 
     pub(crate) fn end_of_epoch(

@@ -358,6 +358,7 @@ impl Online {
             follower.leader_high_watermark = Some(high_watermark);
         }
         self.high_watermark = self.high_watermark.max(high_watermark.min(self.log.end_offset()));
+        self.log.forget_stable_transactions(self.high_watermark);
         let log_start = log_start.min(self.high_watermark);
         if log_start > self.log.start_offset() {
             out.extend(self.log.advance_start(log_start)?.map(Effect::SaveEpochs));

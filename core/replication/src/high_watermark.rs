@@ -16,6 +16,7 @@ impl Online {
             return;
         }
         self.high_watermark = candidate;
+        self.log.forget_stable_transactions(candidate);
         self.check_offset_order();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.recent.drop_below(self.high_watermark);

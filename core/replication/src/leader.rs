@@ -8,6 +8,7 @@ use crate::acks::Waiters;
 use crate::batch_cache::BatchCache;
 use crate::progress::{CaughtUpSamples, Progress};
 use crate::replica::{Context, Online, Role};
+use crate::verification::RecentMarkers;
 use crate::{
     Effect, Isr, IsrDecision, PartitionMetadata, ProduceDone, Reason, Recovery, ReplicaEvent, SeededBug,
     StreamId,
@@ -30,6 +31,7 @@ pub(crate) struct Leader {
     /// Throttled followers whose last fetch did not reach the log end.
     pub(crate) throttled: BTreeSet<BrokerId>,
     pub(crate) waiters: Waiters,
+    pub(crate) markers: RecentMarkers,
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) recent: BatchCache,
     /// Follower streams that wait for this partition to change.
@@ -59,6 +61,7 @@ impl Leader {
             samples: CaughtUpSamples::default(),
             throttled: BTreeSet::new(),
             waiters: Waiters::default(),
+            markers: RecentMarkers::default(),
             recent: BatchCache::new(facts.leader_epoch, &context.config.recent),
             parked_streams: BTreeMap::new(),
             next_isr_check: now.after(context.config.isr_check_interval()),

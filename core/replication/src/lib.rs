@@ -41,11 +41,17 @@ mod replica;
 mod replica_selector;
 mod seeded;
 mod throttle;
+mod transaction;
+#[cfg(test)]
+mod transaction_tests;
 mod truncation;
+mod verification;
 
 pub use batch_cache::BatchCacheBudget;
 pub use config::ReplicaConfig;
-pub use consumer::{ConsumerFetch, ConsumerFetchResult, EpochEndResult, ListOffsetsResult, OffsetSpec};
+pub use consumer::{
+    ConsumerFetch, ConsumerFetchResult, EpochEndResult, Isolation, ListOffsetsResult, OffsetSpec,
+};
 pub use damage::{ReplicaDamage, Severity};
 pub use deletion::Deletion;
 pub use effect::{Effect, IsrProposal, IsrResponse, StreamId};
@@ -68,8 +74,10 @@ pub use progress::Progress;
 pub use read::{OffsetLookup, ReadBatches, ReadLimit, ReadPlan};
 pub use reason::{Behind, Late, Reason};
 pub use replica::{Replica, ReplicaStatus, RoleName};
-pub use seeded::SeededBug;
+pub use seeded::{SeededBug, TransactionBug};
 pub use throttle::{ThrottledReplicas, TokenBucket};
+pub use transaction::{TransactionRefusal, WriteMarker};
+pub use verification::VerificationGuard;
 
 // Previously released names.
 #[doc(hidden)]

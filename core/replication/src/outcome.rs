@@ -244,7 +244,7 @@ pub struct Divergence {
 pub struct Bounds {
     /// The log start offset.
     pub log_start: Offset,
-    /// The high watermark; the last stable offset is the same (there are no transactions yet).
+    /// The high watermark.
     pub high_watermark: Offset,
     /// The log end offset.
     pub log_end: Offset,

@@ -36,6 +36,7 @@ impl Online {
         &mut self,
         now: Now,
         produce: Produce,
+        check_producer: bool,
         out: &mut Vec<Effect>,
     ) -> Result<Produced, LogError> {
         let batch = match self.admit(now.mono, &produce, out) {
@@ -54,7 +55,7 @@ impl Online {
         if size > limit {
             return Ok(Produced::Refused(ProduceRefusal::LargerThanSegment { size, limit }));
         }
-        let verdict = if self.context.config.has(SeededBug::SequenceNotChecked) {
+        let verdict = if !check_producer || self.context.config.has(SeededBug::SequenceNotChecked) {
             ProducerVerdict::Accept
         } else {
             self.log.producers().validate(batch.header())

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
-use minikafka_storage::{LogError, LogReader, TimeHit};
+use minikafka_storage::{AbortedTransaction, LogError, LogReader, TimeHit};
 
 use crate::ListOffsetsResult;
 
@@ -52,18 +52,31 @@ impl ReadPlan {
     /// # Errors
     /// An I/O error or corrupt data.
     pub fn run(self) -> Result<ReadBatches, LogError> {
+        self.read(false).map(|(read, _)| read)
+    }
+
+    /// Like [`ReadPlan::run`], and also returns the aborted transactions among the batches.
+    ///
+    /// # Errors
+    /// An I/O error or corrupt data.
+    pub fn run_committed(self) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+        self.read(true)
+    }
+
+    fn read(self, list_aborted: bool) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
         let (reader, from, upto, limit) = match self.0 {
-            Plan::BatchCache(read) => return Ok(read),
+            Plan::BatchCache(read) => return Ok((read, Vec::new())),
             Plan::Log { reader, from, upto, limit } => (reader, from, upto, limit),
         };
         let ReadLimit { max_bytes, at_least_one } = limit;
         match reader.read(from, minikafka_storage::ReadLimit { max_bytes, upto, at_least_one }) {
             Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
-                Ok(ReadBatches::default())
+                Ok(Default::default())
             }
             Ok(read) => {
+                let aborted = if list_aborted { reader.aborted_transactions(&read)? } else { Vec::new() };
                 let batches = if read.records.is_empty() { Vec::new() } else { vec![read.records] };
-                Ok(ReadBatches { batches, end: read.end, last_epoch: read.last_epoch })
+                Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch }, aborted))
             }
             Err(error) => Err(error),
         }
@@ -76,12 +89,13 @@ pub struct OffsetLookup {
     pub(crate) reader: LogReader,
     /// None: the record with the largest timestamp.
     pub(crate) at_or_after: Option<WallMs>,
-    pub(crate) high_watermark: Offset,
+    /// The high watermark or the last stable offset.
+    pub(crate) upto: Offset,
     pub(crate) behind_epoch_start: bool,
 }
 
 impl OffsetLookup {
-    /// Performs the lookup. A match at or above the high watermark is reported as not found, or as not
+    /// Performs the lookup. A match that the consumer cannot read yet is reported as not found, or as not
     /// available until the high watermark reaches the start of the leader's epoch.
     ///
     /// # Errors
@@ -98,7 +112,7 @@ impl OffsetLookup {
             found => found?,
         };
         Ok(match found {
-            Some(hit) if hit.offset < self.high_watermark => ListOffsetsResult::At {
+            Some(hit) if hit.offset < self.upto => ListOffsetsResult::At {
                 offset: hit.offset,
                 timestamp: Some(hit.timestamp),
                 leader_epoch: hit.leader_epoch,

@@ -12,9 +12,10 @@ use crate::leader::Leader;
 use crate::read::Plan;
 use crate::{
     Bounds, Brokers, ConsumerFetch, ConsumerFetchResult, Divergence, Effect, EpochEndResult, FetchState,
-    Fetched, FollowerFetch, FollowerFetchResult, IsrProposal, IsrResponse, Late, LeaderBounds,
+    Fetched, FollowerFetch, FollowerFetchResult, Isolation, IsrProposal, IsrResponse, Late, LeaderBounds,
     ListOffsetsResult, Next, NotServed, OffsetSpec, PartitionMetadata, Produce, ProduceDone, ProduceRefusal,
     Produced, Progress, ReadLimit, ReadPlan, ReplicaConfig, ReplicaDamage, ReplicaEvent, Severity,
+    TransactionBug,
 };
 
 /// Whether a broker may be in an ISR, by the metadata (KIP-841).
@@ -69,6 +70,9 @@ pub(crate) struct Online {
     /// The current fetch generation of a follower.
     pub(crate) generation: u64,
     pub(crate) damage: Option<ReplicaDamage>,
+    /// Whether the ISR in the metadata holds every assigned replica.
+    pub(crate) all_in_sync: bool,
+    pub(crate) transaction_bug: Option<TransactionBug>,
 }
 
 #[derive(Debug)]
@@ -130,12 +134,13 @@ impl Replica {
     pub fn new(
         partition: TopicPartition,
         me: BrokerId,
-        log: Log,
+        mut log: Log,
         checkpointed: Option<Offset>,
         config: ReplicaConfig,
     ) -> Replica {
         let high_watermark =
             checkpointed.unwrap_or(log.start_offset()).clamp(log.start_offset(), log.end_offset());
+        log.forget_stable_transactions(high_watermark);
         let online = Online {
             context: Context { me, config, brokers: Brokers::new(), replicas: Vec::new() },
             log,
@@ -147,6 +152,8 @@ impl Replica {
             partition_epoch: None,
             generation: 0,
             damage: None,
+            all_in_sync: false,
+            transaction_bug: None,
         };
         Replica { partition, state: State::Online(Box::new(online)) }
     }
@@ -183,8 +190,23 @@ impl Replica {
         }
     }
 
+    pub(crate) fn online_mut(&mut self) -> Option<&mut Online> {
+        match &mut self.state {
+            State::Online(online) => Some(online),
+            State::Offline { .. } | State::Removed => None,
+        }
+    }
+
+    /// Enables a seeded bug.
+    #[cfg(feature = "seeded-bugs")]
+    pub fn seed_transaction_bug(&mut self, bug: TransactionBug) {
+        if let Some(online) = self.online_mut() {
+            online.transaction_bug = Some(bug);
+        }
+    }
+
     /// The error that a replica without a usable log returns.
-    fn absence(&self) -> NotServed {
+    pub(crate) fn absence(&self) -> NotServed {
         match self.state {
             State::Removed => NotServed::NotLeader,
             State::Online(_) | State::Offline { .. } => NotServed::Offline,
@@ -285,9 +307,9 @@ impl Replica {
         });
     }
 
-    /// Appends a client's batch.
+    /// Appends a client's batch. Where transactions are in use, call [`Replica::produce_verified`].
     pub fn produce(&mut self, now: Now, produce: Produce, out: &mut Vec<Effect>) -> Produced {
-        self.run(out, |online, out| online.produce(now, produce, out))
+        self.run(out, |online, out| online.produce(now, produce, true, out))
             .unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.absence())))
     }
 
@@ -314,8 +336,15 @@ impl Replica {
 
     /// One partition of a consumer's fetch.
     pub fn consumer_fetch(&self, ask: &ConsumerFetch) -> ConsumerFetchResult {
-        self.online()
-            .map_or_else(|| ConsumerFetchResult::Refused(self.absence()), |online| online.consumer_fetch(ask))
+        self.consumer_fetch_with(ask, Isolation::ReadUncommitted)
+    }
+
+    /// Like [`Replica::consumer_fetch`], at an isolation level.
+    pub fn consumer_fetch_with(&self, ask: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
+        self.online().map_or_else(
+            || ConsumerFetchResult::Refused(self.absence()),
+            |online| online.consumer_fetch(ask, isolation),
+        )
     }
 
     /// Parks a consumer fetch until the high watermark passes `position` or the role changes, signalled by
@@ -334,9 +363,20 @@ impl Replica {
         spec: OffsetSpec,
         any_role: bool,
     ) -> ListOffsetsResult {
+        self.list_offsets_with(leader_epoch, spec, any_role, Isolation::ReadUncommitted)
+    }
+
+    /// Like [`Replica::list_offsets`], at an isolation level.
+    pub fn list_offsets_with(
+        &self,
+        leader_epoch: Option<LeaderEpoch>,
+        spec: OffsetSpec,
+        any_role: bool,
+        isolation: Isolation,
+    ) -> ListOffsetsResult {
         self.online().map_or_else(
             || ListOffsetsResult::Refused(self.absence()),
-            |online| online.list_offsets(leader_epoch, spec, any_role),
+            |online| online.list_offsets(leader_epoch, spec, any_role, isolation),
         )
     }
 
@@ -619,6 +659,7 @@ impl Online {
         let new_epoch = self.partition_epoch.is_none() || facts.leader_epoch > self.leader_epoch();
         self.partition_epoch = Some(facts.partition_epoch);
         self.context.replicas.clone_from(&facts.replicas);
+        self.all_in_sync = facts.replicas.iter().all(|id| facts.isr.contains(id));
         let lead = facts.leader == Some(self.context.me);
         if !new_epoch {
             if lead && matches!(self.role, Role::Leader(_)) {

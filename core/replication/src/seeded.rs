@@ -60,6 +60,16 @@ impl SeededBug {
     ];
 }
 
+/// A bug in the handling of transactions that a test can enable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransactionBug {
+    /// `read_committed` consumers read up to the high watermark.
+    ReadAboveLastStableOffset,
+    /// A verified write is appended although its transaction has ended since (KAFKA-14561).
+    GuardNotChecked,
+}
+
 impl ReplicaConfig {
     /// Whether this bug is enabled.
     #[cfg(feature = "seeded-bugs")]

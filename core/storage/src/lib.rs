@@ -4,6 +4,7 @@
 //! published view of it, [`LogDirectory`] a directory of them; [`Disk`] is their only interface to the
 //! operating system, [`SimDisk`] implements it in memory.
 
+mod aborted;
 mod checkpoint;
 mod config;
 mod directory;
@@ -18,6 +19,7 @@ mod sim_disk;
 #[cfg(test)]
 mod testing;
 
+pub use aborted::AbortedTransaction;
 pub use checkpoint::{
     CLEAN_SHUTDOWN_FILE, CheckpointName, CleanShutdown, FileWrite, LEADER_EPOCH_CHECKPOINT,
     LOG_START_CHECKPOINT, META_PROPERTIES, MetaProperties, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT,
@@ -38,7 +40,7 @@ pub use log::{
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,
-    SnapshotEntry, SnapshotError, WINDOW, snapshot_from_bytes, snapshot_to_bytes,
+    SnapshotEntry, SnapshotError, UnstableTransaction, WINDOW, snapshot_from_bytes, snapshot_to_bytes,
 };
 pub use segment::tail::{PreparedSegment, SegmentPreparation};
 pub use sim_disk::{SimDisk, SimFault, SimOp, Unsynced};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use minikafka_model::batch::{Batch, BatchHeader, split_batches};
+use minikafka_model::batch::{Batch, BatchHeader, Marker, split_batches};
 use minikafka_model::{BrokerEpoch, ClusterId, Offset, PartitionIndex, WallMs};
 use minikafka_storage::dump::{self, DumpError, Facts};
 use minikafka_storage::{
@@ -305,4 +305,24 @@ fn kafkas_batches_can_be_read_with_holes_and_by_time() {
     let (log, _) = open(&directory, &contents, "appendtime");
     let hit = log.reader().max_timestamp().unwrap().unwrap();
     assert_eq!(hit.offset, Offset(0), "all records carry the time of the append");
+}
+
+#[test]
+fn markers_and_the_transaction_index_equal_kafkas() {
+    let disk = disk_with("killed");
+    let index = "golden-0/00000000000000000175.txnindex";
+    disk.lose_file(&Path::new("/data").join(index)).unwrap();
+    let (directory, contents) = open_directory(&disk);
+    let (log, _) = open(&directory, &contents, "golden");
+    assert_eq!(content(&disk, index), recorded(&format!("killed/{index}")));
+
+    let mut outcomes = Vec::new();
+    for batch in read_all(&log) {
+        let Some(marker) = Marker::parse(&batch) else { continue };
+        let header = BatchHeader::parse(&batch).unwrap();
+        let ours = marker.to_batch(WallMs(header.max_timestamp));
+        assert_eq!(ours.assign(header.base_offset, header.leader_epoch.unwrap(), None).bytes(), &batch);
+        outcomes.push(marker.commit);
+    }
+    assert!(outcomes.contains(&true) && outcomes.contains(&false));
 }

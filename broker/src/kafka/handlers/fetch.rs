@@ -8,11 +8,11 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::Clock;
-use minikafka_replication::{ConsumerFetch, NotServed, ReadLimit};
+use minikafka_replication::{ConsumerFetch, Isolation, NotServed, ReadLimit};
 use minikafka_wire::Records;
 use minikafka_wire::fetch::{
-    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic, LeaderIdAndEpoch, NodeEndpoint,
-    PartitionResponse, TopicResponse,
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, TopicResponse,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -117,6 +117,13 @@ pub(crate) fn handle(
 }
 
 impl Fetch {
+    fn isolation(&self) -> Isolation {
+        match (self.request.isolation_level, self.follower) {
+            (1, None) => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        }
+    }
+
     fn enough(&self, round: &Round) -> bool {
         let min_bytes = usize::try_from(self.request.min_bytes).unwrap_or(0);
         round.immediate || round.bytes >= min_bytes || self.context.wanted().is_empty()
@@ -209,7 +216,7 @@ impl Fetch {
             {
                 return None;
             }
-            ReadResult::Records { .. } | ReadResult::Diverging(..) | ReadResult::OutOfRange => {}
+            ReadResult::Records { .. } | ReadResult::Diverging { .. } | ReadResult::OutOfRange => {}
         }
         Some(response)
     }
@@ -225,6 +232,7 @@ impl Fetch {
         let max_bytes = usize::try_from(params.partition_max_bytes).unwrap_or(0).min(left);
         ReadRequest {
             at,
+            isolation: self.isolation(),
             params: ConsumerFetch {
                 leader_epoch: (params.current_leader_epoch >= 0)
                     .then_some(LeaderEpoch(params.current_leader_epoch)),
@@ -245,27 +253,32 @@ impl Fetch {
         round: &mut Round,
     ) -> PartitionResponse {
         let code = response.code();
-        let committed = self.request.isolation_level == 1 && self.follower.is_none();
+        let committed = self.isolation() == Isolation::ReadCommitted;
         match response {
-            ReadResult::Records { records, bounds } => {
+            ReadResult::Records { records, aborted, bounds, last_stable } => {
+                let aborted = aborted.iter().map(|it| AbortedTransaction {
+                    producer_id: it.producer.0,
+                    first_offset: it.first_offset.0,
+                });
                 let records = Records::from(records);
                 round.bytes += records.len();
+                // The last stable offset advances when the high watermark passes a marker.
                 let position = Offset(wanted.params.fetch_offset).max(bounds.high_watermark);
                 round.wait_at.push((at, position));
                 PartitionResponse {
                     high_watermark: bounds.high_watermark.0,
-                    last_stable_offset: bounds.high_watermark.0,
+                    last_stable_offset: last_stable.0,
                     log_start_offset: bounds.log_start.0,
-                    aborted_transactions: committed.then(Vec::new),
+                    aborted_transactions: committed.then(|| aborted.collect()),
                     records,
                     ..PartitionResponse::default()
                 }
             }
-            ReadResult::Diverging(divergence, bounds) => {
+            ReadResult::Diverging { divergence, bounds, last_stable } => {
                 round.immediate = true;
                 PartitionResponse {
                     high_watermark: bounds.high_watermark.0,
-                    last_stable_offset: bounds.high_watermark.0,
+                    last_stable_offset: last_stable.0,
                     log_start_offset: bounds.log_start.0,
                     diverging_epoch: EpochEndOffset {
                         epoch: divergence.epoch.0,

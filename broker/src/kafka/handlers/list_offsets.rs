@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::{ErrorCode, LeaderEpoch, WallMs};
-use minikafka_replication::{ListOffsetsResult, OffsetSpec};
+use minikafka_replication::{Isolation, ListOffsetsResult, OffsetSpec};
 use minikafka_wire::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, PartitionResponse, TopicResponse,
 };
@@ -37,8 +37,8 @@ fn query(timestamp: i64, version: i16) -> Query {
 /// The kind of caller, derived from the request's replica id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reader {
-    /// -1: served by the leader, up to the high watermark.
-    Consumer,
+    /// -1: served by the leader, up to the high watermark or the last stable offset.
+    Consumer(Isolation),
     /// -2: served by any replica, up to its log end offset.
     Debugger,
     /// Any other id: served by the leader, up to its log end offset.
@@ -52,7 +52,8 @@ pub(crate) fn handle(
     replicas: &ReplicaManager,
 ) -> ListOffsetsResponse {
     let reader = match request.replica_id {
-        -1 => Reader::Consumer,
+        -1 if request.isolation_level == 1 => Reader::Consumer(Isolation::ReadCommitted),
+        -1 => Reader::Consumer(Isolation::ReadUncommitted),
         -2 => Reader::Debugger,
         _ => Reader::Replica,
     };
@@ -123,9 +124,11 @@ fn look_up(
         // Query anyway, so that leadership and epoch errors are still reported.
         Query::Tier | Query::Unsupported => OffsetSpec::Earliest,
     };
+    let isolation =
+        if let Reader::Consumer(isolation) = reader { isolation } else { Isolation::ReadUncommitted };
     let (result, log_end) = {
         let core = hosted.lock();
-        let result = core.replica.list_offsets(epoch, spec, reader == Reader::Debugger);
+        let result = core.replica.list_offsets_with(epoch, spec, reader == Reader::Debugger, isolation);
         (result, core.replica.bounds().map(|bounds| bounds.log_end))
     };
     if matches!(query, Query::Tier) && !matches!(result, ListOffsetsResult::Refused(_)) {
@@ -144,7 +147,7 @@ fn look_up(
     };
     let result = match (&result, log_end) {
         (ListOffsetsResult::At { .. } | ListOffsetsResult::NotAvailable, Some(offset))
-            if reader != Reader::Consumer && spec == OffsetSpec::Latest =>
+            if !matches!(reader, Reader::Consumer(_)) && spec == OffsetSpec::Latest =>
         {
             let leader_epoch = view_epoch(&result).or(epoch);
             ListOffsetsResult::At { offset, timestamp: None, leader_epoch }

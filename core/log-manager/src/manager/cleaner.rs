@@ -221,12 +221,15 @@ impl<H: Clone> LogManager<H> {
 
     fn assess(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Result<Backlog, CompactionError> {
         let config = hosted.settings.compaction.ok_or(CompactionError::Interrupted)?;
-        let candidate = self.with_cleanable_log(rt, hosted, |log, mut high_watermark| {
+        let mut candidate = self.with_cleanable_log(rt, hosted, |log, mut high_watermark| {
             if self.config.has(SeededBug::CompactionAboveHighWatermark) {
                 high_watermark = log.end_offset();
             }
             log.compaction_candidate(config, high_watermark, rt.now().wall)
         })?;
+        if !rt.update(&hosted.handle, |replica, _| replica.all_replicas_in_sync()) {
+            candidate.keep_markers();
+        }
         candidate.assess()
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::{Offset, ProducerEpoch, ProducerId, Sequence};
 
 use super::CompressionType;
-use super::header::{BatchHeader, HEADER_BYTES, write_header};
+use super::header::{BatchHeader, HEADER_BYTES, TRANSACTIONAL_BIT, write_header};
 use super::records::{Header, put_varint};
 
 /// Id, epoch and first sequence of an idempotent producer's batch.
@@ -27,6 +27,8 @@ pub struct BatchBuilder {
     count: i32,
     base_timestamp: i64,
     max_timestamp: i64,
+    /// The attribute bits other than the codec.
+    pub(super) flags: i16,
 }
 
 impl Default for BatchBuilder {
@@ -45,7 +47,12 @@ impl BatchBuilder {
     pub fn with_capacity(bytes: usize) -> BatchBuilder {
         let mut buffer = Vec::with_capacity(bytes.max(HEADER_BYTES));
         buffer.resize(HEADER_BYTES, 0);
-        BatchBuilder { bytes: buffer, count: 0, base_timestamp: 0, max_timestamp: 0 }
+        BatchBuilder { bytes: buffer, count: 0, base_timestamp: 0, max_timestamp: 0, flags: 0 }
+    }
+
+    /// Makes the batch part of its producer's transaction.
+    pub fn set_transactional(&mut self) {
+        self.flags |= TRANSACTIONAL_BIT;
     }
 
     /// Adds a record; `timestamp` in milliseconds.
@@ -122,7 +129,7 @@ impl BatchBuilder {
             size: 0,
             leader_epoch: None,
             crc: 0,
-            attributes: codec.attributes(),
+            attributes: codec.attributes() | self.flags,
             last_offset_delta: self.count - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
@@ -139,7 +146,20 @@ impl BatchBuilder {
 /// # Panics
 /// If the bytes are not a complete batch.
 pub fn restamp(batch: &Bytes, producer: Option<ProducerStamp>) -> Bytes {
+    restamp_with(batch, producer, 0)
+}
+
+/// Like [`restamp`], and makes the batch part of the producer's transaction.
+///
+/// # Panics
+/// If the bytes are not a complete batch.
+pub fn restamp_transactional(batch: &Bytes, producer: ProducerStamp) -> Bytes {
+    restamp_with(batch, Some(producer), TRANSACTIONAL_BIT)
+}
+
+fn restamp_with(batch: &Bytes, producer: Option<ProducerStamp>, flags: i16) -> Bytes {
     let mut header = BatchHeader::parse(batch).expect("a batch that was built before");
+    header.attributes |= flags;
     header.producer_id = producer.map(|p| p.id);
     header.producer_epoch = producer.map_or(ProducerEpoch(-1), |p| p.epoch);
     header.base_sequence = producer.map_or(Sequence(-1), |p| p.sequence);

@@ -12,8 +12,8 @@ pub const PREFIX_BYTES: usize = 12;
 /// The CRC-32C (Castagnoli) of a batch covers everything from here.
 const CRC_FROM: usize = 21;
 const TIMESTAMP_TYPE_BIT: i16 = 0x08;
-const TRANSACTIONAL_BIT: i16 = 0x10;
-const CONTROL_BIT: i16 = 0x20;
+pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
+pub(super) const CONTROL_BIT: i16 = 0x20;
 pub(super) const DELETE_HORIZON_BIT: i16 = 0x40;
 
 /// The source of the record timestamps.

@@ -2,7 +2,7 @@
 //! sentinels.
 
 use bytes::Bytes;
-use minikafka_model::batch::{BatchHeader, Record, Records, TimestampType};
+use minikafka_model::batch::{BatchHeader, Marker, Record, Records, TimestampType};
 use serde::Serialize;
 
 use crate::producer::SnapshotEntry;
@@ -101,15 +101,13 @@ pub struct TransactionIndexEntry {
 
 impl TransactionIndexEntry {
     pub(super) fn of(bytes: &[u8]) -> TransactionIndexEntry {
-        let number = |range: std::ops::Range<usize>| {
-            bytes[range].iter().fold(0i64, |value, byte| (value << 8) | i64::from(*byte))
-        };
+        let (version, entry) = crate::aborted::AbortedTransaction::decode(bytes);
         TransactionIndexEntry {
-            version: number(0..2) as i16,
-            producer_id: number(2..10),
-            first_offset: number(10..18),
-            last_offset: number(18..26),
-            last_stable_offset: number(26..34),
+            version,
+            producer_id: entry.producer.0,
+            first_offset: entry.first_offset.0,
+            last_offset: entry.last_offset.0,
+            last_stable_offset: entry.last_stable_offset.0,
         }
     }
 }
@@ -290,7 +288,10 @@ fn record_facts(header: &BatchHeader, record: &Record) -> RecordFacts {
     let text =
         |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
-    let control = header.is_control().then(|| control_facts(record)).flatten();
+    let control = Marker::from_record(header, record).map(|marker| ControlFacts {
+        end_txn_marker: if marker.commit { "COMMIT" } else { "ABORT" },
+        coordinator_epoch: marker.coordinator_epoch,
+    });
     let delta = record.offset.since(header.base_offset) as i32;
     RecordFacts {
         offset: record.offset.0,
@@ -307,15 +308,4 @@ fn record_facts(header: &BatchHeader, record: &Record) -> RecordFacts {
         payload: text(&record.value).filter(|_| !header.is_control()),
         control,
     }
-}
-
-fn control_facts(record: &Record) -> Option<ControlFacts> {
-    let kind = i16::from_be_bytes(record.key.as_ref()?.get(2..4)?.try_into().ok()?);
-    let coordinator_epoch = i32::from_be_bytes(record.value.as_ref()?.get(2..6)?.try_into().ok()?);
-    let end_txn_marker = match kind {
-        0 => "ABORT",
-        1 => "COMMIT",
-        _ => return None,
-    };
-    Some(ControlFacts { end_txn_marker, coordinator_epoch })
 }

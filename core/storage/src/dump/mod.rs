@@ -13,6 +13,7 @@ use bytes::Bytes;
 use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 
+use crate::aborted::ENTRY_BYTES as TRANSACTION_ENTRY_BYTES;
 use crate::checkpoint::{
     CLEAN_SHUTDOWN_FILE, CleanShutdown, LEADER_EPOCH_CHECKPOINT, LOG_START_CHECKPOINT, META_PROPERTIES,
     MetaProperties, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, epochs_from_text,
@@ -24,9 +25,6 @@ use crate::error::{At, DiskOp, LogError};
 use crate::producer::{SnapshotError, snapshot_from_bytes};
 use crate::segment::index::{offsets_from_bytes, times_from_bytes};
 use crate::segment::names::SegmentFile;
-
-/// Bytes of an entry of `.txnindex`.
-const TRANSACTION_ENTRY_BYTES: usize = 34;
 
 /// A file cannot be dumped.
 #[derive(Debug, thiserror::Error)]
@@ -178,7 +176,9 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
                 .map_err(|error| DumpError::Snapshot { path: path.to_owned(), error })?;
             Ok(Facts::Snapshot { producers: entries.iter().map(ProducerFacts::of).collect() })
         }
-        SegmentFile::Log | SegmentFile::Window => Err(DumpError::UnknownFile { path: path.to_owned() }),
+        SegmentFile::Log | SegmentFile::Window | SegmentFile::TransactionChecksum => {
+            Err(DumpError::UnknownFile { path: path.to_owned() })
+        }
     }
 }
 

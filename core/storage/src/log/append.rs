@@ -217,17 +217,22 @@ impl Log {
     /// Updates the state in memory after a write.
     fn record_written<S: Stored>(&mut self, run: &[Batch<S>], now: WallMs) -> Result<(), LogError> {
         let newest = Arc::clone(self.newest());
+        let mut aborts = false;
         for batch in run {
             let header = batch.header();
             if header.leader_epoch.is_some_and(|epoch| self.epochs.assign(epoch, header.base_offset)) {
                 self.epochs_changed = true;
                 self.epoch_file.changed();
             }
-            self.producers.appended_at(header, batch.bytes(), now);
+            if let Some(aborted) = self.producers.appended_at(header, batch.bytes(), now) {
+                newest.aborted().push(aborted);
+                aborts = true;
+            }
             self.end = header.next_offset();
             self.unsynced_records += header.count.max(0) as u64;
         }
-        self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))
+        self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))?;
+        if aborts { newest.save_aborted() } else { Ok(()) }
     }
 
     /// Starts a new segment, unless the active one is empty. The active one may be damaged or unlinked.
@@ -312,6 +317,7 @@ impl Log {
             start: self.start,
             end: self.end,
             epochs: self.epochs.clone(),
+            transactions_lost: self.transactions_lost.clone(),
             generation: self.generation.load(Ordering::Acquire),
             current: Arc::clone(&self.generation),
         }

@@ -4,11 +4,12 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use minikafka_model::Offset;
+use minikafka_model::{Offset, WallMs};
 
 use super::epoch_recovery::read_epochs;
 use super::open::Found;
 use super::read::each_header;
+use super::transactions::replace_aborted;
 use super::{GuardedDir, Log, Opening};
 use crate::config::LogConfig;
 use crate::disk::{Disk, File};
@@ -64,13 +65,27 @@ impl Log {
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.start = start;
         log.recovery_point = opening.recovery_point.unwrap_or(if opening.clean { end } else { Offset::ZERO });
-        if end > start
-            && let Some((producers, _)) =
-                unless_damaged(log.restore_producers(&log.segments, end, opening.now))?
-        {
-            log.producers = producers;
+        if end > start {
+            match log.restore_read_only(opening.clean, opening.now) {
+                Err(LogError::Unreadable(damage)) => log.transactions_lost = Some(Arc::new(damage)),
+                restored => restored?,
+            }
         }
         Ok(log)
+    }
+
+    /// Restores the producers and the aborted transactions.
+    fn restore_read_only(&mut self, clean: bool, now: WallMs) -> Result<(), LogError> {
+        self.producers = self.replay(&self.segments, self.end..self.end, now)?.producers;
+        // A lost segment takes its markers with it.
+        self.segments.windows(2).try_for_each(|pair| pair[0].check_reaches(pair[1].base))?;
+        if clean {
+            return self.load_aborted(self.segments.len(), now);
+        }
+        let synced = self.segments.partition_point(|it| it.base <= self.recovery_point).saturating_sub(1);
+        self.load_aborted(synced, now)?;
+        let replayed = self.replay(&self.segments, self.base_or_end(synced)..self.end, now)?;
+        replace_aborted(&self.segments[synced..], replayed.aborted)
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Extent {
 /// The result of the last completed compaction round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cleaned {
-    /// No key occurs twice below this offset, except in transactions.
+    /// No key occurs twice below this offset.
     pub(super) first_dirty: Offset,
     /// The earliest delete horizon of the tombstones below it.
     pub(super) next_horizon: Option<WallMs>,

@@ -16,6 +16,7 @@ mod snapshots;
 mod swap;
 mod sync;
 mod time;
+mod transactions;
 mod truncate;
 
 pub use append::Appended;
@@ -34,13 +35,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use minikafka_model::batch::BatchHeader;
+use minikafka_model::batch::{BatchHeader, ProducerStamp};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epoch_history::EpochHistory;
-use crate::error::{LogError, Reach};
+use crate::error::{Damage, LogError, Reach};
 use crate::producer::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::tail::{PreparedSegment, SegmentPreparation, Tail};
@@ -72,6 +73,8 @@ pub struct Log {
     epochs: EpochHistory,
     epoch_file: Arc<EpochFile>,
     producers: ProducerStates,
+    /// In a read-only log: the damage that hides which transactions are open or aborted.
+    transactions_lost: Option<Arc<Damage>>,
     /// Counts truncations, for readers that work without the lock.
     generation: Arc<AtomicU64>,
     /// Set by the first failed write or sync, after which the log rejects further operations.
@@ -149,6 +152,11 @@ impl Log {
     /// sequence, so its next pipelined batch would otherwise be accepted, and the retry be out of order.
     pub fn batch_refused(&mut self, batch: &BatchHeader) {
         self.producers.batch_refused(batch);
+    }
+
+    /// Like [`Log::batch_refused`], for a batch that waits for its transaction coordinator.
+    pub fn batch_delayed(&mut self, batch: ProducerStamp) {
+        self.producers.batch_delayed(batch);
     }
 
     /// Removes expired producers and returns their number. Kafka's interval is ten minutes.

@@ -12,6 +12,8 @@ use minikafka_model::{Offset, WallMs};
 use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
 use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
 use super::removal::remove;
+use super::snapshots::Replayed;
+use super::transactions::replace_aborted;
 use super::truncate::{note_path, synced_upto};
 use super::{Cleaned, Extent, GuardedDir, Log};
 use crate::checkpoint::sync_parent;
@@ -131,6 +133,7 @@ impl Log {
             epochs,
             epoch_file: Arc::default(),
             producers: ProducerStates::default(),
+            transactions_lost: None,
             generation: Arc::new(AtomicU64::new(0)),
             failed: Arc::new(AtomicBool::new(false)),
             names_changed: 0,
@@ -168,10 +171,13 @@ impl Log {
     /// Producer state. After a scan the snapshots after the first scanned segment's base are not trusted, and
     /// one of the log end is written.
     fn recover_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
-        let first_scanned = self.segments.get(self.segments.len().saturating_sub(report.scanned_segments));
-        let trusted = first_scanned.map_or(self.end, |segment| segment.base);
+        let first_scanned = self.segments.len().saturating_sub(report.scanned_segments);
+        let trusted = self.base_or_end(first_scanned);
         self.remove_snapshots(|at| at > trusted)?;
-        let (producers, unusable) = self.restore_producers(&self.segments, self.end, opening.now)?;
+        let Replayed { producers, aborted, unusable } =
+            self.replay(&self.segments, trusted..self.end, opening.now)?;
+        self.load_aborted(first_scanned, opening.now)?;
+        replace_aborted(&self.segments[first_scanned..], aborted)?;
         self.producers = producers;
         report.bad_snapshots = unusable.len();
         if !unusable.is_empty() {
@@ -206,11 +212,14 @@ impl Found {
     ) -> Result<Found, LogError> {
         let mode = if dir.is_read_only() { OpenMode::Read } else { OpenMode::ReadWrite };
         let (mut segments, mut extents) = (Vec::new(), Vec::new());
+        let mut with_aborts = BTreeSet::new();
         for entry in disk.list(dir).at(DiskOp::List, dir)? {
+            let file = SegmentFile::parse(&entry.name);
+            with_aborts.extend(
+                file.filter(|(_, kind)| SegmentFile::TRANSACTIONS.contains(kind)).map(|(base, _)| base),
+            );
             extents.extend(Extent::parse(&entry.name));
-            if let (Some((base, SegmentFile::Log)), EntryKind::File) =
-                (SegmentFile::parse(&entry.name), entry.kind)
-            {
+            if let (Some((base, SegmentFile::Log)), EntryKind::File) = (file, entry.kind) {
                 let path = dir.join(&entry.name);
                 let file = disk.open(&path, mode).at(DiskOp::Open, &path)?;
                 let size = file.size().at(DiskOp::Read, &path)?;
@@ -224,6 +233,9 @@ impl Found {
                     None,
                 )));
             }
+        }
+        for segment in &segments {
+            segment.aborted().has_files = with_aborts.contains(&segment.base);
         }
         let extent = extents.into_iter().max_by_key(|extent| extent.first);
         let cleaner = dir.with_file_name(CLEANER_CHECKPOINT);

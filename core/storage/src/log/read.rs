@@ -8,7 +8,7 @@ use minikafka_model::batch::BatchHeader;
 use minikafka_model::{LeaderEpoch, Offset};
 
 use crate::epoch_history::EpochHistory;
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, Damage, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::walk::{BatchScan, Place, check_large};
 
@@ -50,6 +50,7 @@ pub struct LogReader {
     pub(super) start: Offset,
     pub(super) end: Offset,
     pub(super) epochs: EpochHistory,
+    pub(super) transactions_lost: Option<Arc<Damage>>,
     pub(super) generation: u64,
     pub(super) current: Arc<AtomicU64>,
 }

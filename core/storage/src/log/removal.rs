@@ -9,6 +9,9 @@ use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 use crate::segment::names::{SegmentFile, deleted};
 
+const SEGMENT_FILES: [SegmentFile; 4] =
+    [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log];
+
 /// Renamed files to delete after `file.delete.delay.ms`. Any that remain are deleted at the next startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use = "files stay on the disk until they are removed"]
@@ -48,8 +51,11 @@ impl Removal {
     /// Takes the files of a segment. After an error its batches are still in place.
     pub(super) fn take_segment(&mut self, segment: &Segment) -> Result<(), LogError> {
         segment.set_retired(true);
-        let taken = segment_files(segment).iter().try_for_each(|path| self.take(&*segment.disk, path));
-        taken.inspect_err(|_| segment.set_retired(false))
+        let files = segment_files(segment);
+        let (own, checksum) = files.split_at(SEGMENT_FILES.len());
+        let taken = own.iter().try_for_each(|path| self.take(&*segment.disk, path));
+        taken.inspect_err(|_| segment.set_retired(false))?;
+        checksum.iter().try_for_each(|path| best_effort(self.take(&*segment.disk, path)).map(drop))
     }
 }
 
@@ -79,10 +85,11 @@ pub(super) fn retire(
     Err(error)
 }
 
-/// The files of a segment in the order of their removal: the batches last, so that no index outlives them.
-pub(super) fn segment_files(segment: &Segment) -> [PathBuf; 4] {
-    [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log]
-        .map(|kind| kind.path(&segment.dir, segment.base))
+/// The files of a segment in the order of their removal. No index outlives the batches. The checksum of the
+/// transaction index does, so that a crash cannot leave a segment that seems to have no aborts.
+pub(super) fn segment_files(segment: &Segment) -> Vec<PathBuf> {
+    let checksum = segment.aborted().has_files.then_some(SegmentFile::TransactionChecksum);
+    SEGMENT_FILES.into_iter().chain(checksum).map(|kind| kind.path(&segment.dir, segment.base)).collect()
 }
 
 /// Renames a file for later removal. Returns its new path, or `None` if it does not exist.

@@ -4,6 +4,7 @@
 //! per connection at a time. This one appends pipelined requests, so any of the last five batches may be
 //! retried, and `N.window` holds them.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -13,11 +14,21 @@ use minikafka_model::{Offset, WallMs};
 use super::Log;
 use super::read::each_header;
 use super::removal::remove;
+use crate::aborted::AbortedTransaction;
 use crate::checkpoint::{FileWrite, read_derived};
 use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
 use crate::producer::{ProducerStates, snapshot_from_bytes, snapshot_to_bytes};
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
+use crate::segment::walk::Place;
+
+/// The result of [`Log::replay`].
+pub(super) struct Replayed {
+    pub(super) producers: ProducerStates,
+    pub(super) aborted: Vec<AbortedTransaction>,
+    /// The offsets of the snapshots that could not be read.
+    pub(super) unusable: Vec<Offset>,
+}
 
 impl Log {
     /// The snapshot and window files whose offset is `wanted`, in ascending order.
@@ -67,7 +78,7 @@ impl Log {
         {
             return Ok(());
         }
-        let (producers, _) = self.restore_producers(&self.segments[..first], base, now)?;
+        let producers = self.replay(&self.segments[..first], base..base, now)?.producers;
         self.pending_snapshot = Some((base, producers));
         self.save_pending_snapshot()
     }
@@ -103,44 +114,50 @@ impl Log {
         Ok(Some((producers, complete)))
     }
 
-    /// The state at `end`, where `segments` end: the newest usable snapshot and the batches after it. Also
-    /// returns the offsets of unusable snapshots. Changes nothing.
-    pub(super) fn restore_producers(
+    /// The state at `offsets.end`, where `segments` end: the newest usable snapshot up to `offsets.start`, and
+    /// the batches after it. Changes nothing.
+    pub(super) fn replay(
         &self,
         segments: &[Arc<Segment>],
-        end: Offset,
+        offsets: Range<Offset>,
         now: WallMs,
-    ) -> Result<(ProducerStates, Vec<Offset>), LogError> {
+    ) -> Result<Replayed, LogError> {
+        let Range { start, end } = offsets;
         // A snapshot below the first segment is useless: the batches between the two are unknown.
-        let usable = segments[0].base..=end;
+        let usable = segments[0].base..=start;
         let pending = self.pending_snapshot.clone().filter(|(at, _)| usable.contains(at));
         let (mut from, mut producers) = pending.unwrap_or((segments[0].base, ProducerStates::default()));
-        let mut files = self.snapshot_files(|at| (from..=end).contains(&at))?;
+        let mut files = self.snapshot_files(|at| (from..=start).contains(&at))?;
         files.dedup_by_key(|(at, _)| *at);
         let (mut unusable, mut complete) = (Vec::new(), true);
         for (at, _) in files.into_iter().rev() {
             if let Some(saved) = self.read_snapshot(at)? {
+                // Compaction may have removed the marker of a transaction that was open at the time.
+                if at < self.cleaned.first_dirty.min(end) && saved.0.transactions.oldest_open().is_some() {
+                    continue;
+                }
                 (from, (producers, complete)) = (at, saved);
                 break;
             }
             unusable.push(at);
         }
         producers.expire(now, self.config.producer_expiration_ms);
+        let mut aborted = Vec::new();
         if from < end {
             each_header(segments, from, |segment, position, header| {
                 let bytes = if header.is_control() {
-                    segment.log.read_bytes_at(position, header.size).at(DiskOp::Read, &segment.path)?
+                    segment.read_batch(Place::of(position, header), header.size)?
                 } else {
                     Bytes::new()
                 };
-                producers.appended_at(header, &bytes, now);
+                aborted.extend(producers.appended_at(header, &bytes, now));
                 Ok(true)
             })?;
         }
         if !complete {
             fill_windows(&mut producers, segments)?;
         }
-        Ok((producers, unusable))
+        Ok(Replayed { producers, aborted, unusable })
     }
 }
 

@@ -89,7 +89,7 @@ pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
         for entry in &entries {
             if let Some((old, kind)) = SegmentFile::parse(&entry.name)
                 && !SegmentFile::PRODUCER_STATE.contains(&kind)
-                && (old, kind) != (*base, SegmentFile::TransactionIndex)
+                && !(old == *base && SegmentFile::TRANSACTIONS.contains(&kind))
                 && old >= *base
                 && last.is_some_and(|last| old <= last)
             {

@@ -33,6 +33,8 @@ pub struct SyncPlan {
     /// Index files and snapshots of sealed segments.
     paths: Vec<PathBuf>,
     sealed: Vec<Arc<Segment>>,
+    /// The segments whose transaction index has changed.
+    aborted: Vec<Arc<Segment>>,
     epochs: Option<EpochCheckpoint>,
     names_due: bool,
     names: u64,
@@ -82,6 +84,7 @@ impl SyncPlan {
             segment.cuts_synced.fetch_max(*cuts, Ordering::AcqRel);
         }
         self.sealed.iter().try_for_each(|segment| segment.save_indexes(0))?;
+        self.aborted.iter().try_for_each(|segment| segment.sync_aborted())?;
         self.dir.within(|| self.sync_names())?;
         for segment in &self.sealed {
             segment.indexes_synced.store(true, Ordering::Release);
@@ -135,7 +138,9 @@ impl Log {
             segment.base < newest && !segment.indexes_synced.load(Ordering::Acquire)
         };
         let sealed: Vec<Arc<Segment>> = self.segments.iter().filter(stale).map(Arc::clone).collect();
-        if self.dir.is_read_only() || (upto <= self.recovery_point && sealed.is_empty()) {
+        let aborted: Vec<_> = self.segments.iter().filter(|it| it.aborted().needs_sync()).cloned().collect();
+        if self.dir.is_read_only() || (upto <= self.recovery_point && sealed.is_empty() && aborted.is_empty())
+        {
             return None;
         }
         let mut paths: Vec<PathBuf> = Vec::new();
@@ -151,6 +156,7 @@ impl Log {
             segments,
             paths,
             sealed,
+            aborted,
             epochs: (!self.epoch_checkpoint_is_current()).then(|| self.epoch_checkpoint()),
             names_due: self.names_changed > self.names_durable,
             names: self.names_changed,
@@ -204,6 +210,7 @@ impl Log {
             segments: Vec::new(),
             paths: Vec::new(),
             sealed: Vec::new(),
+            aborted: Vec::new(),
             epochs: (!self.epoch_checkpoint_is_current()).then(|| self.epoch_checkpoint()),
             names_due: false,
             names: self.names_changed,

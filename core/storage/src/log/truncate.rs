@@ -9,8 +9,8 @@ use minikafka_model::{Offset, WallMs};
 use super::removal::{Removal, remove, retire, segment_files};
 use super::{Cleaned, EpochCheckpoint, Log, Opening};
 use crate::checkpoint::{FileWrite, entries, malformed, numbered, read_text};
-use crate::disk::{Disk, File, OpenMode};
-use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::disk::Disk;
+use crate::error::{At, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 use crate::segment::tail::{Tail, create_log_file};
@@ -102,8 +102,7 @@ impl Log {
         let shortened = Arc::new(segment.prefix(Place { position, offset: end })?);
         let tail = Tail::resume(&shortened, now)?;
         let segments = [&self.segments[..keep - 1], &[Arc::clone(&shortened)]].concat();
-        let (producers, _) = self.restore_producers(&segments, end, now)?;
-        let transactions = self.transaction_index_cut(segment.base, end)?;
+        let producers = self.replay(&segments, end..end, now)?.producers;
         let mut files: Vec<PathBuf> =
             self.snapshot_files(|at| at > end)?.into_iter().map(|(_, path)| path).collect();
         files.extend(self.segments[keep..].iter().rev().flat_map(|segment| segment_files(segment)));
@@ -127,9 +126,7 @@ impl Log {
         self.end = end;
         self.dir.limit_gaps(end);
         self.activate(tail)?;
-        if let Some(FileCut { file, path, len }) = transactions {
-            best_effort(file.set_len(len).at(DiskOp::SetLen, &path))?;
-        }
+        shortened.save_aborted()?;
         let changed = self.epochs.truncate_end(end);
         if changed {
             self.epoch_file.changed();
@@ -252,24 +249,4 @@ impl Log {
         }
         Ok(())
     }
-
-    /// Where to cut a transaction index written by Kafka, to drop the entries whose marker is truncated.
-    fn transaction_index_cut(&self, base: Offset, end: Offset) -> Result<Option<FileCut>, LogError> {
-        /// Version i16, producer, first and last offset, last stable offset.
-        const ENTRY: usize = 34;
-        let path = SegmentFile::TransactionIndex.path(&self.dir, base);
-        let Some(bytes) = crate::checkpoint::read_small(&*self.disk, &path)? else { return Ok(None) };
-        let last =
-            |entry: &[u8]| entry[18..26].iter().fold(0i64, |value, byte| (value << 8) | i64::from(*byte));
-        let keep = bytes.chunks_exact(ENTRY).take_while(|entry| last(entry) < end.0).count() * ENTRY;
-        let file = self.disk.open(&path, OpenMode::ReadWrite).at(DiskOp::Open, &path)?;
-        Ok(Some(FileCut { file, path, len: keep as u64 }))
-    }
-}
-
-/// An open file and the length to cut it to.
-struct FileCut {
-    file: Arc<dyn File>,
-    path: PathBuf,
-    len: u64,
 }

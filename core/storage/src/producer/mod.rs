@@ -1,15 +1,20 @@
-//! The state of the idempotent producers that wrote to a partition (KIP-98).
+//! The state of the idempotent and transactional producers that wrote to a partition (KIP-98).
 
 mod snapshot;
+mod transactions;
 mod window;
 
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotEntry, SnapshotError, snapshot_from_bytes, snapshot_to_bytes};
+pub use transactions::UnstableTransaction;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use minikafka_model::batch::{BatchHeader, Records};
+use minikafka_model::batch::{BatchHeader, Marker, ProducerStamp};
 use minikafka_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, WallMs};
+
+use crate::aborted::AbortedTransaction;
+use transactions::Transactions;
 
 /// How many batches of a producer are remembered: as many as a client may have in flight.
 pub const WINDOW: usize = 5;
@@ -137,6 +142,7 @@ pub struct ProducerStates {
     last_append: BTreeMap<ProducerId, WallMs>,
     /// For producers without an entry, the earliest batch that was refused with a retriable error.
     refused: BTreeMap<ProducerId, (ProducerEpoch, Sequence)>,
+    pub(crate) transactions: Transactions,
 }
 
 impl ProducerStates {
@@ -153,7 +159,7 @@ impl ProducerStates {
         };
         let (epoch, first, last) = (batch.producer_epoch, batch.base_sequence, batch.last_sequence());
         let Some(entry) = self.entries.get(&producer) else {
-            return match self.overtaken(producer, batch) {
+            return match self.overtaken(ProducerStamp { id: producer, epoch, sequence: first }) {
                 Some(expected) => {
                     ProducerVerdict::Refuse(ProducerRefusal::OutOfOrder { producer, epoch, first, expected })
                 }
@@ -188,18 +194,25 @@ impl ProducerStates {
     }
 
     /// The first sequence of a refused batch that `batch` would overtake.
-    fn overtaken(&self, producer: ProducerId, batch: &BatchHeader) -> Option<Sequence> {
-        let (epoch, refused) = *self.refused.get(&producer)?;
-        let ahead = batch.base_sequence.0.wrapping_sub(refused.0) & i32::MAX;
-        (epoch == batch.producer_epoch && (1..i32::MAX / 2).contains(&ahead)).then_some(refused)
+    fn overtaken(&self, batch: ProducerStamp) -> Option<Sequence> {
+        let (epoch, refused) = *self.refused.get(&batch.id)?;
+        let ahead = batch.sequence.0.wrapping_sub(refused.0) & i32::MAX;
+        (epoch == batch.epoch && (1..i32::MAX / 2).contains(&ahead)).then_some(refused)
     }
 
     pub(crate) fn batch_refused(&mut self, batch: &BatchHeader) {
-        if let Some(producer) = batch.producer_id
-            && !self.entries.contains_key(&producer)
-            && self.overtaken(producer, batch).is_none()
-        {
-            self.refused.insert(producer, (batch.producer_epoch, batch.base_sequence));
+        if let Some(id) = batch.producer_id.filter(|_| !batch.is_control()) {
+            self.batch_delayed(ProducerStamp {
+                id,
+                epoch: batch.producer_epoch,
+                sequence: batch.base_sequence,
+            });
+        }
+    }
+
+    pub(crate) fn batch_delayed(&mut self, batch: ProducerStamp) {
+        if !self.entries.contains_key(&batch.id) && self.overtaken(batch).is_none() {
+            self.refused.insert(batch.id, (batch.epoch, batch.sequence));
             if self.refused.len() > MAX_REFUSED {
                 self.refused.pop_first();
             }
@@ -207,12 +220,23 @@ impl ProducerStates {
     }
 
     /// As [`ProducerStates::appended`], and keeps the producer from expiring however old its timestamps are.
-    pub(crate) fn appended_at(&mut self, header: &BatchHeader, bytes: &Bytes, now: WallMs) {
-        self.appended(header, bytes);
-        if let Some(producer) = header.producer_id {
-            self.last_append.insert(producer, now);
-            self.refused.remove(&producer);
-        }
+    /// Returns the transaction that the batch aborts.
+    pub(crate) fn appended_at(
+        &mut self,
+        header: &BatchHeader,
+        bytes: &Bytes,
+        now: WallMs,
+    ) -> Option<AbortedTransaction> {
+        let producer = header.producer_id?;
+        self.last_append.insert(producer, now);
+        self.refused.remove(&producer);
+        self.apply(header, bytes)
+    }
+
+    /// When the producer last wrote, by the broker's clock if that is known.
+    pub fn last_write(&self, producer: ProducerId) -> Option<WallMs> {
+        let stamped = WallMs(self.entries.get(&producer)?.last_timestamp);
+        Some(self.last_append.get(&producer).copied().unwrap_or(stamped))
     }
 
     pub(crate) fn all_active_at(&mut self, time: WallMs) {
@@ -222,15 +246,15 @@ impl ProducerStates {
     /// Records an appended batch, on leaders and followers alike. `bytes` is the complete batch, but only
     /// control batches are read beyond the header.
     pub fn appended(&mut self, header: &BatchHeader, bytes: &Bytes) {
-        if let Some(producer) = header.producer_id {
-            if header.is_control() {
-                if let Some(coordinator_epoch) = end_of_transaction(bytes) {
-                    self.transaction_ended(producer, header, coordinator_epoch);
-                }
-            } else {
-                self.data_appended(producer, header);
-            }
+        self.apply(header, bytes);
+    }
+
+    fn apply(&mut self, header: &BatchHeader, bytes: &Bytes) -> Option<AbortedTransaction> {
+        if header.is_control() {
+            return self.marker_appended(header, Marker::parse(bytes)?);
         }
+        self.data_appended(header.producer_id?, header);
+        None
     }
 
     fn data_appended(&mut self, producer: ProducerId, header: &BatchHeader) {
@@ -246,17 +270,29 @@ impl ProducerStates {
             timestamp: header.max_timestamp,
         });
         entry.last_timestamp = header.max_timestamp;
-        if header.is_transactional() {
-            entry.transaction_start.get_or_insert(header.base_offset);
+        // Compaction may keep the header of a batch after it has removed the transaction's marker.
+        if header.is_transactional() && header.count > 0 && entry.transaction_start.is_none() {
+            entry.transaction_start = Some(header.base_offset);
+            self.transactions.begin(producer, header.base_offset);
         }
     }
 
-    fn transaction_ended(&mut self, producer: ProducerId, header: &BatchHeader, coordinator_epoch: i32) {
-        let entry = self.entries.entry(producer).or_insert_with(|| ProducerEntry::new(header.producer_epoch));
-        entry.raise_epoch(header.producer_epoch);
+    fn marker_appended(&mut self, header: &BatchHeader, marker: Marker) -> Option<AbortedTransaction> {
+        let entry = self.entries.entry(marker.producer).or_insert_with(|| ProducerEntry::new(marker.epoch));
+        entry.raise_epoch(marker.epoch);
         entry.last_timestamp = header.max_timestamp;
-        entry.coordinator_epoch = Some(coordinator_epoch);
-        entry.transaction_start = None;
+        entry.coordinator_epoch = Some(marker.coordinator_epoch);
+        let first_offset = entry.transaction_start.take()?;
+        self.transactions.end(first_offset, header.base_offset);
+        (!marker.commit).then(|| AbortedTransaction {
+            producer: marker.producer,
+            first_offset,
+            last_offset: header.base_offset,
+            last_stable_offset: self
+                .transactions
+                .oldest_open()
+                .map_or(header.next_offset(), |it| it.first_offset),
+        })
     }
 
     /// Forgets producers whose last append and last record timestamp are both `after_ms` old, unless they
@@ -293,7 +329,11 @@ impl ProducerStates {
 
     /// Loads a snapshot.
     pub fn from_snapshot(entries: Vec<SnapshotEntry>) -> ProducerStates {
+        let mut transactions = Transactions::default();
         let entry = |snapshot: SnapshotEntry| {
+            if let Some(first_offset) = snapshot.transaction_start {
+                transactions.begin(snapshot.producer, first_offset);
+            }
             let mut entry = ProducerEntry::new(snapshot.epoch);
             entry.batches.extend(snapshot.last_batch);
             entry.last_timestamp = snapshot.last_timestamp;
@@ -301,17 +341,12 @@ impl ProducerStates {
             entry.transaction_start = snapshot.transaction_start;
             (snapshot.producer, entry)
         };
-        ProducerStates { entries: entries.into_iter().map(entry).collect(), ..ProducerStates::default() }
+        ProducerStates {
+            entries: entries.into_iter().map(entry).collect(),
+            transactions,
+            ..ProducerStates::default()
+        }
     }
-}
-
-/// The coordinator epoch of an end-of-transaction marker; `None` for any other control batch.
-fn end_of_transaction(batch: &Bytes) -> Option<i32> {
-    let record = Records::of(batch).ok()?.next()?.ok()?;
-    let (key, value) = (record.key?, record.value?);
-    let kind = i16::from_be_bytes(key.get(2..4)?.try_into().ok()?);
-    let coordinator_epoch = i32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
-    matches!(kind, 0 | 1).then_some(coordinator_epoch)
 }
 
 #[cfg(test)]

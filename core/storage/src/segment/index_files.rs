@@ -42,7 +42,7 @@ impl Segment {
     /// Marks the segment as no longer part of the log, or takes that back. Waits for a reader that is writing
     /// the index files.
     pub(crate) fn set_retired(&self, retired: bool) {
-        let _indexes = self.lock_indexes();
+        let _locks = (self.lock_indexes(), self.aborted());
         self.retired.store(retired, Ordering::Release);
     }
 

@@ -1,4 +1,4 @@
-//! One segment: a file of batches and its two indexes. The part that readers share; the write side of the
+//! One segment: a file of batches and its indexes. The part that readers share; the write side of the
 //! newest segment is [`tail::Tail`].
 
 pub(crate) mod index;
@@ -6,12 +6,14 @@ mod index_files;
 mod lookup;
 pub(crate) mod names;
 pub(crate) mod tail;
+mod transaction_index;
 pub(crate) mod walk;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
+use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, PREFIX_BYTES};
 use minikafka_model::{Offset, WallMs};
 
@@ -20,6 +22,7 @@ use crate::error::{At, Damage, DiskOp, LogError};
 use crate::log::GuardedDir;
 use index::Indexes;
 use names::SegmentFile;
+use transaction_index::TransactionIndex;
 use walk::{BatchScan, HeaderWalk, Place};
 
 /// A segment as readers and the log share it.
@@ -44,6 +47,7 @@ pub(crate) struct Segment {
     retired: AtomicBool,
     /// `None` until first needed.
     indexes: RwLock<Option<Indexes>>,
+    aborted: Mutex<TransactionIndex>,
 }
 
 impl Segment {
@@ -70,6 +74,7 @@ impl Segment {
             largest_known: AtomicBool::new(size == 0),
             retired: AtomicBool::new(false),
             indexes: RwLock::new(indexes),
+            aborted: Mutex::default(),
         }
     }
 
@@ -96,6 +101,14 @@ impl Segment {
 
     pub(crate) fn batches_from(&self, place: Place) -> BatchScan<'_> {
         BatchScan::new(&*self.log, &self.path, self.base, self.dir.gaps_until(), self.size(), place)
+    }
+
+    /// Reads and verifies one batch of a known size.
+    pub(crate) fn read_batch(&self, place: Place, size: usize) -> Result<Bytes, LogError> {
+        let end = place.position + size as u64;
+        let batch =
+            BatchScan::new(&*self.log, &self.path, self.base, self.dir.gaps_until(), end, place).next()?;
+        Ok(batch.map(|(_, _, bytes)| bytes).unwrap_or_default())
     }
 
     /// The largest timestamp or, if the records have none, the modification time of the file.
@@ -134,7 +147,10 @@ impl Segment {
         let mut indexes = self.with_indexes(Clone::clone)?;
         indexes.truncate(self.relative(end.offset), end.position);
         let log = Arc::clone(&self.log);
-        Ok(Segment::new(&self.disk, &self.dir, self.base, log, end.position, self.interval, Some(indexes)))
+        let prefix =
+            Segment::new(&self.disk, &self.dir, self.base, log, end.position, self.interval, Some(indexes));
+        *prefix.aborted() = self.aborted().prefix(end.offset);
+        Ok(prefix)
     }
 
     /// Cuts the file to the size of the segment.

@@ -15,6 +15,8 @@ pub(crate) enum SegmentFile {
     TimeIndex,
     /// Aborted transactions.
     TransactionIndex,
+    /// The checksum of that index.
+    TransactionChecksum,
     /// State of the producers at that offset.
     Snapshot,
     /// The recent batches of the producers in that snapshot.
@@ -24,11 +26,14 @@ pub(crate) enum SegmentFile {
 impl SegmentFile {
     pub(crate) const PRODUCER_STATE: [SegmentFile; 2] = [SegmentFile::Snapshot, SegmentFile::Window];
     pub(crate) const INDEXES: [SegmentFile; 2] = [SegmentFile::Index, SegmentFile::TimeIndex];
-    const ALL: [SegmentFile; 6] = [
+    pub(crate) const TRANSACTIONS: [SegmentFile; 2] =
+        [SegmentFile::TransactionIndex, SegmentFile::TransactionChecksum];
+    const ALL: [SegmentFile; 7] = [
         SegmentFile::Log,
         SegmentFile::Index,
         SegmentFile::TimeIndex,
         SegmentFile::TransactionIndex,
+        SegmentFile::TransactionChecksum,
         SegmentFile::Snapshot,
         SegmentFile::Window,
     ];
@@ -40,6 +45,7 @@ impl SegmentFile {
             SegmentFile::Index => "index",
             SegmentFile::TimeIndex => "timeindex",
             SegmentFile::TransactionIndex => "txnindex",
+            SegmentFile::TransactionChecksum => "txncrc",
             SegmentFile::Snapshot => "snapshot",
             SegmentFile::Window => "window",
         }

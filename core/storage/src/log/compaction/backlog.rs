@@ -5,9 +5,11 @@ use std::sync::Arc;
 use minikafka_model::{Offset, WallMs};
 
 use super::error::CompactionError;
+use super::transactions::Transactions;
 use crate::config::CompactionConfig;
 use crate::error::LogError;
 use crate::log::read::segments_from;
+use crate::log::transactions::aborted_within;
 use crate::log::{Cleaned, Log, LogReader};
 use crate::segment::Segment;
 
@@ -18,6 +20,8 @@ pub struct Candidate {
     pub(super) config: CompactionConfig,
     pub(super) now: WallMs,
     pub(super) high_watermark: Offset,
+    pub(super) keep_markers: bool,
+    last_stable: Offset,
     recovery_point: Offset,
     cleaned: Cleaned,
 }
@@ -42,6 +46,16 @@ pub struct Backlog {
     /// Only expired tombstones call for a round. It maps no keys, because new horizons would start further
     /// rounds regardless of the dirty ratio.
     pub(super) expiry_only: bool,
+}
+
+impl Backlog {
+    pub(super) fn transactions(&self) -> Transactions {
+        let offsets =
+            self.sources.first().zip(self.sources.last()).map(|(first, last)| first.segment.base..last.end);
+        Transactions::new(
+            &offsets.map_or_else(Vec::new, |it| aborted_within(&self.candidate.reader.segments, it)),
+        )
+    }
 }
 
 impl Log {
@@ -73,11 +87,26 @@ impl Log {
         now: WallMs,
     ) -> Candidate {
         let Log { recovery_point, cleaned, .. } = *self;
-        Candidate { reader: self.reader(), config, now, high_watermark, recovery_point, cleaned }
+        Candidate {
+            reader: self.reader(),
+            config,
+            now,
+            high_watermark,
+            keep_markers: false,
+            last_stable: self.last_stable_offset(high_watermark),
+            recovery_point,
+            cleaned,
+        }
     }
 }
 
 impl Candidate {
+    /// Keeps expired transaction markers too. A replica that has copied a transaction's records and misses its
+    /// marker would leave it open, or give it the outcome of the producer's next transaction.
+    pub fn keep_markers(&mut self) {
+        self.keep_markers = true;
+    }
+
     /// Determines the backlog. It reads from the disk only if a compaction lag is set.
     ///
     /// # Errors
@@ -88,9 +117,8 @@ impl Candidate {
     }
 
     fn into_backlog(self) -> Result<Backlog, LogError> {
-        // A record may supersede another only if neither truncation (KAFKA-13194) nor a power loss can
-        // remove it.
-        let limit = self.high_watermark.min(self.recovery_point);
+        // A record may supersede another only if no abort, truncation (KAFKA-13194) or power loss can remove it.
+        let limit = self.last_stable.min(self.recovery_point);
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
         let (mut sources, mut total, mut dirty) = (Vec::new(), 0, 0);

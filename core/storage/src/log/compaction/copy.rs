@@ -14,7 +14,6 @@ use crate::error::{At, DiskOp, LogError};
 use crate::log::append::MAX_SEGMENT_BYTES;
 use crate::segment::Segment;
 use crate::segment::index::Indexes;
-use crate::segment::names::SegmentFile;
 
 /// Bounds the renames that one swap makes under the log's lock.
 const MAX_SOURCES: usize = 32;
@@ -176,9 +175,7 @@ impl SegmentCopy {
         {
             return Ok(false);
         }
-        // A segment with Kafka's index of aborted transactions keeps its name, and so the index.
-        let index = SegmentFile::TransactionIndex.path(&segment.dir, segment.base);
-        Ok(!segment.disk.exists(&index).at(DiskOp::List, &index)?)
+        Ok(true)
     }
 
     pub(super) fn removed_records(&self) -> u64 {

@@ -9,6 +9,7 @@ mod error;
 mod key_map;
 mod round;
 mod rules;
+mod transactions;
 
 pub use backlog::{Backlog, Candidate};
 pub use error::CompactionError;

@@ -15,7 +15,7 @@ use super::key_map::KeyMap;
 use super::rules::Rules;
 use crate::config::LogConfig;
 use crate::disk::Disk;
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::log::removal::{Removal, remove};
 use crate::log::{Cleaned, Extent, GuardedDir, Log};
 use crate::segment::Segment;
@@ -231,6 +231,7 @@ impl Round {
                 _ => Ok(Phase::Finish),
             };
         };
+        self.rules.transactions.forget_below(segment.base);
         Ok(Phase::DryRun(
             Box::new(SegmentCopy::dry_run(&self.dir, segment.base, &self.config)),
             segment.start(),
@@ -313,6 +314,7 @@ impl Round {
         let (count, first) = (copy.sources, &*self.sources[0].segment);
         self.stats.removed_records += copy.removed_records();
         let segment = copy.finish(first)?;
+        self.merge_aborted(count, &segment)?;
         self.stats.bytes_before += self.sources.range(..count).map(|it| it.segment.size()).sum::<u64>();
         self.stats.bytes_after += segment.size();
         // Records without timestamps expire by this time. A failure only delays that.
@@ -325,12 +327,30 @@ impl Round {
         Ok(Phase::Swap(count, Arc::new(segment)))
     }
 
+    /// Gives a copy the transaction index of its sources. The files are written after the swap.
+    fn merge_aborted(&self, count: usize, copy: &Segment) -> Result<(), LogError> {
+        let (mut entries, mut has_files) = (Vec::new(), false);
+        for source in self.sources.range(..count) {
+            let index = source.segment.aborted();
+            has_files |= index.has_files;
+            entries.extend(index.entries.iter().filter(|it| self.rules.transactions.keeps(it)));
+        }
+        if has_files {
+            self.sources[0].segment.invalidate_aborted()?;
+            let mut index = copy.aborted();
+            index.has_files = true;
+            index.replace(entries);
+        }
+        Ok(())
+    }
+
     fn release(&mut self, count: usize, copy: &Segment) -> Result<Phase, CompactionError> {
         self.sync_directory()?;
         self.dir.within(|| self.replaced.run(&*self.disk))?;
         self.replaced = Removal::default();
         self.sources.drain(..count);
         copy.save_indexes(0)?;
+        best_effort(copy.sync_aborted())?;
         Ok(Phase::Start)
     }
 

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, FilterError, Filtered, Record, Records, Verdict, filter_batch};
-use minikafka_model::{Offset, ProducerId, WallMs};
+use minikafka_model::{Offset, ProducerEpoch, ProducerId, WallMs};
 
 use super::backlog::Backlog;
 use super::key_map::KeyMap;
+use super::transactions::Transactions;
 use crate::epoch_history::EpochHistory;
 use crate::producer::{ProducerStates, WINDOW};
 
@@ -23,11 +24,15 @@ pub(super) struct Rules {
     pub(super) mapped_batches_end: Offset,
     /// The decompressed size of all batches processed.
     pub(super) decoded_bytes: u64,
+    pub(super) transactions: Transactions,
+    keep_markers: bool,
     first_dirty: Offset,
     now: WallMs,
     new_horizon: WallMs,
     /// The last offsets of each active producer's newest committed batches, as far as they are known.
     windows: BTreeMap<ProducerId, BTreeSet<Offset>>,
+    /// The epoch of each active producer, and whether only markers carry it.
+    producer_epochs: BTreeMap<ProducerId, (ProducerEpoch, bool)>,
 }
 
 impl Rules {
@@ -48,20 +53,28 @@ impl Rules {
             now: candidate.now,
             new_horizon: WallMs(candidate.now.0.saturating_add(candidate.config.delete_retention_ms)),
             windows: windows.collect(),
+            producer_epochs: producers
+                .entries()
+                .iter()
+                .map(|(id, it)| (*id, (it.epoch, it.batches.is_empty())))
+                .collect(),
+            transactions: backlog.transactions(),
+            keep_markers: candidate.keep_markers,
         }
     }
 
     /// Maps the keys of a dirty batch. Returns false if the map fills up first.
     pub(super) fn map(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<bool, FilterError> {
-        if let Some(window) = header.producer_id.and_then(|id| self.windows.get_mut(&id)) {
+        if !header.is_control()
+            && let Some(window) = header.producer_id.and_then(|id| self.windows.get_mut(&id))
+        {
             window.insert(header.last_offset());
             if window.len() > WINDOW {
                 window.pop_first();
             }
         }
         self.mapped_batches_end = header.next_offset();
-        // A transaction in a log that Kafka wrote may have been aborted, so it supersedes nothing.
-        if !header.is_transactional() && !header.is_control() {
+        if !header.is_control() && !self.transactions.is_aborted(header) {
             for record in self.decode(bytes)? {
                 let Record { offset, key, .. } = record?;
                 if offset >= self.first_dirty && key.is_some_and(|key| !self.keys.insert(&key, offset)) {
@@ -75,8 +88,12 @@ impl Rules {
     }
 
     pub(super) fn filter(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<Filtered, FilterError> {
-        if header.is_control() || header.base_offset >= self.mapped_end {
+        self.transactions.observe(header);
+        if header.base_offset >= self.mapped_end || (header.is_control() && self.needs_marker(header)) {
             return Ok(Filtered::Unchanged);
+        }
+        if self.transactions.is_aborted(header) {
+            return Ok(Filtered::Empty);
         }
         let mut has_tombstone = false;
         let filtered = filter_batch(self.decode(bytes)?, |record| {
@@ -88,7 +105,20 @@ impl Rules {
         if has_tombstone && let Some(horizon) = stored.delete_horizon() {
             self.next_horizon = Some(self.next_horizon.map_or(horizon, |next| next.min(horizon)));
         }
+        if header.is_control() && filtered == Filtered::Empty {
+            self.transactions.marker_removed(header);
+        }
         Ok(filtered)
+    }
+
+    /// Whether a marker stays whatever its age: to end records, or to fence its producer's earlier epochs.
+    fn needs_marker(&self, header: &BatchHeader) -> bool {
+        let fences = self.producer_epoch(header) == Some((header.producer_epoch, true));
+        header.count > 0 && (self.keep_markers || fences || self.transactions.ends_records(header))
+    }
+
+    fn producer_epoch(&self, header: &BatchHeader) -> Option<(ProducerEpoch, bool)> {
+        self.producer_epochs.get(&header.producer_id?).copied()
     }
 
     fn decode(&mut self, bytes: &Bytes) -> Result<Records, FilterError> {
@@ -101,11 +131,14 @@ impl Rules {
         if record.offset >= self.mapped_end {
             return Verdict::Keep;
         }
-        if record.key.as_ref().is_none_or(|key| self.keys.get(key) > Some(record.offset)) {
-            return Verdict::Remove;
-        }
-        if record.value.is_some() || header.is_transactional() {
-            return Verdict::Keep;
+        // A marker that is not needed expires like a tombstone.
+        if !header.is_control() {
+            if record.key.as_ref().is_none_or(|key| self.keys.get(key) > Some(record.offset)) {
+                return Verdict::Remove;
+            }
+            if record.value.is_some() {
+                return Verdict::Keep;
+            }
         }
         // A tombstone outlives the round that first sees it (KAFKA-4529), whatever horizon it arrived with.
         match header.delete_horizon().filter(|_| record.offset < self.first_dirty) {
@@ -117,7 +150,12 @@ impl Rules {
     /// Whether a batch without records must stay. Recovery and new followers derive the producer state and
     /// the exact epoch boundaries from the headers.
     pub(super) fn needs_header(&self, header: &BatchHeader) -> bool {
-        let window = header.producer_id.and_then(|id| self.windows.get(&id));
+        let fenced = header.is_transactional()
+            && self.producer_epoch(header).is_some_and(|(epoch, _)| header.producer_epoch < epoch);
+        let window = header
+            .producer_id
+            .and_then(|id| self.windows.get(&id))
+            .filter(|_| !fenced && !header.is_control());
         let starts_epoch = |offset| {
             self.epochs.entries().binary_search_by_key(&offset, |it| it.start).is_ok_and(|index| index > 0)
         };

@@ -9,7 +9,7 @@ use minikafka_model::{ProducerEpoch, ProducerId, Sequence};
 use super::*;
 use crate::CompactionConfig;
 
-const EAGER: CompactionConfig =
+pub(super) const EAGER: CompactionConfig =
     CompactionConfig { min_dirty_ratio: 0.0, delete_retention_ms: 100, min_lag_ms: 0, max_lag_ms: i64::MAX };
 const BUFFER: usize = 4096;
 
@@ -17,20 +17,20 @@ fn config() -> LogConfig {
     LogConfig { compact: true, delete: false, ..small() }
 }
 
-fn new_log() -> (SimDisk, Log) {
+pub(super) fn new_log() -> (SimDisk, Log) {
     let disk = new_disk();
     let (log, _) = open_with(&disk, config(), unclean(0)).unwrap();
     (disk, log)
 }
 
 /// Opens the log under `cleanup.policy=delete`, which must not matter, and then compacts again.
-fn reopen(disk: &SimDisk, opening: Opening) -> Log {
+pub(super) fn reopen(disk: &SimDisk, opening: Opening) -> Log {
     let (mut log, _) = open(disk, opening);
     log.set_config(config());
     log
 }
 
-fn after(ms: i64) -> WallMs {
+pub(super) fn after(ms: i64) -> WallMs {
     WallMs(now().0 + ms)
 }
 
@@ -113,7 +113,7 @@ fn step(log: &mut Log, round: &mut Round) -> Result<bool, CompactionError> {
     if round.needs_log() { log.advance_round(round) } else { round.work(300).map(|()| false) }
 }
 
-fn finish(log: &mut Log, mut round: Round) -> Result<RoundStats, CompactionError> {
+pub(super) fn finish(log: &mut Log, mut round: Round) -> Result<RoundStats, CompactionError> {
     while !step(log, &mut round)? {}
     Ok(round.stats())
 }
@@ -621,16 +621,6 @@ fn the_recovered_high_watermark_covers_the_compacted_batches() {
         let (_, report) = open(&disk, Opening { high_watermark: Some(Offset(1)), ..unclean(0) });
         assert_eq!(report.high_watermark, Some(Offset(4)));
     }
-}
-
-#[test]
-fn finishing_a_swap_keeps_the_transaction_index() {
-    let (disk, log) = log_of(&["a b"]);
-    let path = &log.segments[0].path;
-    disk.put(&path.with_extension("txnindex"), &[0; 34]);
-    disk.put(&path.with_extension("log.swap"), &read_all(&log)[1]);
-    assert_eq!(record_offsets(&open_with(&disk, config(), unclean(2)).unwrap().0), [1]);
-    assert_eq!(disk.content(&path.with_extension("txnindex")).unwrap(), [0; 34]);
 }
 
 #[test]

@@ -1,0 +1,271 @@
+//! A leader's rules for transactional writes and markers (KIP-98, KIP-890). Followers check nothing.
+//!
+//! `v2` stands for transaction version 2, in which every marker raises the producer's epoch.
+
+use minikafka_model::batch::{BatchHeader, Marker, ProducerStamp};
+use minikafka_model::{ErrorCode, Mono, Now, Offset, ProducerEpoch, ProducerId, Sequence, Ticket};
+use minikafka_storage::{ProducerEntry, ProducerRefusal, ProducerVerdict};
+
+use crate::leader::Leader;
+use crate::replica::{Online, Replica, Role};
+use crate::{Acks, Effect, NotServed, Produce, ProduceRefusal, Produced, TransactionBug, VerificationGuard};
+
+/// Why a write or a marker was rejected. Nothing was appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransactionRefusal {
+    /// The replica does not lead, or is offline.
+    #[error("{0}")]
+    NotServed(NotServed),
+    /// The producer's epoch or sequence is wrong.
+    #[error(transparent)]
+    Producer(ProducerRefusal),
+    /// The write was not verified, or its transaction has ended since.
+    #[error("the batch is not part of an ongoing transaction")]
+    NotOngoing,
+    /// The guard is from an earlier leader epoch, or too old. A retry is verified again.
+    #[error("the partition changed while the transaction was being verified; retry the write")]
+    GuardExpired,
+    /// A producer with an open transaction sent a batch outside it.
+    #[error("producer {0} has an open transaction, but its batch is not transactional")]
+    NotTransactional(ProducerId),
+    /// A version 2 marker would end the transaction after its own.
+    #[error("the marker is late: producer {0} has begun another transaction in epoch {1}")]
+    LateMarker(ProducerId, ProducerEpoch),
+    /// A newer coordinator has written a marker for the producer.
+    #[error("coordinator epoch {epoch} is older than the current epoch {current}")]
+    CoordinatorFenced {
+        /// The coordinator epoch of the marker.
+        epoch: i32,
+        /// That of the producer's last marker.
+        current: i32,
+    },
+}
+
+impl TransactionRefusal {
+    /// The error code.
+    pub const fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotServed(refused) => refused.code(),
+            Self::Producer(refusal) => refusal.code(),
+            Self::NotOngoing | Self::NotTransactional(_) => ErrorCode::InvalidTxnState,
+            // Kafka's code for a verification that should be retried.
+            Self::GuardExpired => ErrorCode::NotEnoughReplicas,
+            Self::LateMarker(..) => ErrorCode::InvalidProducerEpoch,
+            Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
+        }
+    }
+}
+
+/// One marker to append.
+#[derive(Debug, Clone, Copy)]
+pub struct WriteMarker {
+    /// The marker.
+    pub marker: Marker,
+    /// Whether it ends a transaction of version 2.
+    pub v2: bool,
+    /// The required acknowledgements.
+    pub acks: Acks,
+    /// Identifies the request if it has to wait.
+    pub ticket: Ticket,
+    /// When the wait fails with REQUEST_TIMED_OUT.
+    pub deadline: Mono,
+}
+
+impl Replica {
+    /// Takes the guard for a transactional batch. Call it before asking the coordinator.
+    ///
+    /// # Errors
+    /// The replica does not lead, or the producer is fenced.
+    pub fn begin_verification(
+        &mut self,
+        stamp: ProducerStamp,
+        v2: bool,
+    ) -> Result<VerificationGuard, TransactionRefusal> {
+        if let Some(online) = self.online_mut() {
+            online.log.batch_delayed(stamp);
+        }
+        let (online, leader) = self.writable_leader()?;
+        let entry = online.unfenced_producer(stamp.id, stamp.epoch)?;
+        Ok(VerificationGuard {
+            producer: stamp.id,
+            epoch: stamp.epoch,
+            leader_epoch: leader.epoch,
+            log_end: online.log.end_offset(),
+            v2,
+            coordinator_epoch: entry.and_then(|it| it.coordinator_epoch).unwrap_or(-1),
+            ongoing: is_ongoing(entry, stamp.epoch),
+        })
+    }
+
+    /// Checks that a write with this guard may be appended now.
+    ///
+    /// # Errors
+    /// The transaction has ended, the producer is fenced, or the leader has changed.
+    pub fn check_guard(&self, guard: VerificationGuard) -> Result<(), TransactionRefusal> {
+        let (online, leader) = self.writable_leader()?;
+        online.unfenced_producer(guard.producer, guard.epoch)?;
+        match leader.markers.ended(&guard).filter(|_| guard.leader_epoch == leader.epoch) {
+            _ if online.has(TransactionBug::GuardNotChecked) => Ok(()),
+            Some(false) => Ok(()),
+            Some(true) => Err(TransactionRefusal::NotOngoing),
+            None => Err(TransactionRefusal::GuardExpired),
+        }
+    }
+
+    /// Like [`Replica::produce`], with the rules for transactions. A batch that opens one needs a guard.
+    ///
+    /// # Errors
+    /// The batch breaks one of those rules.
+    pub fn produce_verified(
+        &mut self,
+        now: Now,
+        produce: Produce,
+        guard: Option<VerificationGuard>,
+        out: &mut Vec<Effect>,
+    ) -> Result<Produced, TransactionRefusal> {
+        if let Ok(batch) = &produce.batch {
+            self.check_batch(batch.header(), guard)?;
+        }
+        Ok(self.produce(now, produce, out))
+    }
+
+    /// Passes the batches that [`Replica::produce`] does not append anyway, so that it reports why.
+    fn check_batch(
+        &self,
+        batch: &BatchHeader,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), TransactionRefusal> {
+        let Ok((online, _)) = self.writable_leader() else { return Ok(()) };
+        if !batch.is_transactional()
+            && online.log.oldest_unstable_transaction(online.high_watermark).is_none()
+        {
+            return Ok(());
+        }
+        let (producers, epoch) = (online.log.producers(), batch.producer_epoch);
+        if producers.validate(batch) != ProducerVerdict::Accept {
+            return Ok(());
+        }
+        let entry = batch.producer_id.and_then(|id| producers.entries().get(&id));
+        if !batch.is_transactional() {
+            let open = batch.producer_id.filter(|_| entry.is_some_and(|it| it.transaction_start.is_some()));
+            return open.map_or(Ok(()), |id| Err(TransactionRefusal::NotTransactional(id)));
+        }
+        match guard.filter(|it| (Some(it.producer), it.epoch) == (batch.producer_id, epoch)) {
+            Some(VerificationGuard { producer, v2: true, .. })
+                if entry.is_none() && batch.base_sequence != Sequence(0) =>
+            {
+                let (first, expected) = (batch.base_sequence, Sequence(0));
+                Err(TransactionRefusal::Producer(ProducerRefusal::OutOfOrder {
+                    producer,
+                    epoch,
+                    first,
+                    expected,
+                }))
+            }
+            Some(guard) => self.check_guard(guard),
+            None if is_ongoing(entry, epoch) => Ok(()),
+            None => Err(TransactionRefusal::NotOngoing),
+        }
+    }
+
+    /// Appends a batch of a local coordinator, whose producer epoch and sequence are not checked.
+    pub fn produce_as_coordinator(&mut self, now: Now, produce: Produce, out: &mut Vec<Effect>) -> Produced {
+        self.run(out, |online, out| online.produce(now, produce, false, out))
+            .unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.absence())))
+    }
+
+    /// Checks that a marker may be appended now. Repeating one is harmless (KAFKA-19999).
+    ///
+    /// # Errors
+    /// The replica does not lead, or the producer epoch or coordinator epoch is outdated.
+    pub fn check_marker(&self, marker: &Marker, v2: bool) -> Result<(), TransactionRefusal> {
+        let entry = self.writable_leader()?.0.unfenced_producer(marker.producer, marker.epoch)?;
+        // The last epoch cannot be raised.
+        if v2 && is_ongoing(entry, marker.epoch) && marker.epoch.0 < i16::MAX {
+            return Err(TransactionRefusal::LateMarker(marker.producer, marker.epoch));
+        }
+        match entry.and_then(|it| it.coordinator_epoch) {
+            Some(current) if marker.coordinator_epoch < current => {
+                Err(TransactionRefusal::CoordinatorFenced { epoch: marker.coordinator_epoch, current })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Appends a marker, which invalidates the guards of its transaction.
+    ///
+    /// # Errors
+    /// As [`Replica::check_marker`].
+    pub fn write_marker(
+        &mut self,
+        now: Now,
+        write: WriteMarker,
+        out: &mut Vec<Effect>,
+    ) -> Result<Produced, TransactionRefusal> {
+        let WriteMarker { marker, v2, acks, ticket, deadline } = write;
+        self.check_marker(&marker, v2)?;
+        let offset = self.writable_leader()?.0.log.end_offset();
+        let produce = Produce { batch: Ok(marker.to_batch(now.wall)), acks, ticket, deadline };
+        let produced = self.produce_as_coordinator(now, produce, out);
+        // A write can fail after its append, in the sync for `flush.messages`.
+        if let Some(Online { role: Role::Leader(leader), log, .. }) = self.online_mut()
+            && log.end_offset() > offset
+        {
+            leader.markers.written(&marker, v2, offset);
+        }
+        Ok(produced)
+    }
+
+    /// The offset up to which `read_committed` consumers read, or `None` when offline.
+    pub fn last_stable_offset(&self) -> Option<Offset> {
+        self.online().map(Online::last_stable_offset)
+    }
+
+    /// Whether the ISR holds every assigned replica, according to the metadata.
+    pub fn all_replicas_in_sync(&self) -> bool {
+        self.online().is_some_and(|online| online.all_in_sync)
+    }
+
+    fn writable_leader(&self) -> Result<(&Online, &Leader), TransactionRefusal> {
+        let online = self.online().ok_or_else(|| TransactionRefusal::NotServed(self.absence()))?;
+        match &online.role {
+            Role::Leader(_) if online.is_read_only() => {
+                Err(TransactionRefusal::NotServed(NotServed::Offline))
+            }
+            Role::Leader(leader) => Ok((online, leader)),
+            Role::Follower(_) => Err(TransactionRefusal::NotServed(NotServed::NotLeader)),
+        }
+    }
+}
+
+fn is_ongoing(entry: Option<&ProducerEntry>, epoch: ProducerEpoch) -> bool {
+    entry.is_some_and(|it| it.transaction_start.is_some() && it.epoch == epoch)
+}
+
+impl Online {
+    /// The producer's state, unless a newer epoch has written.
+    fn unfenced_producer(
+        &self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Result<Option<&ProducerEntry>, TransactionRefusal> {
+        match self.log.producers().entries().get(&producer) {
+            Some(&ProducerEntry { epoch: current, .. }) if epoch < current => {
+                Err(TransactionRefusal::Producer(ProducerRefusal::StaleEpoch { producer, epoch, current }))
+            }
+            entry => Ok(entry),
+        }
+    }
+
+    pub(crate) fn last_stable_offset(&self) -> Offset {
+        if self.has(TransactionBug::ReadAboveLastStableOffset) {
+            return self.high_watermark;
+        }
+        self.log.last_stable_offset(self.high_watermark)
+    }
+
+    fn has(&self, bug: TransactionBug) -> bool {
+        cfg!(feature = "seeded-bugs") && self.transaction_bug == Some(bug)
+    }
+}

@@ -1,0 +1,76 @@
+//! What a round knows about transactions: which batches were aborted, and which markers still end records.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use minikafka_model::batch::BatchHeader;
+use minikafka_model::{Offset, ProducerId};
+
+use crate::aborted::AbortedTransaction;
+
+#[derive(Debug)]
+pub(super) struct Transactions {
+    /// The first offset of each aborted transaction, by producer and marker offset.
+    aborted: BTreeMap<(ProducerId, Offset), Offset>,
+    /// The round reads batches repeatedly. Those below this offset have been observed.
+    observed_end: Offset,
+    /// The producers with records since their last marker.
+    with_records: BTreeSet<ProducerId>,
+    /// The offsets of the markers that follow such records, in order.
+    needed_markers: VecDeque<Offset>,
+}
+
+impl Transactions {
+    pub(super) fn new(aborted: &[AbortedTransaction]) -> Transactions {
+        Transactions {
+            aborted: aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect(),
+            observed_end: Offset::ZERO,
+            with_records: BTreeSet::new(),
+            needed_markers: VecDeque::new(),
+        }
+    }
+
+    /// Whether the batch holds the records of an aborted transaction.
+    pub(super) fn is_aborted(&self, batch: &BatchHeader) -> bool {
+        let Some(producer) = batch.producer_id.filter(|_| batch.is_transactional() && !batch.is_control())
+        else {
+            return false;
+        };
+        let next = self.aborted.range((producer, batch.base_offset)..).next();
+        next.is_some_and(|((id, _), first)| *id == producer && *first <= batch.base_offset)
+    }
+
+    /// Must see every batch from the log start on, as it was before the round.
+    pub(super) fn observe(&mut self, batch: &BatchHeader) {
+        let Some(producer) = batch.producer_id else { return };
+        if !batch.is_transactional() || batch.count == 0 || batch.base_offset < self.observed_end {
+            return;
+        }
+        self.observed_end = batch.next_offset();
+        if !batch.is_control() {
+            self.with_records.insert(producer);
+        } else if self.with_records.remove(&producer) {
+            self.needed_markers.push_back(batch.base_offset);
+        }
+    }
+
+    /// Whether the marker's transaction had records when the round began.
+    pub(super) fn ends_records(&self, marker: &BatchHeader) -> bool {
+        self.needed_markers.binary_search(&marker.base_offset).is_ok()
+    }
+
+    /// Frees the state of batches that the round does not read again.
+    pub(super) fn forget_below(&mut self, offset: Offset) {
+        self.needed_markers.drain(..self.needed_markers.partition_point(|marker| *marker < offset));
+    }
+
+    pub(super) fn marker_removed(&mut self, marker: &BatchHeader) {
+        if let Some(producer) = marker.producer_id {
+            self.aborted.remove(&(producer, marker.base_offset));
+        }
+    }
+
+    /// Whether an index entry stays. Without its marker, it would make consumers skip later transactions.
+    pub(super) fn keeps(&self, entry: &AbortedTransaction) -> bool {
+        self.aborted.contains_key(&(entry.producer, entry.last_offset))
+    }
+}

@@ -1,0 +1,104 @@
+//! The last stable offset and the aborted transactions of a log (KIP-98).
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use minikafka_model::batch::BatchHeader;
+use minikafka_model::{Offset, WallMs};
+
+use super::Log;
+use super::read::{LogReader, ReadRecords, segments_from};
+use crate::aborted::AbortedTransaction;
+use crate::error::LogError;
+use crate::producer::UnstableTransaction;
+use crate::segment::Segment;
+
+impl Log {
+    /// The oldest transaction that is open or whose marker is not below the high watermark.
+    pub fn oldest_unstable_transaction(&self, high_watermark: Offset) -> Option<UnstableTransaction> {
+        self.producers.transactions.oldest_unstable(high_watermark)
+    }
+
+    /// The offset below which every record is replicated and every transaction has ended.
+    pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+        let oldest = self.oldest_unstable_transaction(high_watermark);
+        oldest.map_or(high_watermark, |it| it.first_offset.max(self.start).min(high_watermark))
+    }
+
+    /// Frees the memory of transactions that ended below the high watermark.
+    pub fn forget_stable_transactions(&mut self, high_watermark: Offset) {
+        self.producers.transactions.forget_stable(high_watermark);
+    }
+
+    /// Loads the transaction indexes of the first `count` segments, and rebuilds those that are invalid.
+    pub(super) fn load_aborted(&self, count: usize, now: WallMs) -> Result<(), LogError> {
+        let mut invalid: Vec<Range<usize>> = Vec::new();
+        for at in 0..count {
+            if !self.segments[at].load_aborted(self.base_or_end(at + 1))? {
+                match invalid.last_mut() {
+                    Some(run) if run.end == at => run.end += 1,
+                    _ => invalid.push(at..at + 1),
+                }
+            }
+        }
+        for run in invalid {
+            let offsets = self.base_or_end(run.start)..self.base_or_end(run.end);
+            let replayed = self.replay(&self.segments[..run.end], offsets, now)?;
+            replace_aborted(&self.segments[run], replayed.aborted)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn base_or_end(&self, segment: usize) -> Offset {
+        self.segments.get(segment).map_or(self.end, |it| it.base)
+    }
+}
+
+/// Gives each segment the entries whose markers it holds.
+pub(super) fn replace_aborted(
+    segments: &[Arc<Segment>],
+    mut entries: Vec<AbortedTransaction>,
+) -> Result<(), LogError> {
+    segments.iter().rev().try_for_each(|segment| {
+        let first = entries.partition_point(|it| it.last_offset < segment.base);
+        segment.aborted().replace(entries.split_off(first));
+        segment.save_aborted()
+    })
+}
+
+/// The aborted transactions that overlap `offsets`, in the order of their markers.
+pub(super) fn aborted_within(segments: &[Arc<Segment>], offsets: Range<Offset>) -> Vec<AbortedTransaction> {
+    let mut found = Vec::new();
+    for segment in segments_from(segments, offsets.start) {
+        let entries = &segment.aborted().entries;
+        for entry in &entries[entries.partition_point(|it| it.last_offset < offsets.start)..] {
+            if entry.first_offset < offsets.end {
+                found.push(*entry);
+            }
+            if entry.last_stable_offset >= offsets.end {
+                return found;
+            }
+        }
+    }
+    found
+}
+
+impl LogReader {
+    /// The aborted transactions among the records that a read below the last stable offset has returned.
+    ///
+    /// # Errors
+    /// [`LogError::Unreadable`] if the records are transactional and damage has made their outcome unknown.
+    pub fn aborted_transactions(&self, read: &ReadRecords) -> Result<Vec<AbortedTransaction>, LogError> {
+        let mut rest = &read.records[..];
+        while let (Ok(header), Some(end)) = (BatchHeader::parse(rest), read.end) {
+            if header.is_transactional() {
+                return match &self.transactions_lost {
+                    Some(damage) => Err(LogError::Unreadable((**damage).clone())),
+                    None => Ok(aborted_within(&self.segments, header.base_offset..end)),
+                };
+            }
+            rest = &rest[header.size..];
+        }
+        Ok(Vec::new())
+    }
+}

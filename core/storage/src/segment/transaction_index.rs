@@ -1,0 +1,165 @@
+//! The aborted transactions whose markers a segment holds.
+//!
+//! Reads use the entries in memory. `N.txnindex` stores them, and is synced before the recovery point passes
+//! their markers. Kafka's format has no checksum, and a lost entry would expose aborted records, so `N.txncrc`
+//! holds one. Unless the two files agree or are both absent, the next start rebuilds the index.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use minikafka_model::Offset;
+
+use super::Segment;
+use super::names::SegmentFile;
+use crate::aborted::{AbortedTransaction, ENTRY_BYTES, encode};
+use crate::checkpoint::read_derived;
+use crate::disk::{File, OpenMode};
+use crate::error::{At, DiskOp, LogError, best_effort};
+
+#[derive(Debug, Default)]
+pub(crate) struct TransactionIndex {
+    /// In the order of their markers.
+    pub(crate) entries: Vec<AbortedTransaction>,
+    /// Whether either file may exist.
+    pub(crate) has_files: bool,
+    /// The number of entries in the file, and their checksum. `None` if it must be written from the start.
+    written: Option<(usize, u32)>,
+    /// Whether the durable files may differ from the entries.
+    unsynced: bool,
+    /// The files must stay invalid, because compaction is about to replace the segment.
+    invalidated: bool,
+}
+
+impl TransactionIndex {
+    pub(crate) fn replace(&mut self, entries: Vec<AbortedTransaction>) {
+        let has_files = self.has_files || !entries.is_empty();
+        *self =
+            TransactionIndex { entries, has_files, written: None, unsynced: has_files, invalidated: false };
+    }
+
+    /// The index of the segment once it is truncated to `end`.
+    pub(super) fn prefix(&self, end: Offset) -> TransactionIndex {
+        let mut prefix = TransactionIndex { has_files: self.has_files, ..TransactionIndex::default() };
+        prefix.replace(self.entries.iter().copied().take_while(|it| it.last_offset < end).collect());
+        prefix
+    }
+
+    pub(crate) fn push(&mut self, entry: AbortedTransaction) {
+        self.entries.push(entry);
+        (self.has_files, self.unsynced) = (true, true);
+    }
+
+    pub(crate) fn needs_sync(&self) -> bool {
+        self.unsynced && !self.invalidated
+    }
+}
+
+impl Segment {
+    pub(crate) fn aborted(&self) -> MutexGuard<'_, TransactionIndex> {
+        self.aborted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Loads the index of a segment that ends at `end`. Returns false if it must be rebuilt.
+    pub(crate) fn load_aborted(&self, end: Offset) -> Result<bool, LogError> {
+        let mut index = self.aborted();
+        if !index.has_files {
+            return Ok(true);
+        }
+        let [bytes, stored] =
+            SegmentFile::TRANSACTIONS.map(|kind| read_derived(&*self.disk, &kind.path(&self.dir, self.base)));
+        let (Some(bytes), Some(stored)) = (bytes?, stored?) else { return Ok(false) };
+        let checksum = crc32c::crc32c(&bytes);
+        let entries: Vec<_> =
+            bytes.chunks_exact(ENTRY_BYTES).map(|it| AbortedTransaction::decode(it).1).collect();
+        // An empty index is never synced. Zeroed files would pass for one.
+        if stored != checksum.to_be_bytes() || entries.last().is_none_or(|it| it.last_offset >= end) {
+            return Ok(false);
+        }
+        (index.written, index.entries) = (Some((entries.len(), checksum)), entries);
+        Ok(true)
+    }
+
+    /// Brings `N.txnindex` up to date if resources allow, without syncing it.
+    pub(crate) fn save_aborted(&self) -> Result<(), LogError> {
+        best_effort(self.write_aborted(&mut self.aborted())).map(drop)
+    }
+
+    /// Makes both files durable.
+    pub(crate) fn sync_aborted(&self) -> Result<(), LogError> {
+        let mut index = self.aborted();
+        if !self.may_write(&index) {
+            return Ok(());
+        }
+        let mut files = Vec::from_iter(self.write_aborted(&mut index)?);
+        if let Some((_, checksum)) = index.written {
+            files.push(self.write_file(SegmentFile::TransactionChecksum, 0, &checksum.to_be_bytes())?);
+        }
+        let count = index.entries.len();
+        drop(index);
+        let synced = self.sync_files(&files);
+        let mut index = self.aborted();
+        index.unsynced = synced.is_err() || index.entries.len() > count;
+        index.written.take_if(|_| synced.is_err());
+        synced
+    }
+
+    /// Durably empties the checksum file, so that the next start rebuilds the index of whichever segment has
+    /// this base offset.
+    pub(crate) fn invalidate_aborted(&self) -> Result<(), LogError> {
+        let mut index = self.aborted();
+        if self.retired.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let file = self.write_file(SegmentFile::TransactionChecksum, 0, &[])?;
+        (index.has_files, index.invalidated) = (true, true);
+        drop(index);
+        self.sync_files(&[file])
+    }
+
+    fn may_write(&self, index: &TransactionIndex) -> bool {
+        index.needs_sync() && !self.retired.load(Ordering::Acquire) && !self.dir.is_read_only()
+    }
+
+    /// Appends the entries that the file lacks. An empty index has no files.
+    fn write_aborted(&self, index: &mut TransactionIndex) -> Result<Option<Arc<dyn File>>, LogError> {
+        if !self.may_write(index) {
+            return Ok(None);
+        }
+        let paths = SegmentFile::TRANSACTIONS.map(|kind| kind.path(&self.dir, self.base));
+        let exists = |path: &std::path::Path| self.disk.exists(path).at(DiskOp::List, path);
+        if index.entries.is_empty() {
+            for path in &paths {
+                self.dir.within(|| {
+                    if exists(path)? { self.disk.remove_file(path).at(DiskOp::Remove, path) } else { Ok(()) }
+                })?;
+            }
+            return Ok(None);
+        }
+        let (kept, checksum) = match index.written.take() {
+            Some(written) if exists(&paths[0])? => written,
+            _ => (0, 0),
+        };
+        let bytes = encode(&index.entries[kept..]);
+        let file = self.write_file(SegmentFile::TransactionIndex, kept * ENTRY_BYTES, &bytes)?;
+        index.written = Some((index.entries.len(), crc32c::crc32c_append(checksum, &bytes)));
+        Ok(Some(file))
+    }
+
+    /// Writing at position 0 replaces the file.
+    fn write_file(&self, kind: SegmentFile, at: usize, bytes: &[u8]) -> Result<Arc<dyn File>, LogError> {
+        let path = kind.path(&self.dir, self.base);
+        let mode = if at == 0 { OpenMode::Create } else { OpenMode::ReadWrite };
+        let file = self.dir.within(|| self.disk.open(&path, mode).at(DiskOp::Open, &path))?;
+        if !bytes.is_empty() {
+            file.write_at(bytes, at as u64).at(DiskOp::Write, &path)?;
+        }
+        Ok(file)
+    }
+
+    fn sync_files(&self, files: &[Arc<dyn File>]) -> Result<(), LogError> {
+        // A retry writes the files again, so lost pages are no worse than a failed write.
+        let path = SegmentFile::TransactionIndex.path(&self.dir, self.base);
+        files.iter().try_for_each(|file| file.sync()).at(DiskOp::Write, &path)?;
+        self.dir.within(|| self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir))
+    }
+}
