@@ -1,0 +1,426 @@
+//! The history of transactions on one topic, as `read_committed` consumers must see it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use minikafka_model::Offset;
+use serde::Serialize;
+
+use crate::report::Findings;
+
+/// Identifies a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TransactionId {
+    /// Stands for the transactional id.
+    pub producer: u16,
+    /// Increases with each transaction of that transactional id, also across producer instances.
+    pub number: u32,
+}
+
+impl fmt::Display for TransactionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "transaction {} of producer {}", self.number, self.producer)
+    }
+}
+
+/// Identifies a record of a transaction. A test uses [`to_bytes`](Self::to_bytes) as the record's value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TransactionalRecord {
+    /// The transaction that sent the record.
+    pub transaction: TransactionId,
+    /// Counts the transaction's records from 0, across partitions.
+    pub index: u16,
+}
+
+impl TransactionalRecord {
+    /// Encodes the id.
+    pub fn to_bytes(self) -> [u8; 8] {
+        let TransactionId { producer, number } = self.transaction;
+        (u64::from(producer) << 48 | u64::from(number) << 16 | u64::from(self.index)).to_be_bytes()
+    }
+
+    /// Decodes the first eight bytes. A shorter value gives a record that nobody sent.
+    pub fn from_bytes(value: &[u8]) -> Self {
+        let bits = value.first_chunk().map_or(u64::MAX, |bytes| u64::from_be_bytes(*bytes));
+        let transaction = TransactionId { producer: (bits >> 48) as u16, number: (bits >> 16) as u32 };
+        Self { transaction, index: bits as u16 }
+    }
+}
+
+impl fmt::Display for TransactionalRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "record {} of {}", self.index, self.transaction)
+    }
+}
+
+/// A violation of the guarantees of transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TransactionAnomaly {
+    /// A record or offset was visible although its transaction was still open, or never committed.
+    AbortedRead,
+    /// Only some of a transaction's records and offsets took effect.
+    PartialTransaction,
+    /// A commit was acknowledged, but nothing of the transaction is visible, or a consumer skipped it.
+    LostCommit,
+    /// The last stable offset stays below the high watermark after every transaction has ended or timed out.
+    HangingTransaction,
+    /// A visible record is duplicated, is out of order, or was never sent to its partition.
+    MisplacedRecord,
+}
+
+impl TransactionAnomaly {
+    /// Every kind, in the order of a report.
+    pub const ALL: &[Self] = &[
+        Self::AbortedRead,
+        Self::PartialTransaction,
+        Self::LostCommit,
+        Self::HangingTransaction,
+        Self::MisplacedRecord,
+    ];
+}
+
+impl fmt::Display for TransactionAnomaly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::AbortedRead => "aborted read",
+            Self::PartialTransaction => "partial transaction",
+            Self::LostCommit => "lost commit",
+            Self::HangingTransaction => "hanging transaction",
+            Self::MisplacedRecord => "misplaced record",
+        })
+    }
+}
+
+/// The result of checking a [`TransactionHistory`].
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct TransactionReport {
+    /// Transactions whose commit was acknowledged.
+    pub committed: u64,
+    /// Transactions that were aborted, fenced or abandoned.
+    pub aborted: u64,
+    /// Transactions whose commit got no definite response.
+    pub unknown: u64,
+    /// The anomalies that occurred.
+    pub anomalies: BTreeMap<TransactionAnomaly, Findings>,
+}
+
+impl TransactionReport {
+    /// Describes one anomaly, or returns `None` if there is none.
+    pub fn first(&self) -> Option<String> {
+        let (kind, findings) = self.anomalies.first_key_value()?;
+        Some(format!("{kind}: {}", findings.examples.first()?))
+    }
+
+    fn add(&mut self, kind: TransactionAnomaly, description: impl fmt::Display) {
+        self.anomalies.entry(kind).or_default().add(1, description);
+    }
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    #[default]
+    Open,
+    Unknown,
+    Committed,
+    Aborted,
+}
+
+#[derive(Debug, Clone)]
+struct Write {
+    partition: i32,
+    read_at: Option<Offset>,
+    consumed: bool,
+    in_final_read: bool,
+}
+
+#[derive(Debug, Default, Clone)]
+struct Transaction {
+    outcome: Outcome,
+    writes: Vec<Write>,
+    sent_offset: bool,
+    /// A consumer saw one of its records or its offset while that was allowed.
+    visible: bool,
+}
+
+/// What transactional producers did and `read_committed` consumers saw. The topic must keep all its records.
+#[derive(Debug, Default, Clone)]
+pub struct TransactionHistory {
+    transactions: BTreeMap<TransactionId, Transaction>,
+    /// The partitions whose final read reached the high watermark.
+    complete: Vec<i32>,
+    /// The last offset of each partition that was passed to `consumed`.
+    consumed: BTreeMap<i32, Offset>,
+    final_offsets: BTreeMap<u16, Option<u32>>,
+    /// Anomalies that were evident as soon as they were observed.
+    evident: TransactionReport,
+}
+
+impl TransactionHistory {
+    /// Records that a transaction is about to send a record, and returns the record's id.
+    pub fn sent(&mut self, transaction: TransactionId, partition: i32) -> TransactionalRecord {
+        let writes = &mut self.entry(transaction).writes;
+        let index = u16::try_from(writes.len()).expect("a test transaction has at most 65,536 records");
+        writes.push(Write { partition, read_at: None, consumed: false, in_final_read: false });
+        TransactionalRecord { transaction, index }
+    }
+
+    /// Records that a transaction commits its own number as a group offset that only its producer uses.
+    pub fn sent_offset(&mut self, transaction: TransactionId) {
+        self.entry(transaction).sent_offset = true;
+    }
+
+    /// Records that a commit is about to be requested. Until then, the transaction must be invisible.
+    pub fn commit_requested(&mut self, transaction: TransactionId) {
+        self.entry(transaction).outcome = Outcome::Unknown;
+    }
+
+    /// Records that a commit was acknowledged.
+    pub fn committed(&mut self, transaction: TransactionId) {
+        self.entry(transaction).outcome = Outcome::Committed;
+    }
+
+    /// Records that a transaction definitely did not commit. A commit that timed out is not an abort.
+    pub fn aborted(&mut self, transaction: TransactionId) {
+        self.entry(transaction).outcome = Outcome::Aborted;
+    }
+
+    /// Records that a `read_committed` consumer received a record. Records may be read any number of times.
+    pub fn read(&mut self, partition: i32, offset: Offset, record: TransactionalRecord) {
+        let place = format_args!("partition {partition}, offset {offset}");
+        let Some(write) = self.write(partition, record) else {
+            let text = format_args!("{place} holds {record}, which nobody sent there");
+            return self.evident.add(TransactionAnomaly::MisplacedRecord, text);
+        };
+        match *write.read_at.get_or_insert(offset) {
+            first if first == offset => self.observe(record.transaction, place),
+            first => {
+                let text = format_args!("{place} repeats {record} from offset {first}");
+                self.evident.add(TransactionAnomaly::MisplacedRecord, text);
+            }
+        }
+    }
+
+    /// Like [`read`](Self::read), for the one consumer that reads from the start and must miss nothing.
+    pub fn consumed(&mut self, partition: i32, offset: Offset, record: TransactionalRecord) {
+        self.read(partition, offset, record);
+        self.consumed.insert(partition, offset);
+        if let Some(write) = self.write(partition, record) {
+            write.consumed = true;
+        }
+    }
+
+    /// Records that an offset fetch returned the offset of [`sent_offset`](Self::sent_offset).
+    pub fn read_offset(&mut self, transaction: TransactionId) {
+        self.observe(transaction, format_args!("the group's offset"));
+    }
+
+    /// Adds a `read_committed` read of a whole partition, after every transaction has ended or timed out.
+    pub fn final_read(
+        &mut self,
+        partition: i32,
+        last_stable_offset: Offset,
+        high_watermark: Offset,
+        records: impl IntoIterator<Item = (Offset, TransactionalRecord)>,
+    ) {
+        let mut latest = BTreeMap::new();
+        for (offset, record) in records {
+            self.read(partition, offset, record);
+            let Some(write) = self.write(partition, record) else { continue };
+            write.in_final_read = true;
+            if !write.consumed && self.consumed.get(&partition) > Some(&offset) {
+                let text =
+                    format_args!("partition {partition}, offset {offset}: the consumer skipped {record}");
+                self.evident.add(TransactionAnomaly::LostCommit, text);
+            }
+            if let Some(before) = latest.insert(record.transaction.producer, record)
+                && before > record
+            {
+                let text = format_args!("partition {partition}, offset {offset}: {record} follows {before}");
+                self.evident.add(TransactionAnomaly::MisplacedRecord, text);
+            }
+        }
+        if last_stable_offset < high_watermark {
+            let text = format_args!(
+                "partition {partition}: the last stable offset stays at {last_stable_offset}, below the high \
+                 watermark {high_watermark}"
+            );
+            self.evident.add(TransactionAnomaly::HangingTransaction, text);
+        } else {
+            self.complete.push(partition);
+        }
+    }
+
+    /// Adds a producer's group offset, after every transaction has ended or timed out.
+    pub fn final_offset(&mut self, producer: u16, number: Option<u32>) {
+        if let Some(number) = number {
+            self.read_offset(TransactionId { producer, number });
+        }
+        self.final_offsets.insert(producer, number);
+    }
+
+    /// Records that the group's offsets are still pending after every transaction has ended or timed out.
+    pub fn offsets_unstable(&mut self) {
+        self.evident.add(TransactionAnomaly::HangingTransaction, "the group's offsets stay unstable");
+    }
+
+    /// Returns whether an anomaly is already evident. Only [`check`](Self::check) finds all of them.
+    pub fn has_conflict(&self) -> bool {
+        !self.evident.anomalies.is_empty()
+    }
+
+    /// Checks the history. Records are missed only in partitions with a complete final read.
+    pub fn check(&self) -> TransactionReport {
+        let mut report = self.evident.clone();
+        for (id, transaction) in &self.transactions {
+            match transaction.outcome {
+                Outcome::Committed => report.committed += 1,
+                Outcome::Unknown => report.unknown += 1,
+                Outcome::Open | Outcome::Aborted => report.aborted += 1,
+            }
+            if let Some((kind, text)) = self.anomaly(*id, transaction) {
+                report.add(kind, format_args!("{id} {text}"));
+            }
+        }
+        report
+    }
+
+    fn anomaly(&self, id: TransactionId, transaction: &Transaction) -> Option<(TransactionAnomaly, String)> {
+        if matches!(transaction.outcome, Outcome::Open | Outcome::Aborted) {
+            let text = "was visible before it was aborted";
+            return transaction.visible.then(|| (TransactionAnomaly::AbortedRead, text.to_owned()));
+        }
+        // A later transaction overwrites the offset, so a higher one proves nothing.
+        let offset = self.final_offsets.get(&id.producer).filter(|_| transaction.sent_offset);
+        let writes = &transaction.writes;
+        let missing = match writes.iter().find(|w| !w.in_final_read && self.complete.contains(&w.partition)) {
+            Some(write) => format!("a record in partition {}", write.partition),
+            None if offset.is_some_and(|offset| *offset < Some(id.number)) => "its group offset".to_owned(),
+            None => return None,
+        };
+        if writes.iter().any(|write| write.in_final_read) || offset == Some(&Some(id.number)) {
+            Some((TransactionAnomaly::PartialTransaction, format!("took effect without {missing}")))
+        } else if transaction.outcome == Outcome::Committed {
+            Some((TransactionAnomaly::LostCommit, "was acknowledged, but is not visible".to_owned()))
+        } else {
+            let text = "was visible, but did not commit";
+            transaction.visible.then(|| (TransactionAnomaly::AbortedRead, text.to_owned()))
+        }
+    }
+
+    fn observe(&mut self, id: TransactionId, place: fmt::Arguments<'_>) {
+        let transaction = self.entry(id);
+        let reason = match transaction.outcome {
+            Outcome::Open => "had not requested a commit",
+            Outcome::Aborted => "was aborted",
+            Outcome::Unknown | Outcome::Committed => {
+                transaction.visible = true;
+                return;
+            }
+        };
+        self.evident.add(TransactionAnomaly::AbortedRead, format_args!("{place} shows {id}, which {reason}"));
+    }
+
+    fn entry(&mut self, id: TransactionId) -> &mut Transaction {
+        self.transactions.entry(id).or_default()
+    }
+
+    fn write(&mut self, partition: i32, record: TransactionalRecord) -> Option<&mut Write> {
+        let writes = &mut self.transactions.get_mut(&record.transaction)?.writes;
+        writes.get_mut(usize::from(record.index)).filter(|write| write.partition == partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TransactionAnomaly::{
+        AbortedRead, HangingTransaction, LostCommit, MisplacedRecord, PartialTransaction,
+    };
+    use super::*;
+
+    const ID: TransactionId = TransactionId { producer: 3, number: 7 };
+    const ALL: [&[u16]; 2] = [&[0, 1], &[2]];
+    const NONE: [&[u16]; 2] = [&[], &[]];
+
+    fn record(index: u16) -> TransactionalRecord {
+        TransactionalRecord::from_bytes(&TransactionalRecord { transaction: ID, index }.to_bytes())
+    }
+
+    /// One transaction with records 0 and 1 in partition 0, record 2 in partition 1, and an offset.
+    fn history(outcome: Outcome) -> TransactionHistory {
+        let mut history = TransactionHistory::default();
+        assert_eq!([0, 0, 1].map(|partition| history.sent(ID, partition)), [0, 1, 2].map(record));
+        history.sent_offset(ID);
+        match outcome {
+            Outcome::Open => {}
+            Outcome::Unknown => history.commit_requested(ID),
+            Outcome::Committed => history.committed(ID),
+            Outcome::Aborted => history.aborted(ID),
+        }
+        history
+    }
+
+    fn finish(mut history: TransactionHistory, logs: [&[u16]; 2], offset: bool) -> Vec<TransactionAnomaly> {
+        for (partition, log) in (0..).zip(logs) {
+            let records = (0..).map(Offset).zip(log.iter().copied().map(record));
+            history.final_read(partition, Offset(9), Offset(9), records);
+        }
+        history.final_offset(ID.producer, offset.then_some(ID.number));
+        history.check().anomalies.into_keys().collect()
+    }
+
+    #[test]
+    fn a_transaction_is_visible_only_if_it_may_have_committed() {
+        for outcome in [Outcome::Open, Outcome::Aborted] {
+            assert_eq!(finish(history(outcome), NONE, false), []);
+            assert_eq!(finish(history(outcome), ALL, false), [AbortedRead]);
+            assert_eq!(finish(history(outcome), NONE, true), [AbortedRead]);
+        }
+        let mut early = history(Outcome::Open);
+        early.read(0, Offset(0), record(0));
+        early.committed(ID);
+        assert_eq!(finish(early, ALL, true), [AbortedRead]);
+        let mut undone = history(Outcome::Unknown);
+        undone.read(0, Offset(0), record(0));
+        assert_eq!(finish(undone.clone(), NONE, false), [AbortedRead]);
+        undone.aborted(ID);
+        assert_eq!(finish(undone, NONE, false), [AbortedRead]);
+    }
+
+    #[test]
+    fn a_commit_is_atomic_and_durable() {
+        for outcome in [Outcome::Unknown, Outcome::Committed] {
+            assert_eq!(finish(history(outcome), ALL, true), []);
+            assert_eq!(finish(history(outcome), [&[0, 1], &[]], true), [PartialTransaction]);
+            assert_eq!(finish(history(outcome), ALL, false), [PartialTransaction]);
+            assert_eq!(finish(history(outcome), NONE, true), [PartialTransaction]);
+        }
+        assert_eq!(finish(history(Outcome::Unknown), NONE, false), []);
+        assert_eq!(finish(history(Outcome::Committed), NONE, false), [LostCommit]);
+    }
+
+    #[test]
+    fn records_appear_once_in_order_in_their_partition() {
+        for log in [&[0, 1, 1][..], &[1, 0], &[0, 1, 2], &[0, 1, 9]] {
+            assert_eq!(finish(history(Outcome::Committed), [log, &[2]], true), [MisplacedRecord], "{log:?}");
+        }
+    }
+
+    #[test]
+    fn a_consumer_may_lag_but_not_skip() {
+        for (index, expected) in [(0, &[][..]), (1, &[LostCommit])] {
+            let mut history = history(Outcome::Committed);
+            history.consumed(0, Offset(index.into()), record(index));
+            assert_eq!(finish(history, ALL, true), expected);
+        }
+    }
+
+    #[test]
+    fn records_behind_a_hanging_transaction_are_not_reported_as_lost() {
+        let mut history = history(Outcome::Committed);
+        history.final_read(0, Offset(0), Offset(3), []);
+        assert_eq!(Vec::from_iter(history.check().anomalies.into_keys()), [HangingTransaction]);
+    }
+}
