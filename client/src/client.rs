@@ -12,6 +12,7 @@ use crate::group::GroupConsumerBuilder;
 use crate::metadata::ClusterView;
 use crate::producer::Producer;
 use crate::shared::Shared;
+use crate::transaction::{TransactionError, TransactionalProducer};
 
 /// A client of one cluster. Clones share connections and metadata; dropping the last closes them.
 ///
@@ -145,9 +146,18 @@ impl Client {
         Admin::new(self.shared.clone())
     }
 
-    /// Creates a producer with this client's configuration.
+    /// Creates a producer with this client's configuration. With `transactional.id`, it rejects all records.
     pub fn producer(&self) -> Producer {
         Producer::start(self.shared.clone())
+    }
+
+    /// Creates the producer of `transactional.id`. This fences earlier producers with that id, and waits until
+    /// their last transaction is complete or aborted.
+    ///
+    /// # Errors
+    /// `transactional.id` is missing, or the coordinator is unavailable or rejects the request.
+    pub async fn transactional_producer(&self) -> Result<TransactionalProducer, TransactionError> {
+        TransactionalProducer::start(&self.shared).await
     }
 
     /// Returns a builder for a consumer with manually assigned partitions.

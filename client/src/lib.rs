@@ -35,6 +35,7 @@ mod group;
 mod metadata;
 mod producer;
 mod shared;
+mod transaction;
 
 #[cfg(test)]
 mod scripted;
@@ -42,11 +43,11 @@ mod scripted;
 mod tests;
 
 pub use admin::{
-    Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource, ConfigSource,
-    ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange, FeatureUpdate,
-    FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica, MorePartitions,
-    NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, Reassignment, ResetTo,
-    TopicDescription, VoterEndpoint,
+    ActiveProducer, Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource,
+    ConfigSource, ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange,
+    FeatureUpdate, FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica,
+    MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, Reassignment,
+    ResetTo, TopicDescription, TransactionDescription, TransactionFilter, TransactionListing, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
 pub use config::{
@@ -55,13 +56,16 @@ pub use config::{
 };
 pub use connection::OfferedVersions;
 pub use consumer::{Consumer, ConsumerBuilder, ConsumerRecord, Positions, Start};
-pub use coordinator::{CommittedOffset, TopicPartition};
+pub use coordinator::{CommittedOffset, GroupMetadata, TopicPartition};
 pub use error::{BrokerError, Error};
 pub use group::{Group, GroupConsumer, GroupConsumerBuilder, Rebalance, RebalanceKind};
 pub use metadata::{Broker, ClusterView, PartitionView, TopicView};
 pub use minikafka_model::batch::Header;
-pub use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMs};
+pub use minikafka_model::{
+    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, WallMs,
+};
 pub use producer::{
     Attempt, AttemptOutcome, CloseReport, Delivery, EnqueueError, GaveUp, PartitionState, Persisted,
     ProduceError, Producer, Record, Stored, murmur2, partition_of_key,
 };
+pub use transaction::{AbortCause, TransactionError, TransactionalProducer};

@@ -17,8 +17,8 @@ pub(crate) struct Shared {
     pub(crate) config: Arc<ClientConfig>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
-    /// The last known coordinator of each group.
-    pub(crate) coordinators: Mutex<HashMap<String, Broker>>,
+    /// The last known coordinator of each group and, separately, of each transactional id.
+    pub(crate) coordinators: [Mutex<HashMap<String, Broker>>; 2],
     _stop_on_drop: DropGuard,
 }
 
@@ -30,7 +30,7 @@ impl Shared {
         let stop = CancellationToken::new();
         tokio::spawn(metadata_cache.clone().run(stop.clone()));
         let guard = stop.drop_guard();
-        Shared { config, pool, metadata_cache, coordinators: Mutex::default(), _stop_on_drop: guard }
+        Shared { config, pool, metadata_cache, coordinators: Default::default(), _stop_on_drop: guard }
     }
 
     /// Connects to a broker at its cached address.

@@ -3,8 +3,8 @@
 use minikafka_model::ErrorCode;
 use minikafka_wire::{
     ApiKey, Frame, RequestFrame, Response, WireError, consumer_group_heartbeat, create_topics, delete_topics,
-    encode_response, fetch, heartbeat, init_producer_id, join_group, list_offsets, metadata, offset_commit,
-    offset_for_leader_epoch, produce, sync_group,
+    encode_response, end_txn, fetch, heartbeat, init_producer_id, join_group, list_offsets, metadata,
+    offset_commit, offset_for_leader_epoch, produce, sync_group,
 };
 
 /// Whether [`refuse`] supports this API.
@@ -20,6 +20,7 @@ pub(crate) fn can_be_refused(api: ApiKey) -> bool {
             | ApiKey::InitProducerId
             | ApiKey::OffsetForLeaderEpoch
             | ApiKey::OffsetCommit
+            | ApiKey::EndTxn
             | ApiKey::JoinGroup
             | ApiKey::SyncGroup
             | ApiKey::Heartbeat
@@ -44,6 +45,9 @@ pub(crate) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Option<
             answer(request, &response)
         }
         ApiKey::OffsetCommit => answer(request, &committed(request.decode()?, code)),
+        ApiKey::EndTxn => {
+            answer(request, &end_txn::EndTxnResponse { error_code: code, ..Default::default() })
+        }
         ApiKey::JoinGroup => {
             answer(request, &join_group::JoinGroupResponse { error_code: code, ..Default::default() })
         }

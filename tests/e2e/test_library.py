@@ -49,6 +49,38 @@ def hello(bootstrap):
     return said
 
 
+def transform(bootstrap):
+    """`transform` copies every record once, although it is killed while it works."""
+    config = {"bootstrap.servers": bootstrap, "log_level": 0}
+    producer = confluent_kafka.Producer(config | {"enable.idempotence": True})
+    consumer = confluent_kafka.Consumer(config | {"group.id": "unused", "enable.auto.commit": False})
+    admin, values, copied = AdminClient(config), [], []
+    for created in admin.create_topics([NewTopic("lower", 1, 1), NewTopic("upper", 1, 1)]).values():
+        created.result(60)
+    consumer.assign([confluent_kafka.TopicPartition("upper", 0, 0)])
+
+    def has_copied(count):
+        copied.extend(record.value().decode() for record in consumer.consume(100, 0.01) if not record.error())
+        return len(copied) >= count
+
+    for count in (1, 3001, 9000):
+        for _ in range(3000):
+            values.append(f"v{len(values)}")
+            producer.produce("lower", values[-1])
+        assert producer.flush(60) == 0
+        with subprocess.Popen([EXAMPLES / "transform", "lower", "upper", bootstrap], stdout=subprocess.DEVNULL) as process:
+            try:
+                lab.eventually(f"{count} records are copied", lambda: has_copied(count), 120, every=0)
+            finally:
+                process.kill()
+    consumer.close()
+    assert copied == [value.upper() for value in values]
+
+
+def test_transform_copies_exactly_once(c):
+    transform(c.bootstrap)
+
+
 def test_our_cluster(c):
     assert "made topic hello" in hello(c.bootstrap)
     c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
@@ -59,8 +91,8 @@ def test_the_mock_cluster_of_librdkafka(mock):
     assert "does not offer CreateTopics at all" in hello(mock)
 
 
-@pytest.fixture
-def apache_kafka(tmp_path):
+@pytest.fixture(scope="module")
+def apache_kafka(tmp_path_factory):
     """Two brokers of Apache Kafka in two racks, whose leaders send readers to the replica in their rack."""
     if not (shutil.which("mvn") and shutil.which("java")):
         pytest.skip("Java or Maven is not installed: no Apache Kafka")
@@ -74,6 +106,7 @@ def apache_kafka(tmp_path):
             subprocess.run(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"], check=True, timeout=600)
             (jars / "whole").touch()
     java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*"]
+    tmp_path = tmp_path_factory.mktemp("kafka")
     base, processes = lab.free_base(), []
     for node, rack, roles in [(1, "a", "broker,controller"), (2, "b", "broker")]:
         listeners = f"PLAINTEXT://127.0.0.1:{base + 2 * (node - 1)}" + (f",CONTROLLER://127.0.0.1:{base + 100}" if node == 1 else "")
@@ -81,6 +114,8 @@ def apache_kafka(tmp_path):
         config.write_text(f"process.roles={roles}\nnode.id={node}\nbroker.rack={rack}\nlisteners={listeners}\nlog.dirs={tmp_path / str(node)}\n"
                           f"controller.quorum.voters=1@127.0.0.1:{base + 100}\ncontroller.listener.names=CONTROLLER\n"
                           "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n"
+                          "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=0\n"
+                          "transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
                           "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n")
         subprocess.run([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", config], check=True, capture_output=True, timeout=120)
         processes.append(subprocess.Popen([*java, "kafka.Kafka", config], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
@@ -107,3 +142,7 @@ def test_apache_kafka_sends_readers_to_the_replica_in_their_rack(apache_kafka):
     with following("hello", apache_kafka, "b") as lines:
         lab.eventually("the records are read", lambda: len(lines) == 3, 60)
     assert lines[-1] == "2: three (from broker 2, 0 more)"
+
+
+def test_transform_copies_exactly_once_on_apache_kafka(apache_kafka):
+    transform(apache_kafka)

@@ -68,6 +68,17 @@ impl Admin {
         Coordinator::new(&self.shared, group).fetch_offsets(None, false).await
     }
 
+    /// Like [`Admin::group_offsets`], but waits until no transaction has pending offsets (KIP-447).
+    ///
+    /// # Errors
+    /// The request times out or is rejected.
+    pub async fn stable_group_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        Coordinator::new(&self.shared, group).fetch_offsets(None, true).await
+    }
+
     /// Returns the lag of every partition that is assigned or has a committed offset, in sorted order.
     ///
     /// # Errors

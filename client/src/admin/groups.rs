@@ -164,7 +164,7 @@ async fn describe_consumer(
         return Ok(None);
     }
     let request =
-        ConsumerGroupDescribeRequest { group_ids: vec![coordinator.group.clone()], ..Default::default() };
+        ConsumerGroupDescribeRequest { group_ids: vec![coordinator.key.clone()], ..Default::default() };
     let group = coordinator.single(connection.call(&request, coordinator.request_timeout()).await?.groups)?;
     if let Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) =
         ErrorCode::from_code(group.error_code)
@@ -203,7 +203,7 @@ async fn describe_classic(
     coordinator: &Coordinator,
     connection: &Connection,
 ) -> Result<GroupDescription, Error> {
-    let request = DescribeGroupsRequest { groups: vec![coordinator.group.clone()], ..Default::default() };
+    let request = DescribeGroupsRequest { groups: vec![coordinator.key.clone()], ..Default::default() };
     let group = coordinator.single(connection.call(&request, coordinator.request_timeout()).await?.groups)?;
     coordinator.check(group.error_code, group.error_message)?;
     // Versions before 6 describe a missing group as dead.

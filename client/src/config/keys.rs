@@ -101,6 +101,12 @@ keys! {
     partitioner_ignore_keys: bool = "partitioner.ignore.keys", "false";
     /// Reject writes to topics with a lower effective min ISR. Requires acks=all. Not a Kafka key.
     require_min_insync_replicas: Option<u16> = "require.min.insync.replicas", "";
+    /// Identifies a transactional producer across restarts.
+    transactional_id: String = "transactional.id", "";
+    /// Time after which the coordinator aborts an open transaction.
+    transaction_timeout: Duration = "transaction.timeout.ms", "60000";
+    /// Below 2, transactions use the protocol from before KIP-890 on any cluster. Not a Kafka key.
+    max_transaction_version: u32 = "max.transaction.version", "2";
     /// Minimum number of bytes that the broker waits for before responding to a fetch.
     fetch_min_bytes: usize = "fetch.min.bytes", "1";
     /// Maximum time that the broker waits for `fetch.min.bytes`.

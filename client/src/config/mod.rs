@@ -58,14 +58,13 @@ pub(crate) struct Settings {
 }
 
 /// Key prefixes that request an unsupported feature which would be unsafe to ignore.
-const UNSUPPORTED: [(&str, &str); 7] = [
+const UNSUPPORTED: [(&str, &str); 6] = [
     ("sasl.jaas.", "authentication"),
     ("sasl.mechanism", "authentication"),
     ("sasl.username", "authentication"),
     ("ssl.ca.", "encryption"),
     ("ssl.keystore.location", "encryption"),
     ("ssl.truststore.location", "encryption"),
-    ("transactional.id", "transactions"),
 ];
 
 impl Settings {
@@ -105,7 +104,7 @@ impl Settings {
             return Err(ConfigError::Conflict(format!("{key}: this client has no {what} yet")));
         }
         let known = KEYS.iter().map(|key| key.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
-        let nearest = misspelled_key(key, known.chain(["security.protocol", "transactional.id"]));
+        let nearest = misspelled_key(key, known.chain(["security.protocol"]));
         if nearest.is_some() || !is_key_like(key) {
             return Err(ConfigError::UnknownKey { key: key.to_owned(), nearest: nearest.map(str::to_owned) });
         }
@@ -169,6 +168,10 @@ impl Settings {
         }
         self.settle_idempotence()?;
         let config = self.config;
+        if !config.transactional_id.is_empty() && !config.enable_idempotence {
+            let needs = "enable.idempotence=true, acks=all, retries above 0 and at most 5 requests in flight";
+            return conflict(format!("transactional.id needs {needs}"));
+        }
         if config.require_min_insync_replicas.is_some() && config.acks != Acks::All {
             return conflict(format!("require.min.insync.replicas needs acks=all, not acks={}", config.acks));
         }
@@ -266,6 +269,7 @@ mod tests {
         assert!(error.to_string().contains("acks=1"), "{error}");
         settings(&[("enable.idempotence", "true"), ("max.in.flight.requests.per.connection", "6")])
             .expect_err("six in flight");
+        settings(&[("transactional.id", "a"), ("acks", "1")]).expect_err("transactions need idempotence");
     }
 
     #[test]

@@ -19,6 +19,12 @@ impl Request for wire::describe_quorum::DescribeQuorumRequest {
     }
 }
 
+impl Request for wire::write_txn_markers::WriteTxnMarkersRequest {
+    fn throttle_ms(_: &Self::Response) -> i32 {
+        0
+    }
+}
+
 macro_rules! throttled {
     ($($module:ident :: $request:ident,)*) => { $(impl Request for wire::$module::$request {
         fn throttle_ms(response: &Self::Response) -> i32 {
@@ -28,6 +34,8 @@ macro_rules! throttled {
 }
 
 throttled! {
+    add_offsets_to_txn::AddOffsetsToTxnRequest,
+    add_partitions_to_txn::AddPartitionsToTxnRequest,
     alter_partition_reassignments::AlterPartitionReassignmentsRequest,
     api_versions::ApiVersionsRequest,
     consumer_group_describe::ConsumerGroupDescribeRequest,
@@ -40,8 +48,11 @@ throttled! {
     describe_configs::DescribeConfigsRequest,
     describe_groups::DescribeGroupsRequest,
     describe_log_dirs::DescribeLogDirsRequest,
+    describe_producers::DescribeProducersRequest,
     describe_topic_partitions::DescribeTopicPartitionsRequest,
+    describe_transactions::DescribeTransactionsRequest,
     elect_leaders::ElectLeadersRequest,
+    end_txn::EndTxnRequest,
     fetch::FetchRequest,
     find_coordinator::FindCoordinatorRequest,
     heartbeat::HeartbeatRequest,
@@ -53,6 +64,7 @@ throttled! {
     list_groups::ListGroupsRequest,
     list_offsets::ListOffsetsRequest,
     list_partition_reassignments::ListPartitionReassignmentsRequest,
+    list_transactions::ListTransactionsRequest,
     metadata::MetadataRequest,
     offset_commit::OffsetCommitRequest,
     offset_delete::OffsetDeleteRequest,
@@ -60,6 +72,7 @@ throttled! {
     offset_for_leader_epoch::OffsetForLeaderEpochRequest,
     produce::ProduceRequest,
     sync_group::SyncGroupRequest,
+    txn_offset_commit::TxnOffsetCommitRequest,
     unregister_broker::UnregisterBrokerRequest,
     update_features::UpdateFeaturesRequest,
 }

@@ -1,4 +1,4 @@
-//! Finds the coordinator of a group and follows it when it moves.
+//! Finds the coordinator of a group or transactional id and follows it when it moves.
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -17,31 +17,54 @@ use crate::shared::Shared;
 /// How often the coordinator is looked up while a response is outstanding. A JoinGroup may take minutes, so
 /// its timeout cannot detect a paused broker.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
-const MAX_CACHED_GROUPS: usize = 10_000;
+const MAX_CACHED_KEYS: usize = 10_000;
+/// Divides the backoff after `CONCURRENT_TRANSACTIONS`, because markers take only milliseconds.
+const MARKER_BACKOFF_DIVISOR: u32 = 8;
 
-/// A route to the coordinator of one group.
+/// The key types of FindCoordinator.
+#[derive(Clone, Copy)]
+enum KeyType {
+    Group = 0,
+    Transaction = 1,
+}
+
+/// A route to the coordinator of one group or transactional id.
 pub(crate) struct Coordinator {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) group: String,
+    pub(crate) key: String,
+    key_type: KeyType,
     lane: Option<Arc<OwnLane>>,
 }
 
 impl Coordinator {
     /// Uses the client's control connections.
     pub(crate) fn new(shared: &Arc<Shared>, group: &str) -> Coordinator {
-        Coordinator { shared: shared.clone(), group: group.to_owned(), lane: None }
+        Coordinator { shared: shared.clone(), key: group.to_owned(), key_type: KeyType::Group, lane: None }
     }
 
     /// Uses a dedicated connection to the coordinator of `group.id`.
     pub(crate) fn dedicated(shared: &Arc<Shared>) -> Coordinator {
-        Coordinator {
-            lane: Some(shared.pool.own_lane()),
-            ..Coordinator::new(shared, &shared.config.group_id)
-        }
+        Coordinator::new(shared, &shared.config.group_id).with_own_connection()
+    }
+
+    pub(crate) fn of_transaction(shared: &Arc<Shared>, id: &str) -> Coordinator {
+        Coordinator { key_type: KeyType::Transaction, ..Coordinator::new(shared, id) }
+    }
+
+    pub(crate) fn with_own_connection(self) -> Coordinator {
+        Coordinator { lane: Some(self.shared.pool.own_lane()), ..self }
+    }
+
+    /// Returns a route to a group's coordinator that shares this one's connections.
+    pub(super) fn for_group(&self, group: &str) -> Coordinator {
+        Coordinator { lane: self.lane.clone(), ..Coordinator::new(&self.shared, group) }
     }
 
     pub(crate) fn subject(&self) -> String {
-        format!("group {}", self.group)
+        match self.key_type {
+            KeyType::Group => format!("group {}", self.key),
+            KeyType::Transaction => format!("transactional id {}", self.key),
+        }
     }
 
     pub(crate) fn request_timeout(&self) -> Duration {
@@ -52,29 +75,28 @@ impl Coordinator {
         Backoff::new(self.shared.config.retry_backoff, self.shared.config.retry_backoff_max).pause(failures)
     }
 
-    /// Converts the error code of a response about this group.
+    /// Converts the error code of a response about this key.
     pub(crate) fn check(&self, code: i16, message: Option<String>) -> Result<(), Error> {
         BrokerError::check(code, message).map_err(|error| Error::broker(self.subject(), error))
     }
 
-    /// Takes this group's entry from a batch response.
+    /// Takes this key's entry from a batch response.
     pub(crate) fn single<T>(&self, results: Vec<T>) -> Result<T, Error> {
-        let omitted =
-            || Error::local(self.subject(), ErrorCode::UnknownServerError, "the response omits the group");
+        let omitted = || Error::local(self.subject(), ErrorCode::UnknownServerError, "the response omits it");
         results.into_iter().next().ok_or_else(omitted)
     }
 
     /// Returns the cached coordinator, or looks it up.
     pub(crate) async fn broker(&self) -> Result<Broker, Error> {
-        if let Some(broker) = self.cache().get(&self.group) {
+        if let Some(broker) = self.cache().get(&self.key) {
             return Ok(broker.clone());
         }
         let broker = self.look_up().await?;
         let mut cache = self.cache();
-        if cache.len() >= MAX_CACHED_GROUPS {
+        if cache.len() >= MAX_CACHED_KEYS {
             cache.clear();
         }
-        cache.insert(self.group.clone(), broker.clone());
+        cache.insert(self.key.clone(), broker.clone());
         Ok(broker)
     }
 
@@ -92,9 +114,12 @@ impl Coordinator {
         };
         if let Err(error) = &result
             && error.is_retriable()
-            && error.kafka_code() != Some(ErrorCode::CoordinatorLoadInProgress)
+            && !matches!(
+                error.kafka_code(),
+                Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::ConcurrentTransactions)
+            )
         {
-            self.cache().remove(&self.group);
+            self.cache().remove(&self.key);
             // Repeated refreshes bring in other brokers, in case the one that is asked has stale metadata.
             self.shared.metadata_cache.refresh();
         }
@@ -131,23 +156,24 @@ impl Coordinator {
         let attempts = async {
             let mut failures = 0;
             loop {
-                match attempt().await {
-                    (Err(error), true) => last = Some(Box::new(error)),
+                let code = match attempt().await {
+                    (Err(error), true) => last.insert(Box::new(error)).kafka_code(),
                     (result, _) => return result,
-                }
-                sleep(self.backoff(failures)).await;
+                };
+                let concurrent = code == Some(ErrorCode::ConcurrentTransactions);
+                sleep(self.backoff(failures) / if concurrent { MARKER_BACKOFF_DIVISOR } else { 1 }).await;
                 failures += 1;
             }
         };
         let result = timeout(after, attempts).await;
         result.unwrap_or_else(|_| {
-            self.cache().remove(&self.group);
+            self.cache().remove(&self.key);
             Err(Error::TimedOut { what: format!("{what} {}", self.subject()), after, last })
         })
     }
 
     fn cache(&self) -> MutexGuard<'_, HashMap<String, Broker>> {
-        self.shared.coordinators.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.coordinators[self.key_type as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn moved_from(&self, old: &Broker) -> Error {
@@ -167,13 +193,17 @@ impl Coordinator {
     }
 
     async fn look_up(&self) -> Result<Broker, Error> {
-        if i16::try_from(self.group.len()).is_err() {
-            return Err(Error::local("the group id", ErrorCode::InvalidGroupId, "longer than 32767 bytes"));
+        if i16::try_from(self.key.len()).is_err() {
+            let (subject, code) = match self.key_type {
+                KeyType::Group => ("the group id", ErrorCode::InvalidGroupId),
+                KeyType::Transaction => ("the transactional id", ErrorCode::InvalidRequest),
+            };
+            return Err(Error::local(subject, code, "longer than 32767 bytes"));
         }
         let request = FindCoordinatorRequest {
-            key: self.group.clone(),
-            key_type: 0,
-            coordinator_keys: vec![self.group.clone()],
+            key: self.key.clone(),
+            key_type: self.key_type as i8,
+            coordinator_keys: vec![self.key.clone()],
         };
         let (_, mut response) = Box::pin(self.shared.metadata_cache.first_response(&request)).await?;
         // Versions before 4 have the fields at the top level.

@@ -71,7 +71,7 @@ impl Coordinator {
             ..Default::default()
         });
         let request = OffsetCommitRequest {
-            group_id: self.group.clone(),
+            group_id: self.key.clone(),
             generation_id_or_member_epoch: identity.generation.unwrap_or(-1),
             member_id: identity.member_id.clone(),
             group_instance_id: identity.instance_id.clone(),
@@ -99,10 +99,10 @@ impl Coordinator {
         let new =
             |(name, partition_indexes)| RequestGroupTopic { name, partition_indexes, ..Default::default() };
         let request = &OffsetFetchRequest {
-            group_id: self.group.clone(),
+            group_id: self.key.clone(),
             topics: topics().map(|topics| topics.map(old).collect()),
             groups: vec![RequestGroup {
-                group_id: self.group.clone(),
+                group_id: self.key.clone(),
                 topics: topics().map(|topics| topics.map(new).collect()),
                 ..Default::default()
             }],
@@ -138,7 +138,7 @@ impl Coordinator {
         .await
     }
 
-    fn check_partition(&self, topic: &str, partition: i32, code: i16) -> Result<(), Error> {
+    pub(super) fn check_partition(&self, topic: &str, partition: i32, code: i16) -> Result<(), Error> {
         BrokerError::check(code, None).map_err(|error| {
             Error::broker(format!("{}, partition {topic}-{partition}", self.subject()), error)
         })

@@ -86,7 +86,7 @@ impl Protocol for Classic {
             return Ok(());
         }
         let request = LeaveGroupRequest {
-            group_id: member.coordinator.group.clone(),
+            group_id: member.coordinator.key.clone(),
             member_id: identity.member_id.clone(),
             members: vec![LeavingMember { member_id: identity.member_id.clone(), ..Default::default() }],
         };

@@ -157,7 +157,7 @@ fn random_id() -> u128 {
 
 fn request(member: &Member, identity: &Identity, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
-        group_id: member.coordinator.group.clone(),
+        group_id: member.coordinator.key.clone(),
         member_id: identity.member_id.clone(),
         member_epoch,
         instance_id: identity.instance_id.clone(),

@@ -8,7 +8,9 @@ use minikafka_model::ErrorCode;
 use super::gate::Gate;
 use crate::config::ClientConfig;
 use crate::consumer::Positions;
-use crate::coordinator::{CommittedOffset, Coordinator, Identity, Offsets, Partitions, TopicPartition};
+use crate::coordinator::{
+    CommittedOffset, Coordinator, GroupMetadata, Identity, Offsets, Partitions, TopicPartition,
+};
 use crate::error::Error;
 use crate::shared::Shared;
 
@@ -98,6 +100,29 @@ impl Group {
         self.0.coordinator.fetch_offsets(None, true).await
     }
 
+    /// Returns the current membership, for a transaction's offsets.
+    ///
+    /// Take it when the stream has returned the transaction's first record, before the next poll. If one of
+    /// the partitions then moves to another member, the offsets are rejected.
+    pub fn metadata(&self) -> GroupMetadata {
+        GroupMetadata { group: self.0.coordinator.key.clone(), member: Some(self.identity().clone()) }
+    }
+
+    /// Moves all assigned partitions back to their committed offsets, to repeat an aborted transaction.
+    /// `auto.offset.reset` applies to a partition without one.
+    ///
+    /// # Errors
+    /// The request times out or is rejected. No position has changed.
+    pub async fn rewind(&self) -> Result<(), Error> {
+        let _lock = self.0.commit_lock.lock().await;
+        let assigned = self.assigned();
+        let offsets = self.0.coordinator.fetch_offsets(Some(&assigned), true).await?;
+        for key in &assigned {
+            self.0.positions.assign_committed(key, offsets.get(key), self.config().auto_offset_reset);
+        }
+        Ok(())
+    }
+
     /// Commits the processed records if `enable.auto.commit` is set.
     pub(super) async fn auto_commit(&self) -> Result<(), Error> {
         if !self.config().enable_auto_commit {
@@ -154,7 +179,7 @@ impl Group {
 impl std::fmt::Debug for Group {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Group")
-            .field("id", &self.0.coordinator.group)
+            .field("id", &self.0.coordinator.key)
             .field("member_id", &self.member_id())
             .finish_non_exhaustive()
     }

@@ -117,6 +117,8 @@ pub(crate) struct Accumulator {
     pub(super) in_flight: BTreeMap<BrokerId, usize>,
     pub(super) unresolved: BTreeSet<Order>,
     pub(super) report: CloseReport,
+    /// The first failed delivery, which rules out the commit of a transaction.
+    pub(super) first_failure: Option<ProduceError>,
     pub(super) min_isr: BTreeMap<Arc<str>, u16>,
 }
 
@@ -132,6 +134,7 @@ impl Accumulator {
             in_flight: BTreeMap::new(),
             unresolved: BTreeSet::new(),
             report: CloseReport::default(),
+            first_failure: None,
             min_isr: BTreeMap::new(),
         }
     }
@@ -354,6 +357,7 @@ impl Accumulator {
         let state = self.state_of(view, topic, *partition);
         let closed = why == GaveUp::Closed;
         let error = ProduceError::new(topic.clone(), *partition, why, outcome.history(), state);
+        self.first_failure.get_or_insert_with(|| error.clone());
         if outcome.complete(BatchResult::Failed(error)) {
             let counter = if closed { &mut self.report.given_up } else { &mut self.report.failed };
             *counter += u64::from(*count);

@@ -104,6 +104,13 @@ impl Batch {
         }
     }
 
+    /// Makes the batch part of a transaction. Call it before the first [`Batch::encode`].
+    pub(crate) fn set_transactional(&mut self) {
+        if let Content::Open(builder) = &mut self.content {
+            builder.set_transactional();
+        }
+    }
+
     /// Encodes the batch with its current producer id, epoch and sequence.
     ///
     /// # Errors

@@ -140,8 +140,13 @@ impl Accumulator {
     fn pause_after(&self, batch: &Batch, outcome: &AttemptOutcome) -> Duration {
         let pause = self.rules.backoff.pause(batch.tries_there.saturating_sub(1));
         match outcome {
-            // An election reaches all brokers within milliseconds.
-            AttemptOutcome::Refused { error, .. } if error.code == ErrorCode::NotLeaderOrFollower => {
+            // An election or a transaction marker reaches all brokers within milliseconds.
+            AttemptOutcome::Refused { error, .. }
+                if matches!(
+                    error.code,
+                    ErrorCode::NotLeaderOrFollower | ErrorCode::ConcurrentTransactions
+                ) =>
+            {
                 pause / ELECTION_PART
             }
             _ => pause,
@@ -189,8 +194,7 @@ impl Accumulator {
             | ErrorCode::UnknownProducerId
                 if batch.stamp.is_some() =>
             {
-                self.out_of_order(batch);
-                RetryDecision::Again { pause: false }
+                self.out_of_order(batch)
             }
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.count() > 1 => {
                 RetryDecision::Split
@@ -201,15 +205,20 @@ impl Accumulator {
     }
 
     /// Handles a sequence gap. If earlier batches await a retry, they will fill it. Otherwise no later batch
-    /// of this epoch can be stored, so the sequences must restart.
-    fn out_of_order(&mut self, batch: &Batch) {
-        let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return };
+    /// of this epoch can be stored, so the sequences must restart. In a transaction, that takes an abort.
+    fn out_of_order(&mut self, batch: &Batch) -> RetryDecision {
+        let again = RetryDecision::Again { pause: false };
+        let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return again };
         let stamp = batch.stamp.map(|stamp| (stamp.id, stamp.epoch));
         let earlier = queue.again.iter().map(|other| other.order);
         let earlier = earlier.chain(queue.in_flight.iter().map(|flight| flight.order));
         if stamp == queue.identity && earlier.min().is_none_or(|first| first > batch.order) {
+            if self.rules.transactions.is_some() {
+                return RetryDecision::GiveUp(GaveUp::Refused);
+            }
             queue.raise_epoch = true;
         }
+        again
     }
 
     fn put_back(&mut self, batch: Batch) {
@@ -220,14 +229,22 @@ impl Accumulator {
 
     /// Splits an oversized batch and queues both halves.
     fn split(&mut self, mut batch: Batch, view: &ClusterView, settled: &mut Settled) {
-        let Some(halves) = batch.split(self.rules.compression) else {
+        let Some(mut halves) = batch.split(self.rules.compression) else {
             settled.released += batch.reserved;
             self.fail(&batch, GaveUp::Refused, view);
             return;
         };
         tracing::info!("{}-{}: splitting a batch that was too large", batch.topic, batch.partition);
         let Some(queue) = self.queues.get_mut(&(batch.topic.clone(), batch.partition)) else { return };
-        reclaim_sequences(queue, &batch);
+        if let Some(mut stamp) = batch.stamp.filter(|_| self.rules.transactions.is_some()) {
+            // A transaction cannot restart its sequences, so the halves keep those of the batch.
+            for half in &mut halves {
+                half.stamp = Some(stamp);
+                stamp.sequence = stamp.sequence.plus(half.count().cast_signed());
+            }
+        } else {
+            reclaim_sequences(queue, &batch);
+        }
         self.unresolved.remove(&batch.order);
         let outcomes = [halves[0].outcome.clone(), halves[1].outcome.clone()];
         for half in halves {

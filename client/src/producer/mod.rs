@@ -10,6 +10,7 @@ mod partitioner;
 mod record;
 mod rules;
 mod sender;
+mod session;
 mod state;
 mod worker;
 
@@ -108,6 +109,9 @@ pub enum EnqueueError {
     /// The producer was closed.
     #[error("the producer is closed")]
     Closed,
+    /// A plain producer would write outside of any transaction.
+    #[error("transactional.id is set, but this producer does not use transactions")]
+    NotTransactional,
 }
 
 fn waited(after: Duration) -> String {
@@ -150,6 +154,10 @@ pub struct Producer {
 impl Producer {
     pub(crate) fn start(shared: Arc<Shared>) -> Producer {
         let rules = Rules::of(&shared.config);
+        Producer::with_rules(shared, rules)
+    }
+
+    fn with_rules(shared: Arc<Shared>, rules: Rules) -> Producer {
         let core = Arc::new(ProducerState {
             memory: Semaphore::new(shared.config.buffer_memory.min(Semaphore::MAX_PERMITS)),
             accumulator: Mutex::new(Accumulator::new(rules)),
@@ -263,6 +271,9 @@ impl Producer {
         }
         let size = record.size();
         let config = &self.core.shared.config;
+        if !config.transactional_id.is_empty() && self.core.rules.transactions.is_none() {
+            return Err(EnqueueError::NotTransactional);
+        }
         for (key, limit) in
             [("max.request.size", config.max_request_size), ("buffer.memory", config.buffer_memory)]
         {

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use crate::backoff::Backoff;
 use crate::config::{Acks, ClientConfig, Compression};
+use crate::coordinator::TransactionProtocol;
 
 /// A copy of the producer's settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
     pub(crate) acks: Acks,
     pub(crate) idempotent: bool,
+    /// Set if the producer belongs to a transactional producer.
+    pub(crate) transactions: Option<TransactionProtocol>,
     pub(crate) compression: Compression,
     pub(crate) batch_size: usize,
     pub(crate) linger: Duration,
@@ -26,6 +29,7 @@ impl Rules {
         Rules {
             acks: config.acks,
             idempotent: config.enable_idempotence,
+            transactions: None,
             compression: config.compression,
             batch_size: config.batch_size,
             linger: config.linger,

@@ -15,6 +15,7 @@ use super::completion::{BatchResponse, Done};
 use super::rules::Rules;
 use crate::config::Acks;
 use crate::connection::{Connection, OwnLane};
+use crate::coordinator::TransactionProtocol;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{LeaderHint, broker_from_wire, node};
 use crate::shared::Shared;
@@ -106,7 +107,7 @@ async fn start(
         return Err(late);
     }
     let ids = topic_ids(shared, &batches);
-    let version = match version(&connection, ids.is_some()) {
+    let version = match version(&connection, rules, ids.is_some()) {
         Ok(version) => version,
         Err(error) => {
             late.extend(all(batches, &BatchResponse::NotSent(error)));
@@ -114,7 +115,7 @@ async fn start(
         }
     };
     let ids = ids.unwrap_or_default();
-    let request = match request(rules, &mut batches, &ids, deadline) {
+    let request = match request(rules, &shared.config.transactional_id, &mut batches, &ids, deadline) {
         Ok(request) => request,
         Err(reason) => {
             late.extend(all(batches, &BatchResponse::Unsendable(reason)));
@@ -149,18 +150,23 @@ fn topic_ids(shared: &Shared, batches: &[Batch]) -> Option<BTreeMap<String, Uuid
     batches.iter().map(id).collect()
 }
 
-fn version(connection: &Connection, with_ids: bool) -> Result<i16, Error> {
-    connection.version_of::<ProduceRequest>(if with_ids { i16::MAX } else { FIRST_WITH_IDS - 1 })
+fn version(connection: &Connection, rules: &Rules, with_ids: bool) -> Result<i16, Error> {
+    let most = rules.transactions.map_or(i16::MAX, TransactionProtocol::max_produce_version);
+    connection.version_of::<ProduceRequest>(if with_ids { most } else { most.min(FIRST_WITH_IDS - 1) })
 }
 
 fn request(
     rules: &Rules,
+    transactional_id: &str,
     batches: &mut [Batch],
     ids: &BTreeMap<String, Uuid>,
     deadline: Instant,
 ) -> Result<ProduceRequest, String> {
     let mut topics: BTreeMap<Arc<str>, Vec<PartitionData>> = BTreeMap::new();
     for batch in batches.iter_mut() {
+        if rules.transactions.is_some() {
+            batch.set_transactional();
+        }
         let records = Some(batch.encode(rules.compression)?);
         let data = PartitionData { index: batch.partition.0, records };
         topics.entry(batch.topic.clone()).or_default().push(data);
@@ -175,7 +181,7 @@ fn request(
         .collect();
     let timeout = broker_timeout(rules, deadline, Instant::now());
     Ok(ProduceRequest {
-        transactional_id: None,
+        transactional_id: rules.transactions.map(|_| transactional_id.to_owned()),
         acks: rules.acks.code(),
         timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
         topic_data,

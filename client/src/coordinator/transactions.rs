@@ -1,0 +1,226 @@
+//! The requests of a transactional producer. Each is retried for up to `default.api.timeout.ms`.
+
+use std::time::Duration;
+
+use minikafka_model::{ErrorCode, ProducerEpoch, ProducerId};
+use minikafka_wire::add_offsets_to_txn::AddOffsetsToTxnRequest;
+use minikafka_wire::add_partitions_to_txn::{AddPartitionsToTxnRequest, RequestTopic};
+use minikafka_wire::end_txn::EndTxnRequest;
+use minikafka_wire::init_producer_id::InitProducerIdRequest;
+use minikafka_wire::txn_offset_commit::{CommitPartition, CommitTopic, TxnOffsetCommitRequest};
+
+use super::link::Coordinator;
+use super::offsets::{Identity, Offsets};
+use super::partitions::{TopicPartition, by_topic};
+use crate::error::Error;
+
+/// Later versions of AddPartitionsToTxn are for brokers.
+const LAST_FOR_CLIENTS: i16 = 3;
+/// The first InitProducerId version that bumps the epoch of a given producer (KIP-360).
+const FIRST_WITH_EPOCH: i16 = 3;
+/// The first TxnOffsetCommit version that checks the group membership (KIP-447).
+const FIRST_WITH_MEMBER: i16 = 3;
+
+/// The transaction protocol, which brokers infer from the request versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransactionProtocol {
+    /// The client adds each partition before it writes to it (KIP-98).
+    V1,
+    /// Leaders add the partitions, and every transaction has a new epoch (KIP-890).
+    V2,
+}
+
+impl TransactionProtocol {
+    /// The lowest and the highest version of EndTxn and TxnOffsetCommit.
+    fn versions(self) -> (i16, i16) {
+        match self {
+            Self::V1 => (0, 4),
+            Self::V2 => (5, 5),
+        }
+    }
+
+    pub(crate) fn max_produce_version(self) -> i16 {
+        match self {
+            Self::V1 => 11,
+            Self::V2 => i16::MAX,
+        }
+    }
+}
+
+/// The producer id and epoch that own a transactional id.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Session {
+    pub(crate) id: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+    pub(crate) protocol: TransactionProtocol,
+}
+
+/// Identifies the consumer whose offsets a transaction commits. A member of a group gets it from
+/// [`Group::metadata`](crate::Group::metadata).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupMetadata {
+    pub(crate) group: String,
+    pub(crate) member: Option<Identity>,
+}
+
+impl GroupMetadata {
+    /// Identifies a consumer with manually assigned partitions that stores its offsets in `group`.
+    pub fn new(group: impl Into<String>) -> GroupMetadata {
+        GroupMetadata { group: group.into(), member: None }
+    }
+}
+
+impl Coordinator {
+    /// Gets a new epoch, which fences earlier ones. With `current`, it fails if that has been fenced.
+    pub(crate) async fn init_producer(
+        &self,
+        current: Option<Session>,
+        timeout: Duration,
+    ) -> Result<Session, Error> {
+        let timeout = timeout.as_millis();
+        let request = &InitProducerIdRequest {
+            transactional_id: Some(self.key.clone()),
+            transaction_timeout_ms: i32::try_from(timeout).unwrap_or(i32::MAX),
+            producer_id: current.map_or(-1, |session| session.id.0),
+            producer_epoch: current.map_or(-1, |session| session.epoch.0),
+            ..Default::default()
+        };
+        self.retry("initializing", |connection| async move {
+            let least = if current.is_some() { FIRST_WITH_EPOCH } else { 0 };
+            let version = connection.version_in::<InitProducerIdRequest>(least, i16::MAX)?;
+            let response = connection.exchange(version, request, self.request_timeout()).await?;
+            let hint = (response.error_code == ErrorCode::InvalidTransactionTimeout.code()).then(|| {
+                format!("transaction.timeout.ms={timeout} must be from 1 to transaction.max.timeout.ms")
+            });
+            self.check(response.error_code, hint)?;
+            let protocol = match connection.offered().features.get("transaction.version") {
+                Some(2..) if self.shared.config.max_transaction_version >= 2 => TransactionProtocol::V2,
+                _ => TransactionProtocol::V1,
+            };
+            let (id, epoch) = (ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch));
+            Ok(Session { id, epoch, protocol })
+        })
+        .await
+    }
+
+    pub(crate) async fn add_partition(
+        &self,
+        session: Session,
+        (topic, partition): &TopicPartition,
+    ) -> Result<(), Error> {
+        let request = &AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.key.clone(),
+            v3_and_below_producer_id: session.id.0,
+            v3_and_below_producer_epoch: session.epoch.0,
+            v3_and_below_topics: vec![RequestTopic { name: topic.clone(), partitions: vec![*partition] }],
+            ..Default::default()
+        };
+        self.retry("adding a partition to", |connection| async move {
+            let version = connection.version_of::<AddPartitionsToTxnRequest>(LAST_FOR_CLIENTS)?;
+            let response = connection.exchange(version, request, self.request_timeout()).await?;
+            let results = self.single(response.results_by_topic_v3_and_below)?.results_by_partition;
+            self.check_partition(topic, *partition, self.single(results)?.partition_error_code)
+        })
+        .await
+    }
+
+    /// Stores offsets at the group's coordinator, where they are pending until the transaction ends.
+    pub(crate) async fn add_offsets(
+        &self,
+        session: Session,
+        metadata: &GroupMetadata,
+        offsets: &Offsets,
+    ) -> Result<(), Error> {
+        let group = &self.for_group(&metadata.group);
+        let (mut least, most) = session.protocol.versions();
+        if let Some(member) = &metadata.member {
+            // Without a generation, the coordinator would skip the membership check.
+            if member.generation.is_none() {
+                let message = "this consumer is no longer a member";
+                return Err(Error::local(group.subject(), ErrorCode::UnknownMemberId, message));
+            }
+            least = least.max(FIRST_WITH_MEMBER);
+        }
+        if session.protocol == TransactionProtocol::V1 {
+            self.add_group(session, &metadata.group).await?;
+        }
+        let request = &self.offsets_request(session, metadata, offsets);
+        group
+            .retry("sending the offsets of", |connection| async move {
+                let version = connection.version_in::<TxnOffsetCommitRequest>(least, most)?;
+                for topic in connection.exchange(version, request, self.request_timeout()).await?.topics {
+                    for partition in topic.partitions {
+                        group.check_partition(
+                            &topic.name,
+                            partition.partition_index,
+                            partition.error_code,
+                        )?;
+                    }
+                }
+                Ok(())
+            })
+            .await
+    }
+
+    /// Commits or aborts, and returns the session of the next transaction.
+    pub(crate) async fn end_transaction(&self, session: Session, commit: bool) -> Result<Session, Error> {
+        let request = &EndTxnRequest {
+            transactional_id: self.key.clone(),
+            producer_id: session.id.0,
+            producer_epoch: session.epoch.0,
+            committed: commit,
+        };
+        let (least, most) = session.protocol.versions();
+        self.retry("ending the transaction of", |connection| async move {
+            let version = connection.version_in::<EndTxnRequest>(least, most)?;
+            let response = connection.exchange(version, request, self.request_timeout()).await?;
+            self.check(response.error_code, None)?;
+            let (id, epoch) = (ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch));
+            Ok(if id.0 < 0 { session } else { Session { id, epoch, ..session } })
+        })
+        .await
+    }
+
+    async fn add_group(&self, session: Session, group: &str) -> Result<(), Error> {
+        let request = &AddOffsetsToTxnRequest {
+            transactional_id: self.key.clone(),
+            producer_id: session.id.0,
+            producer_epoch: session.epoch.0,
+            group_id: group.to_owned(),
+        };
+        self.retry("adding a group to", |connection| async move {
+            self.check(connection.call(request, self.request_timeout()).await?.error_code, None)
+        })
+        .await
+    }
+
+    fn offsets_request(
+        &self,
+        session: Session,
+        metadata: &GroupMetadata,
+        offsets: &Offsets,
+    ) -> TxnOffsetCommitRequest {
+        let partitions = offsets.iter().map(|((topic, index), committed)| {
+            let partition = CommitPartition {
+                partition_index: *index,
+                committed_offset: committed.offset.0,
+                committed_leader_epoch: committed.leader_epoch.map_or(-1, |epoch| epoch.0),
+                committed_metadata: Some(committed.metadata.clone()),
+            };
+            (topic.clone(), partition)
+        });
+        let member = metadata.member.clone().unwrap_or_default();
+        TxnOffsetCommitRequest {
+            transactional_id: self.key.clone(),
+            group_id: metadata.group.clone(),
+            producer_id: session.id.0,
+            producer_epoch: session.epoch.0,
+            generation_id_or_member_epoch: member.generation.unwrap_or(-1),
+            member_id: member.member_id,
+            group_instance_id: member.instance_id,
+            topics: by_topic(partitions)
+                .map(|(name, partitions)| CommitTopic { name, partitions, ..Default::default() })
+                .collect(),
+        }
+    }
+}

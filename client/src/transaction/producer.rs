@@ -1,0 +1,264 @@
+//! The states of a transaction on the client.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_model::ErrorCode;
+
+use super::error::{AbortCause, TransactionError};
+use crate::config::ConfigError;
+use crate::coordinator::{
+    CommittedOffset, Coordinator, GroupMetadata, Partitions, Session, TopicPartition, TransactionProtocol,
+};
+use crate::producer::{Delivery, Producer, Record};
+use crate::shared::Shared;
+
+#[derive(Debug)]
+enum State {
+    Ready,
+    Open,
+    MustAbort(AbortCause),
+    /// EndTxn may have been sent, so the decision cannot change.
+    Committing,
+    Aborting,
+    Unusable(TransactionError),
+}
+
+/// Writes records and consumer offsets atomically, one transaction at a time.
+///
+/// If the producer is dropped, its open transaction is aborted by the next producer with the same
+/// `transactional.id`, or after `transaction.timeout.ms`.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use minikafka_client::{Client, Record};
+///
+/// let client = Client::builder().bootstrap("127.0.0.1:9092").set("transactional.id", "bank-1")?.build()?;
+/// let mut producer = client.transactional_producer().await?;
+/// producer.begin()?;
+/// producer.send(Record::to("debits").value("10")).await?;
+/// producer.send(Record::to("credits").value("10")).await?;
+/// producer.commit().await?;
+/// # Ok(())
+/// # }
+/// ```
+pub struct TransactionalProducer {
+    coordinator: Coordinator,
+    session: Session,
+    producer: Producer,
+    state: State,
+    /// Whether the coordinator may know of the current transaction.
+    started: bool,
+    /// Whether the transaction may have left a request in flight or a gap in the sequences.
+    unclean: bool,
+    /// The partitions that were added with AddPartitionsToTxn.
+    partitions: Partitions,
+}
+
+impl TransactionalProducer {
+    pub(crate) async fn start(shared: &Arc<Shared>) -> Result<TransactionalProducer, TransactionError> {
+        let config = &shared.config;
+        if config.transactional_id.is_empty() {
+            let problem = "transactional.id is missing: a transactional producer needs one".to_owned();
+            return Err(TransactionError::Fatal(ConfigError::Conflict(problem).into()));
+        }
+        let coordinator = Coordinator::of_transaction(shared, &config.transactional_id).with_own_connection();
+        let session = coordinator
+            .init_producer(None, config.transaction_timeout)
+            .await
+            .map_err(TransactionError::of_coordinator)?;
+        Ok(TransactionalProducer {
+            producer: Producer::for_session(shared.clone(), session),
+            coordinator,
+            session,
+            state: State::Ready,
+            started: false,
+            unclean: false,
+            partitions: Partitions::new(),
+        })
+    }
+
+    /// Begins a transaction. Its timeout starts with the first record or offset.
+    ///
+    /// # Errors
+    /// The previous transaction has not ended, or the producer is unusable.
+    pub fn begin(&mut self) -> Result<(), TransactionError> {
+        let State::Ready = self.state else { return Err(self.state_error()) };
+        self.partitions.clear();
+        (self.state, self.started, self.unclean) = (State::Open, false, false);
+        Ok(())
+    }
+
+    /// Buffers a record, like [`Producer::send`]. If its delivery fails, so does the commit.
+    ///
+    /// # Errors
+    /// No transaction is open, an earlier record has failed, or this one cannot be queued.
+    pub async fn send(&mut self, record: Record) -> Result<(), TransactionError> {
+        self.send_with_delivery(record).await.map(drop)
+    }
+
+    /// Like [`send`](Self::send), and returns a future for the record's offset.
+    ///
+    /// # Errors
+    /// As [`send`](Self::send).
+    pub async fn send_with_delivery(&mut self, mut record: Record) -> Result<Delivery, TransactionError> {
+        self.start_call()?;
+        let send = async {
+            if self.session.protocol == TransactionProtocol::V1 {
+                let partition = self.producer.choose_partition(&record).await?;
+                record.partition = Some(partition);
+                let key = (record.topic.to_string(), partition.0);
+                if !self.partitions.contains(&key) {
+                    Box::pin(self.coordinator.add_partition(self.session, &key)).await?;
+                    self.partitions.insert(key);
+                }
+            }
+            Ok(self.producer.send(record).await?)
+        };
+        let result = send.await;
+        self.finish_call(result)
+    }
+
+    /// Adds a group's offsets to the transaction. Each is the offset of the next record to process.
+    ///
+    /// # Errors
+    /// No transaction is open, the group has rebalanced since `group` was taken, or the request fails.
+    pub async fn send_offsets(
+        &mut self,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
+        group: &GroupMetadata,
+    ) -> Result<(), TransactionError> {
+        if offsets.is_empty() {
+            return self.check_open();
+        }
+        self.start_call()?;
+        let result = Box::pin(self.coordinator.add_offsets(self.session, group, offsets)).await;
+        self.finish_call(result.map_err(AbortCause::from))
+    }
+
+    /// Delivers all buffered records and leaves the transaction open.
+    ///
+    /// # Errors
+    /// No transaction is open, or a record has failed.
+    pub async fn flush(&mut self) -> Result<(), TransactionError> {
+        self.check_open()?;
+        self.producer.flush().await;
+        self.check_open()
+    }
+
+    /// Delivers all records and commits. Consumers see them shortly afterwards, once the markers are written.
+    ///
+    /// # Errors
+    /// See [`TransactionError`]. After a retriable error or a cancellation, call `commit` again.
+    pub async fn commit(&mut self) -> Result<(), TransactionError> {
+        if !matches!(self.state, State::Committing) {
+            self.flush().await?;
+            self.state = State::Committing;
+        }
+        if self.started {
+            match self.coordinator.end_transaction(self.session, true).await {
+                Ok(session) => self.session = session,
+                Err(error) => match error.kafka_code() {
+                    // The coordinator has aborted it, for example after a timeout.
+                    Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
+                        return self.finish_call(Err(error.into()));
+                    }
+                    _ => return Err(self.fail(TransactionError::of_coordinator(error))),
+                },
+            }
+        }
+        self.producer.continue_in(self.session);
+        self.state = State::Ready;
+        Ok(())
+    }
+
+    /// Aborts the transaction. The deliveries of records that are still buffered may fail.
+    ///
+    /// # Errors
+    /// See [`TransactionError`]. After a retriable error or a cancellation, call `abort` again.
+    pub async fn abort(&mut self) -> Result<(), TransactionError> {
+        match self.state {
+            State::Open | State::Aborting => {}
+            State::MustAbort(_) => self.unclean = true,
+            _ => return Err(self.state_error()),
+        }
+        self.state = State::Aborting;
+        let is_v1 = self.session.protocol == TransactionProtocol::V1;
+        if is_v1 {
+            // The marker keeps the epoch, so a write that arrived after it could open a hanging transaction.
+            let _ = tokio::time::timeout(self.coordinator.request_timeout(), self.producer.flush()).await;
+        }
+        self.unclean |= self.producer.waiting() > 0 || self.producer.first_failure().is_some();
+        if self.unclean {
+            self.producer.clone().close(Duration::ZERO).await;
+        }
+        if self.started {
+            match self.coordinator.end_transaction(self.session, false).await {
+                Ok(session) => self.session = session,
+                // No partition was added, so there is nothing to abort.
+                Err(error) if is_v1 && error.kafka_code() == Some(ErrorCode::InvalidTxnState) => {}
+                Err(error) => return Err(self.fail(TransactionError::of_coordinator(error))),
+            }
+            self.started = false;
+        }
+        if self.unclean {
+            if is_v1 {
+                let timeout = self.coordinator.shared.config.transaction_timeout;
+                let bumped = self.coordinator.init_producer(Some(self.session), timeout).await;
+                self.session = bumped.map_err(|error| self.fail(TransactionError::of_coordinator(error)))?;
+            }
+            // A new producer cannot mistake a late response for one of the next transaction.
+            self.producer = Producer::for_session(self.coordinator.shared.clone(), self.session);
+        }
+        self.producer.continue_in(self.session);
+        self.state = State::Ready;
+        Ok(())
+    }
+
+    fn check_open(&mut self) -> Result<(), TransactionError> {
+        let State::Open = self.state else { return Err(self.state_error()) };
+        self.producer.first_failure().map_or(Ok(()), |error| self.finish_call(Err(error.into())))
+    }
+
+    /// Starts a call that adds to the transaction. Unless it finishes, the transaction cannot commit.
+    fn start_call(&mut self) -> Result<(), TransactionError> {
+        self.check_open()?;
+        (self.state, self.started) = (State::MustAbort(AbortCause::Cancelled), true);
+        Ok(())
+    }
+
+    /// Every failure is abortable here. The abort then shows whether the producer has been fenced.
+    fn finish_call<T>(&mut self, result: Result<T, AbortCause>) -> Result<T, TransactionError> {
+        self.state = result.as_ref().map_or_else(|cause| State::MustAbort(cause.clone()), |_| State::Open);
+        Ok(result?)
+    }
+
+    fn fail(&mut self, error: TransactionError) -> TransactionError {
+        if !matches!(error, TransactionError::Retriable(_)) {
+            self.state = State::Unusable(error.clone());
+        }
+        error
+    }
+
+    fn state_error(&self) -> TransactionError {
+        TransactionError::IllegalState(match &self.state {
+            State::Ready => "no transaction is open: call begin first",
+            State::Open => "a transaction is already open: commit or abort it first",
+            State::Committing => "a commit has not completed: call commit again",
+            State::Aborting => "an abort has not completed: call abort again",
+            State::MustAbort(cause) => return cause.clone().into(),
+            State::Unusable(error) => return error.clone(),
+        })
+    }
+}
+
+impl std::fmt::Debug for TransactionalProducer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TransactionalProducer")
+            .field("id", &self.coordinator.key)
+            .field("session", &self.session)
+            .field("state", &self.state)
+            .finish_non_exhaustive()
+    }
+}
