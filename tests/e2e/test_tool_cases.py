@@ -4,6 +4,7 @@ import collections, concurrent.futures, json, subprocess, tempfile, time
 
 import pytest
 from cluster import ROOT, Cluster, eventually, probe
+from codec import batch
 from tool_cases import CASES, TOOLS, Place, all_cases, difference
 
 ACCEPTED = json.loads((ROOT / "tests" / "oracle" / "accepted-cli.json").read_text())
@@ -151,6 +152,17 @@ def cluster_a(play, folder):
         play.side(place, (88, 107))
         for spans in [(300, 322)], [(350, 363)], [(420, 430)], [(760, 764)], [(700, 712)]:
             play.side(place, *spans)
+        transactions(play, place, c)
+
+
+def transactions(play, place, c):
+    """The three idempotent producers that the performance tools had left in the recorded cluster."""
+    c.create("perf", [[1, 2, 3]], retention_ms=-1, message_timestamp_after_max_ms=2**62)
+    for pid, last, ts in [(0, 408, 1796073962854), (1000, 6709, 1796073894626), (1001, 5639, 1796073953171)]:
+        data = [{"Name": "perf", "PartitionData": [{"Index": 0, "Records": batch(last + 1, pid=pid, pepoch=0, seq=0, ts=ts)}]}]
+        produce = lambda: probe.Conn(c.brokers[1].address(), 30).call("Produce", 9, {"Acks": -1, "TimeoutMs": 20000, "TopicData": data})
+        eventually("the batch is stored", lambda: produce()["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0, 60)
+    play.side(place, 860, 861)
 
 
 def cluster_b(play, folder):

@@ -8,7 +8,7 @@ CASES = ROOT / "tests" / "oracle" / "cli"
 # The tools that the binary is, by the number ranges of their cases.
 TOOLS = ["kafka-topics.sh", "kafka-configs.sh", "kafka-leader-election.sh", "kafka-metadata-quorum.sh", "kafka-get-offsets.sh", "kafka-log-dirs.sh",
          "kafka-dump-log.sh", "kafka-console-producer.sh", "kafka-console-consumer.sh", "kafka-features.sh", "kafka-broker-api-versions.sh",
-         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh"]
+         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh", "kafka-transactions.sh"]
 
 
 @dataclasses.dataclass

@@ -381,6 +381,9 @@ pub(crate) struct Consume {
     /// Stop after this many records
     #[arg(short = 'c', long, value_name = "N")]
     pub(crate) max: Option<u64>,
+    /// read_committed hides aborted records and stops at an open transaction [default: read_uncommitted]
+    #[arg(long, value_name = "LEVEL", value_parser = ["read_uncommitted", "read_committed"])]
+    pub(crate) isolation_level: Option<String>,
     /// Output template for each record
     #[arg(short, long, value_name = "TEMPLATE", default_value = "%s\\n")]
     pub(crate) format: String,

@@ -27,11 +27,16 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
             .map_err(Failure::error)?;
     }
     run(async {
-        // Do not create topics, and report an out-of-range offset instead of resetting it.
-        let extra = [("allow.auto.create.topics", "false"), ("auto.offset.reset", "none")];
+        // Report an out-of-range offset instead of resetting it.
+        let extra = settings(args, &[("auto.offset.reset", "none")]);
         let client = connect(&args.connection, &extra).await?;
         read(args, &client, &template).await
     })
+}
+
+fn settings<'a>(args: &'a Consume, more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+    let isolation = args.isolation_level.as_deref().map(|level| ("isolation.level", level));
+    [&[("allow.auto.create.topics", "false")], isolation.as_slice(), more].concat()
 }
 
 async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
@@ -94,7 +99,7 @@ async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: 
                 .hint("`minikafka group reset` moves a group to any position"));
         }
     };
-    let extra = [("allow.auto.create.topics", "false"), ("auto.offset.reset", reset), ("group.id", group)];
+    let extra = settings(args, &[("auto.offset.reset", reset), ("group.id", group)]);
     let interrupted = || Err(Failure::of(Kind::Interrupted, "interrupted"));
     let setup = async {
         let client = connect(&args.connection, &extra).await?;

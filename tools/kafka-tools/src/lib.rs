@@ -25,6 +25,7 @@ mod subcommands;
 mod tool;
 mod topic_filter;
 mod topics;
+mod transactions;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -53,6 +54,7 @@ const TOOLS: &[(&str, &str, Main)] = &[
     ("kafka-reassign-partitions", "ReassignPartitionsCommand", reassign_partitions::main),
     ("kafka-run-class", "RunClass", run_class),
     ("kafka-topics", "TopicCommand", topics::main),
+    ("kafka-transactions", "TransactionsCommand", transactions::main),
 ];
 
 /// Runs the tool named by the program name or the first argument. Returns `None` if neither names a tool.

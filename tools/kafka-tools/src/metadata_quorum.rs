@@ -8,7 +8,7 @@ use minikafka_model::Uuid;
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
 use crate::java::{Exception, uuid};
 use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, justified, switch};
-use crate::tool::{Stop, err, out, print_exception};
+use crate::tool::{Stop, err, out, print_exception, print_table};
 
 const PARSER: Parser = Parser {
     program: "kafka-metadata-quorum",
@@ -244,11 +244,6 @@ async fn print_replication(admin: &Admin, ages: bool) -> Result<(), Exception> {
             ]
         }));
     }
-    let widths: Vec<usize> =
-        (0..7).map(|column| rows.iter().map(|row| row[column].len()).max().unwrap_or(0)).collect();
-    for row in &rows {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}\t"));
-        out(cells.collect::<String>());
-    }
+    print_table(&rows);
     Ok(())
 }

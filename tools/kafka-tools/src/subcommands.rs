@@ -74,10 +74,19 @@ impl Parsed {
 
     /// The value as a number.
     pub(crate) fn number(&self, names: &[&str]) -> Result<Option<i32>, ParseError> {
+        self.number_as(names, "Integer")
+    }
+
+    /// The value as a number of the given Java class.
+    pub(crate) fn number_as<N: std::str::FromStr>(
+        &self,
+        names: &[&str],
+        class: &str,
+    ) -> Result<Option<N>, ParseError> {
         let parse = |text: &str| {
             text.parse().map_err(|_| {
                 let text = format!(
-                    "argument {}: could not convert '{text}' to Integer (For input string: \"{text}\")",
+                    "argument {}: could not convert '{text}' to {class} (For input string: \"{text}\")",
                     names.join("/")
                 );
                 ParseError::Invalid(text)

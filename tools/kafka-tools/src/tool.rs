@@ -7,7 +7,7 @@ use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions};
 
 /// The Kafka version whose tools are imitated, as printed by `--version`.
-const VERSION: &str = "4.4.0";
+pub(crate) const VERSION: &str = "4.4.0";
 
 /// Why a tool exits early.
 #[derive(Debug)]
@@ -38,6 +38,16 @@ pub(crate) fn out(line: impl Display) {
 /// Prints a line to standard error, ignoring write errors.
 pub(crate) fn err(line: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{line}");
+}
+
+/// Prints rows whose cells are padded and followed by a tab.
+pub(crate) fn print_table<const N: usize>(rows: &[[String; N]]) {
+    let widths: Vec<usize> =
+        (0..N).map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0)).collect();
+    for row in rows {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}\t"));
+        out(cells.collect::<String>());
+    }
 }
 
 /// Parses the arguments, runs `body` and reports errors in the format that most tools use.
