@@ -26,6 +26,7 @@ pub(crate) fn run(args: &Chaos) -> Outcome {
         unclean_elections: args.unclean_elections,
         recovery_timeout: args.recovery_timeout,
         groups: !args.no_groups && !args.unclean_elections,
+        transactions: args.transactions,
         hold: args.hold,
         keep: args.keep,
         settings: args.set.clone(),

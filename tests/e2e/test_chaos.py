@@ -89,6 +89,13 @@ def test_no_anomaly_with_fast_failover_and_group_commit(tmp_path):
         assert run.verdict("passed", 0)["faults_by_kind"].keys() & {"kill", "kill-leader"}
 
 
+def test_no_anomaly_in_transactions(tmp_path):
+    with chaos(tmp_path, "--seed 3 --faults 12 --transactions --combined --no-groups --rate 200") as run:
+        transactions = run.verdict("passed", 0)["transactions"]
+    assert min(transactions["committed"], transactions["aborted"]) >= 3
+    assert [findings["count"] for findings in transactions["anomalies"].values()] == [0] * 5
+
+
 class ConfluentClients:
     """An idempotent producer and a consumer on the three partitions of the topic `external`."""
 

@@ -53,6 +53,9 @@ pub(crate) struct Chaos {
     /// Run no consumer groups (implied by --unclean-elections)
     #[arg(long)]
     pub(crate) no_groups: bool,
+    /// Also run transactions, and check that they are atomic, isolated and durable
+    #[arg(long)]
+    pub(crate) transactions: bool,
     /// Fail if the cluster takes longer to recover from a fault
     #[arg(long, value_name = "TIME", default_value = "90s", value_parser = duration)]
     pub(crate) recovery_timeout: Duration,

@@ -226,9 +226,11 @@ impl Monitor<'_> {
         .await
     }
 
-    /// Waits until every group has committed, so that the offsets topic is created before the first fault.
-    pub(crate) async fn groups_started(&self) -> Result<(), Error> {
+    /// Waits until groups and transactions commit, so that their topics are created before the first fault.
+    pub(crate) async fn coordinators_started(&self) -> Result<(), Error> {
         poll(self.timeout, async || {
+            let committed = self.recorder.lock().verdict.transactions.as_ref().map(|report| report.committed);
+            require(committed != Some(0), format_args!("no transaction has committed"))?;
             self.recorder.lock().groups.iter().try_for_each(|group| {
                 require(!group.fetched.is_empty(), format_args!("group {} has not committed", group.name))
             })

@@ -77,6 +77,8 @@ pub struct Options {
     pub unclean_elections: bool,
     /// Runs consumer groups and checks their assignments and commits.
     pub groups: bool,
+    /// Runs transactional producers and `read_committed` consumers.
+    pub transactions: bool,
     /// The time that the cluster gets to recover once no fault is active.
     pub recovery_timeout: Duration,
     /// Keeps the recovered cluster running until a stop signal arrives.

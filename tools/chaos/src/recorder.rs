@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use minikafka_history::{Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report};
+use minikafka_history::{
+    Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report, TransactionAnomaly, TransactionHistory,
+};
 use minikafka_model::Offset;
 
 use crate::topics::TopicSpec;
@@ -102,6 +104,7 @@ pub(crate) struct Recorder {
     /// Never shrinks, so that clients can keep indexes into it.
     pub(crate) partitions: Vec<Partition>,
     pub(crate) groups: Vec<GroupRecord>,
+    pub(crate) transactions: TransactionHistory,
     /// The counts and findings so far.
     pub(crate) verdict: Verdict,
 }
@@ -119,7 +122,13 @@ impl Recorder {
         self.groups.iter().for_each(|group| group.history.check(&mut report));
         let Report { acknowledged, verified, anomalies } = report;
         let expired = self.partitions.iter().map(|partition| partition.log_start.0.unsigned_abs()).sum();
-        let verdict = Verdict { acknowledged, verified, anomalies, expired, ..self.verdict.clone() };
+        let mut verdict = Verdict { acknowledged, verified, anomalies, expired, ..self.verdict.clone() };
+        if let Some(report) = &mut verdict.transactions {
+            *report = self.transactions.check();
+            for kind in TransactionAnomaly::ALL {
+                report.anomalies.entry(*kind).or_default();
+            }
+        }
         Verdict { outcome: verdict.decide(), ..verdict }
     }
 }

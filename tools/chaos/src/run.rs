@@ -49,6 +49,7 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("replica.fetch.wait.max.ms", "250"),
     ("replica.high.watermark.checkpoint.interval.ms", "1000"),
     ("replica.lag.time.max.ms", "1000"),
+    ("transaction.state.log.num.partitions", "3"),
 ];
 
 /// The cluster must recover after this many rounds. In between, faults hit nodes that are still recovering.
@@ -135,7 +136,7 @@ async fn supervise(
     let phases = async {
         try_join_all(cluster.nodes().iter().map(|node| injector.start(node))).await?;
         monitor.serving().await?;
-        monitor.groups_started().await?;
+        monitor.coordinators_started().await?;
         report(&Event::Ready {
             seed: options.seed,
             bootstrap: &cluster.bootstrap(),
@@ -148,6 +149,10 @@ async fn supervise(
         report(&Event::Recovered { holding });
         if holding {
             stop.wait().await;
+        }
+        if options.transactions {
+            monitor.healthy().await?;
+            workload.check_transactions(&monitor.admin).await?;
         }
         monitor.converged().await
     };
@@ -181,6 +186,7 @@ async fn inject_faults(
     };
     let controllers = voters(monitor.cluster).map(|(id, _)| id).collect();
     let mut schedule = Schedule::new(options.seed, controllers, options.only.clone());
+    schedule.transactions = options.transactions;
     for number in (1..).take_while(|_| !finished()) {
         let round = schedule.next_round();
         if let Some(operation) = round.admin {

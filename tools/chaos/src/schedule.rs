@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::damage::{Damage, Method};
 use crate::options::FaultKind;
-use crate::topics::ARCHIVE;
+use crate::topics::{ARCHIVE, TRANSACTIONAL};
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
@@ -173,11 +173,20 @@ pub(crate) struct Schedule {
     only: Vec<FaultKind>,
     cycle: Vec<Round>,
     cycles: u64,
+    /// Whether the transactional topic exists and can be damaged.
+    pub(crate) transactions: bool,
 }
 
 impl Schedule {
     pub(crate) fn new(seed: u64, controllers: Vec<i32>, only: Vec<FaultKind>) -> Self {
-        Self { rng: Xoshiro256PlusPlus::seed_from_u64(seed), controllers, only, cycle: Vec::new(), cycles: 0 }
+        Self {
+            rng: Xoshiro256PlusPlus::seed_from_u64(seed),
+            controllers,
+            only,
+            cycle: Vec::new(),
+            cycles: 0,
+            transactions: false,
+        }
     }
 
     pub(crate) fn next_round(&mut self) -> Round {
@@ -287,13 +296,18 @@ impl Schedule {
 
     fn damage_broker(&mut self) -> Fault {
         let node = self.pick(&BROKERS);
-        let directory = format!("{ARCHIVE}-{}", self.pick(&[0, 1, 2]));
+        let transactional = self.transactions && self.rng.random_ratio(2, 3);
+        let topic = if transactional { TRANSACTIONAL } else { ARCHIVE };
+        let directory = format!("{topic}-{}", self.pick(&[0, 1, 2]));
         if self.rng.random_ratio(1, 4) {
             let damage = Damage { method: Method::FlipBit, ..self.damage(directory, ".log") };
             return Fault::DamageBroker { node, how: None, damage };
         }
         let derived = self.pick(&[".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"]);
-        let suffix = self.pick(&[".log", ".log", ".log", derived]);
+        let suffix = match transactional {
+            true => self.pick(&[".log", ".txnindex", ".snapshot", derived]),
+            false => self.pick(&[".log", ".log", ".log", derived]),
+        };
         Fault::DamageBroker { node, how: Some(self.shutdown()), damage: self.damage(directory, suffix) }
     }
 

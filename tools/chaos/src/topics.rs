@@ -12,6 +12,9 @@ pub(crate) const PAIR: &str = "pair";
 pub(crate) const MOVING: &str = "moving";
 /// Has a retention of a few seconds.
 pub(crate) const EXPIRING: &str = "expiring";
+/// Is written in transactions, which also commit offsets to a group of this name.
+pub(crate) const TRANSACTIONAL: &str = "transactional";
+pub(crate) const TRANSACTIONAL_PARTITIONS: i32 = SPREAD.len() as i32;
 /// Is left to the user's own clients.
 pub(crate) const EXTERNAL: &str = "external";
 
@@ -43,6 +46,10 @@ impl TopicSpec {
             Self { producers: 0, ..Self::new(EXTERNAL, SPREAD) },
             Self::temporary(0),
         ]
+    }
+
+    pub(crate) fn transactional() -> Self {
+        Self { producers: 0, ..Self::new(TRANSACTIONAL, SPREAD) }
     }
 
     /// A topic that is deleted under load. Names are not reused, because a delayed request that names the

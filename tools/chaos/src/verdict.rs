@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use minikafka_history::{Anomaly, Findings};
+use minikafka_history::{Anomaly, Findings, TransactionReport};
 use serde::Serialize;
 
 use crate::options::FaultKind;
@@ -56,6 +56,8 @@ pub struct Verdict {
     pub replicas_checked: u64,
     /// The findings of the history checker, with an entry for every kind.
     pub anomalies: BTreeMap<Anomaly, Findings>,
+    /// The counts and findings of the transactional workload, if it ran.
+    pub transactions: Option<TransactionReport>,
     /// Writes that failed for good, and consumer errors that no retry resolves.
     pub fatal_client_errors: Findings,
     /// Nodes that exited on their own, or failed during a controlled shutdown.
@@ -72,11 +74,15 @@ pub struct Verdict {
 
 impl Verdict {
     fn findings(&self) -> impl Iterator<Item = (String, &Findings)> {
-        self.anomalies.iter().map(|(kind, findings)| (kind.to_string(), findings)).chain([
-            ("fatal client errors".to_owned(), &self.fatal_client_errors),
-            ("nodes that exited".to_owned(), &self.node_exits),
-            ("failures to recover".to_owned(), &self.recovery_failures),
-        ])
+        let transactions = self.transactions.iter().flat_map(|report| &report.anomalies);
+        let transactions = transactions.map(|(kind, findings)| (kind.to_string(), findings));
+        self.anomalies.iter().map(|(kind, findings)| (kind.to_string(), findings)).chain(transactions).chain(
+            [
+                ("fatal client errors".to_owned(), &self.fatal_client_errors),
+                ("nodes that exited".to_owned(), &self.node_exits),
+                ("failures to recover".to_owned(), &self.recovery_failures),
+            ],
+        )
     }
 
     pub(crate) fn decide(&self) -> Outcome {
@@ -96,6 +102,9 @@ impl fmt::Display for Verdict {
         writeln!(f, "seed {seed}: {faults} faults in {} s", self.elapsed_ms / 1000)?;
         writeln!(f, "writes: {acknowledged} acknowledged, {verified} verified, {expired} expired")?;
         writeln!(f, "groups: {} commits, {} assignments", self.group_commits, self.group_assignments)?;
+        if let Some(TransactionReport { committed, aborted, unknown, .. }) = &self.transactions {
+            writeln!(f, "transactions: {committed} committed, {aborted} aborted, {unknown} unknown")?;
+        }
         write!(f, "reassignments: {reassignments}, topics deleted: {topics_deleted}, ")?;
         writeln!(f, "replicas checked on disk: {}", self.replicas_checked)?;
         for (name, findings) in self.findings() {
@@ -138,6 +147,12 @@ mod tests {
         assert_eq!(outcome(|v| v.aborted = Some(String::new())), Outcome::Inconclusive);
         assert_eq!(outcome(|v| v.anomalies.entry(Anomaly::Lost).or_default().add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.fatal_client_errors.add(1, "")), Outcome::Failed);
+        let hanging = |v: &mut Verdict| {
+            let mut history = minikafka_history::TransactionHistory::default();
+            history.offsets_unstable();
+            v.transactions = Some(history.check());
+        };
+        assert_eq!(outcome(hanging), Outcome::Failed);
         assert_eq!(outcome(|v| v.node_exits.add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.recovery_failures.add(1, "")), Outcome::Failed);
     }

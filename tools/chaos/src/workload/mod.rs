@@ -4,22 +4,27 @@ mod consumer;
 mod context;
 mod group;
 mod producer;
+mod read_committed;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use minikafka_client::{Admin, BrokerError, BrokerId, Client, ErrorCode, PartitionIndex};
+use minikafka_history::TransactionId;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::context::TopicContext;
+use self::read_committed::CommittedReader;
+use self::transactions::Transactor;
 use crate::error::Error;
 use crate::options::Options;
 use crate::recorder::{Partition, Recorder};
 use crate::schedule::AdminOperation;
-use crate::topics::{ARCHIVE, MOVING, TopicSpec};
+use crate::topics::{ARCHIVE, MOVING, TRANSACTIONAL, TopicSpec};
 
 const ADMIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -118,6 +123,10 @@ impl<'a> Workload<'a> {
                     for spec in TopicSpec::initial() {
                         self.create(&admin, spec).await?;
                     }
+                    if self.options.transactions {
+                        self.create(&admin, TopicSpec::transactional()).await?;
+                        self.start_transactions()?;
+                    }
                 }
                 AdminOperation::Reassign(replicas) => {
                     let replicas = replicas.into_iter().map(BrokerId).collect();
@@ -193,6 +202,41 @@ impl<'a> Workload<'a> {
         }
         self.tasks.lock().insert(topic.spec.name, tasks);
         Ok(())
+    }
+
+    fn start_transactions(&self) -> Result<(), Error> {
+        self.recorder.lock().verdict.transactions.get_or_insert_default();
+        let mut tasks = Tasks::default();
+        for (producer, version) in (0..).zip(transactions::VERSIONS) {
+            let client = self.client(&[
+                ("transactional.id", &format!("chaos-{producer}")),
+                ("transaction.timeout.ms", transactions::TIMEOUT_MS),
+                ("max.transaction.version", version),
+                ("linger.ms", "0"),
+            ])?;
+            let (recorder, draining) = (self.recorder.clone(), self.draining.clone());
+            let current = TransactionId { producer, number: 0 };
+            tasks.producers.spawn(Transactor { client, recorder, draining, current }.run());
+        }
+        tasks.consumers.spawn(self.committed_reader()?.run());
+        self.tasks.lock().insert(TRANSACTIONAL.to_owned(), tasks);
+        Ok(())
+    }
+
+    fn committed_reader(&self) -> Result<CommittedReader, Error> {
+        let client = self.client(&[("isolation.level", "read_committed")])?;
+        Ok(CommittedReader { client, recorder: self.recorder.clone() })
+    }
+
+    /// Completes the history of transactions. Their producers must have exited.
+    pub(crate) async fn check_transactions(&self, admin: &Admin) -> Result<(), Error> {
+        let (reader, timeout) = (self.committed_reader()?, self.options.recovery_timeout);
+        // One timeout for open transactions to end, and one for the read.
+        let read = Box::pin(reader.final_read(admin, Instant::now() + timeout));
+        tokio::time::timeout(timeout * 2, read).await.map_err(|_| {
+            let reason = format!("topic {TRANSACTIONAL} or its group offsets cannot be read");
+            Error::NotRecovered { timeout, reason }
+        })
     }
 
     /// Deletes a topic while its clients still run.
