@@ -66,12 +66,16 @@ def run_checks(scenarios, results, *checks):
         thread.join()
 
 
-def run_cluster(programs):
-    results = {name: {} for name in programs}
+def start_cluster(config):
     shutil.rmtree(LOGS, ignore_errors=True)
     LOGS.mkdir(parents=True)
+    return Cluster("--controllers=1", timers=config, data=LOGS / "cluster")
+
+
+def run_cluster(programs):
+    results = {name: {} for name in programs}
     with contextlib.ExitStack() as stack:
-        cluster = stack.enter_context(Cluster("--controllers=1", timers=CONFIG, data=LOGS / "cluster"))
+        cluster = stack.enter_context(start_cluster(CONFIG))
         # Each broker leads one partition. The coordinator leads the first, and the output topics.
         first = Group(cluster).node.id
         brokers = sorted(cluster.brokers, key=lambda broker: broker != first)
@@ -94,31 +98,33 @@ def run_cluster(programs):
     return results
 
 
-def table(programs, results):
-    header = ["Client", "Version", *map(str.capitalize, CHECKS)]
+def table(clients, checks, programs, results):
+    header = ["Client", "Version", *map(str.capitalize, checks)]
     rows = [header, ["---"] * len(header)]
     for name, row in results.items():
-        rows.append([CLIENTS[name][0], programs[name].version, *(row.get(c, "not run") for c in CHECKS)])
+        rows.append([clients[name][0], programs[name].version, *(row.get(c, "not run") for c in checks)])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="tests/compatibility/run", description=__doc__)
-    parser.add_argument("client", nargs="*", help=f"{', '.join(CLIENTS)} (default: all)")
+def main(command, description, clients, checks, run):
+    parser = argparse.ArgumentParser(
+        prog=f"tests/compatibility/{command}", description=description.split("\n")[0]
+    )
+    parser.add_argument("client", nargs="*", help=f"{', '.join(clients)} (default: all)")
     selected = parser.parse_args().client
     for name in selected:
-        if name not in CLIENTS:
-            parser.error(f"unknown client {name!r}: choose from {', '.join(CLIENTS)}")
-    programs = {name: CLIENTS[name][2]() for name in selected or CLIENTS}
-    results = run_cluster(programs)
-    text = table(programs, results)
+        if name not in clients:
+            parser.error(f"unknown client {name!r}: choose from {', '.join(clients)}")
+    programs = {name: clients[name][2]() for name in selected or clients}
+    results = run(programs)
+    text = table(clients, checks, programs, results)
     print(text)
     if not selected:
-        PAGE.write_text(re.sub(r"\| Client \| Version .*\n(\|.*\n)*", text, PAGE.read_text()))
+        PAGE.write_text(re.sub(re.escape(text.splitlines()[0]) + r"\n(\|.*\n)*", text, PAGE.read_text()))
     failed = sum("FAIL" in row.values() for row in results.values())
     print(f"Logs: {LOGS}\n{len(results) - failed} passed, {failed} failed")
     return 1 if failed else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main("run", __doc__, CLIENTS, CHECKS, run_cluster))

@@ -48,22 +48,23 @@ def java(*arguments):
     return Program(version, ["java", *JVM, timestamps, "-cp", java_classpath(), *arguments])
 
 
-def python(package, variant=""):
-    command = [sys.executable, HERE / "python/consume.py", package + variant]
+def python(package, variant="", program="consume"):
+    command = [sys.executable, HERE / f"python/{program}.py", package + variant]
     return Program(importlib.metadata.version(package), command)
 
 
-def go(module):
-    run("nice", "go", "build", "-buildvcs=false", "-o", TARGET / "go/consume", cwd=HERE / "go")
+def go(module, program="consume"):
+    source = HERE / "go" if program == "consume" else HERE / "go" / program
+    run("nice", "go", "build", "-buildvcs=false", "-o", TARGET / "go" / program, cwd=source)
     version = re.search(rf"/{module} v(\S+)", (HERE / "go/go.mod").read_text())[1]
-    return Program(version, [TARGET / "go/consume", module])
+    return Program(version, [TARGET / "go" / program, module])
 
 
-def kafkajs():
+def kafkajs(program="consume"):
     directory = shutil.copytree(HERE / "node", TARGET / "node", dirs_exist_ok=True)
     run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline", cwd=directory)
     version = json.loads((directory / "package.json").read_text())["dependencies"]["kafkajs"]
-    return Program(version, ["node", directory / "consume.js"])
+    return Program(version, ["node", directory / f"{program}.js"])
 
 
 def kcat():

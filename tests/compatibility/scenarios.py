@@ -22,17 +22,18 @@ TIMEOUT = 180
 
 
 class Feed(threading.Thread):
-    """Appends `record PARTITION OFFSET` to every partition twice a second."""
+    """Appends `record PARTITION OFFSET` to every partition every `interval` seconds."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, interval=0.5):
         super().__init__(daemon=True)
         config = {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "log_level": 0}
         self.producer = Producer(config)
         self.end = 0
+        self.interval = interval
         self.stopping = threading.Event()
 
     def run(self):
-        while not self.stopping.wait(0.5):
+        while not self.stopping.wait(self.interval):
             self.end += 1
             for partition in PARTITIONS:
                 self.producer.produce(TOPIC, f"record {partition} {self.end - 1}", partition=partition)
@@ -98,18 +99,18 @@ class Scenario:
             member.process.kill()
             member.process.wait()
 
-    def wait(self, what, condition):
+    def wait(self, what, condition, every=1):
         def check():
             for member in self.running:
                 if member.process.poll() is not None:
                     raise RuntimeError(f"a member exited with code {member.process.returncode}")
             return condition()
 
-        return eventually(what, check, TIMEOUT, every=1)
+        return eventually(what, check, TIMEOUT, every)
 
-    def committed(self):
+    def committed(self, stable=True):
         topics = [{"Name": TOPIC, "PartitionIndexes": list(PARTITIONS)}]
-        response = Group(self.cluster, self.group).ask("OffsetFetch", 7, Topics=topics, RequireStable=True)
+        response = Group(self.cluster, self.group).ask("OffsetFetch", 7, Topics=topics, RequireStable=stable)
         assert not response["ErrorCode"], response
         offsets = {p["PartitionIndex"]: p["CommittedOffset"] for p in response["Topics"][0]["Partitions"]}
         assert min(offsets.values()) >= 0, response
@@ -187,11 +188,14 @@ class Streams(Scenario):
         self.cluster.create("word-counts", [self.cluster.partition(TOPIC)["replicas"]])
         super().consume()
 
-    def complete(self):
-        super().complete()
-        expected = collections.Counter(
+    def expected_counts(self):
+        return collections.Counter(
             str(word) for p in PARTITIONS for offset in range(self.feed.end) for word in ("record", p, offset)
         )
+
+    def complete(self):
+        super().complete()
+        expected = self.expected_counts()
 
         def counted():
             counts = {r.key().decode(): int.from_bytes(r.value()) for r in self.read_output("word-counts")}
