@@ -1,4 +1,4 @@
-//! Transport limits that both ends of a replication stream use.
+//! Transport limits that both ends of a stream between brokers use.
 
 use std::time::Duration;
 
@@ -9,3 +9,7 @@ pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const STREAM_WINDOW: u32 = 8 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
 pub(crate) const FRAME: u32 = 1 << 20;
+/// The calls or results in one message of a transaction stream.
+pub(crate) const CALLS_PER_MESSAGE: usize = 128;
+/// The unfinished calls of a transaction stream.
+pub(crate) const MAX_PENDING_CALLS: usize = 1 << 16;

@@ -19,8 +19,8 @@ pub(crate) struct MetadataPublisher {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) logs: Arc<Logs>,
     pub(crate) replicas: Arc<ReplicaManager>,
-    /// Wakes the group coordinator once the replicas have their new roles.
-    pub(crate) applied: Arc<Notify>,
+    /// Wakes the coordinators once the replicas have their new roles.
+    pub(crate) applied: [Arc<Notify>; 2],
 }
 
 impl MetadataPublisher {
@@ -62,7 +62,7 @@ impl MetadataPublisher {
             follower_throttle.configure(now, fetched, &image, "follower.replication.throttled.replicas");
         }
         self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))?;
-        self.applied.notify_one();
+        self.applied.iter().for_each(|coordinator| coordinator.notify_one());
         Ok(())
     }
 

@@ -11,7 +11,7 @@ pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionAsk, PeerBroker};
 pub use diagnostics::{
     FACTS_WITHIN, Peer, check_caller, collect_reports, collect_trace, explain, facts_answer, partition_facts,
-    read_group, read_question, read_trace, steps_answer,
+    read_group, read_question, read_trace, read_transaction_question, steps_answer,
 };
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
@@ -26,7 +26,7 @@ pub mod cluster {
     include!("generated/minikafka.cluster.v1.rs");
 }
 
-/// `minikafka.replica.v1`: follower fetch.
+/// `minikafka.replica.v1`: follower fetch, transaction markers and the verification of transactional writes.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
 pub mod replica {
     include!("generated/minikafka.replica.v1.rs");
@@ -39,7 +39,7 @@ pub mod witness {
 }
 
 /// The inter-node protocol level. Every handshake carries it, and a peer with another level is refused.
-pub const PROTOCOL_LEVEL: u32 = 3;
+pub const PROTOCOL_LEVEL: u32 = 4;
 
 /// A header of `FollowMetadata`: the term of the broker's last applied entry.
 pub const LAST_TERM_HEADER: &str = "last-term";

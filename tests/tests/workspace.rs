@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("history", &["model"]),
     ("coordinator", &["model", "storage", "metadata", "replication"]),
     ("group", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
+    ("transaction", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
     ("watch", &["model", "metadata", "explain"]),
     ("lab", &["model", "metadata", "explain", "watch"]),
     ("ui", &["model", "metadata", "explain", "watch", "lab", "wire", "storage", "node", "client", "cluster"]),
@@ -46,6 +47,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "log-manager",
             "coordinator",
             "group",
+            "transaction",
         ],
     ),
     (
@@ -89,6 +91,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "wire",
             "coordinator",
             "group",
+            "transaction",
             "history",
         ],
     ),

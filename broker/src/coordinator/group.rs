@@ -12,6 +12,7 @@ use minikafka_model::group::{CoordinatorState, CoordinatorStatus, GroupState, Gr
 use minikafka_model::metric::broker as metric;
 use minikafka_model::{ErrorCode, TopicPartition};
 use minikafka_node::{Clock, Count, Scrape};
+use minikafka_replication::{Replica, TransactionRefusal};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
@@ -110,6 +111,17 @@ impl GroupCoordinator {
         async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator))?.try_into() }
     }
 
+    /// Like [`GroupCoordinator::submit`], for a transactional commit or a marker that must pass `check`.
+    pub(crate) fn submit_checked<T: TryFrom<Response, Error = ErrorCode>>(
+        &self,
+        at: TopicPartition,
+        request: Request,
+        check: &dyn Fn(&Replica) -> Result<(), TransactionRefusal>,
+    ) -> impl Future<Output = Result<T, ErrorCode>> + use<T> {
+        let receiver = self.runtime.submit_checked(at, request, check);
+        async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator))?.try_into() }
+    }
+
     /// Reads the latest state of the shard that holds a group.
     pub(crate) fn read<T>(&self, group_id: &str, read: impl FnOnce(&Groups) -> T) -> Result<T, ErrorCode> {
         let at = self.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
@@ -117,9 +129,8 @@ impl GroupCoordinator {
     }
 
     /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
-    pub(crate) fn read_all(&self, mut visit: impl FnMut(&Groups)) -> Vec<ErrorCode> {
-        let mut read = |at| self.runtime.inspect(at, |shard| shard.machine().map(&mut visit))?;
-        self.runtime.led().into_iter().map(|at| read(at).err().unwrap_or(ErrorCode::None)).collect()
+    pub(crate) fn read_all(&self, visit: impl FnMut(&Groups)) -> Vec<ErrorCode> {
+        self.runtime.read_all(visit)
     }
 
     /// Returns this broker's view of a group.

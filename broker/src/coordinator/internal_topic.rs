@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use minikafka_metadata::{ConfigResource, Image, TopicImage};
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Resolved, broker_key};
 use minikafka_proto::cluster::config_resource::Of;
 use minikafka_proto::cluster::{
     self, ChangedResource, ConfigChange, ConfigOperation, CreateTopic, CreateTopics, IncrementalAlterConfigs,
@@ -118,18 +118,25 @@ impl InternalTopic {
             );
         }
         let segment_bytes = self.config.int(&self.key("segment.bytes")).max(MIN_SEGMENT_BYTES).to_string();
-        let configs = [
+        let mut configs = vec![
             (CLEANUP_POLICY, "compact"),
             ("compression.type", "producer"),
             ("segment.bytes", segment_bytes.as_str()),
         ];
+        let min_isr =
+            broker_key(&self.key("min.isr")).map(|key| self.config.size(key.name).min(factor).to_string());
+        if let Some(min_isr) = &min_isr {
+            configs
+                .extend([("min.insync.replicas", &**min_isr), ("unclean.leader.election.enable", "false")]);
+        }
         let topic = CreateTopic {
             name: name.to_owned(),
             partitions: self.config.int(&self.key("num.partitions")) as i32,
             replication_factor: factor as i32,
             configs: configs
+                .into_iter()
                 .map(|(key, value)| TopicConfig { name: key.into(), value: Some(value.into()) })
-                .into(),
+                .collect(),
             ..CreateTopic::default()
         };
         tracing::info!(

@@ -15,6 +15,7 @@ use minikafka_metadata::Image;
 use minikafka_model::group::coordinator_partition;
 use minikafka_model::{BrokerId, ErrorCode, TopicPartition};
 use minikafka_node::Clock;
+use minikafka_replication::{Replica, TransactionRefusal};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, oneshot};
 
@@ -97,6 +98,34 @@ where
             slot.wake.notify_one();
         }
         Ok(receiver)
+    }
+
+    /// Runs an operation that writes a transactional batch or a marker, if `check` passes. Only the shard
+    /// writes to its partition, so its lock keeps the result of the check valid.
+    pub(super) fn submit_checked(
+        &self,
+        at: TopicPartition,
+        request: S::Request,
+        check: impl FnOnce(&Replica) -> Result<(), TransactionRefusal>,
+    ) -> Result<oneshot::Receiver<Completion<S>>, ErrorCode> {
+        let slot = self.slot(at)?;
+        let hosted = self.replicas.get(at).ok_or(ErrorCode::NotCoordinator)?;
+        let mut log = CoordinatorLog { replicas: &self.replicas, at, append_started: None };
+        let (sender, receiver) = oneshot::channel();
+        let mut shard = slot.shard.lock();
+        check(&hosted.lock().replica).map_err(|refusal| refusal.code())?;
+        shard.submit_and_append(self.clock.now(), &self.metadata.load(), &mut log, sender, request);
+        self.deliver(at, &mut shard);
+        drop(shard);
+        log.finish_appends();
+        slot.wake.notify_one();
+        Ok(receiver)
+    }
+
+    /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
+    pub(super) fn read_all(&self, mut visit: impl FnMut(&S)) -> Vec<ErrorCode> {
+        let mut read = |at| self.inspect(at, |shard| shard.machine().map(&mut visit))?;
+        self.led().into_iter().map(|at| read(at).err().unwrap_or(ErrorCode::None)).collect()
     }
 
     /// Starts and stops shards after a metadata change, and lets the others see it.

@@ -11,3 +11,4 @@ mod throttle;
 
 pub(crate) use pool::ReplicaFetcherManager;
 pub(crate) use state::FetcherContext;
+pub(crate) use stream::connect;

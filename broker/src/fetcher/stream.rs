@@ -343,7 +343,7 @@ async fn pass(fetcher: &Fetcher, direction: Direction) -> Result<(), StreamEnd> 
     }
 }
 
-async fn connect(address: &str, received: Arc<Count>) -> Result<Channel, String> {
+pub(crate) async fn connect(address: &str, received: Arc<Count>) -> Result<Channel, String> {
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));

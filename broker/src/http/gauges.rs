@@ -9,7 +9,7 @@ use minikafka_model::metric::broker as list;
 use minikafka_node::{Clock, Scrape};
 use minikafka_replication::{ReplicaStatus, RoleName};
 
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::kafka::FetchSessions;
@@ -19,6 +19,9 @@ use crate::replica_manager::Purgatory;
 
 /// The client id under which Kafka reports metrics of all fetchers together.
 const REPLICA: &str = "Replica";
+
+/// How long after the longest possible timeout an open transaction counts as late, as in Kafka.
+const LATE_MARGIN_MS: i64 = 300_000;
 
 /// Sums over all replicas.
 #[derive(Debug, Default)]
@@ -31,6 +34,7 @@ struct Sums {
     at_min_isr: usize,
     reassigning: usize,
     producers: usize,
+    late_transactions: usize,
     largest_lag: u64,
     failed: usize,
 }
@@ -39,6 +43,8 @@ struct Sums {
 #[derive(Debug)]
 pub(crate) struct Gauges {
     pub(crate) clock: Clock,
+    /// `transaction.max.timeout.ms`.
+    pub(crate) max_transaction_ms: i64,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) purgatory: Arc<Purgatory>,
@@ -46,6 +52,7 @@ pub(crate) struct Gauges {
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) groups: Arc<GroupCoordinator>,
+    pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) sessions: Arc<FetchSessions>,
 }
 
@@ -56,6 +63,7 @@ impl Gauges {
         let mut sums = Sums::default();
         for hosted in self.partitions.all() {
             replica(&hosted, &image, &mut sums, scrape);
+            sums.late_transactions += usize::from(self.has_late_transaction(&hosted));
         }
         scrape.put(&list::BROKER_STATE, &[], state);
         scrape.put(&list::PARTITIONS, &[], sums.partitions);
@@ -66,6 +74,7 @@ impl Gauges {
         scrape.put(&list::AT_MIN_ISR, &[], sums.at_min_isr);
         scrape.put(&list::REASSIGNING, &[], sums.reassigning);
         scrape.put(&list::PRODUCER_IDS, &[], sums.producers);
+        scrape.put(&list::LATE_TRANSACTIONS, &[], sums.late_transactions);
         scrape.put(&list::MAX_LAG, &[&REPLICA], sums.largest_lag);
         scrape.put(&list::FAILED_PARTITIONS, &[&REPLICA], sums.failed);
         scrape.put(&list::UNDER_REPAIR, &[], self.logs.repairs_in_progress());
@@ -75,8 +84,17 @@ impl Gauges {
         self.fetchers(scrape);
         self.waiting(scrape);
         self.groups.scrape(scrape);
+        self.transactions.scrape(scrape);
         self.metadata(&image, scrape);
         self.diagnostics.metrics.scrape(scrape);
+    }
+
+    fn has_late_transaction(&self, hosted: &Partition) -> bool {
+        let replica = &hosted.lock().replica;
+        let Some(log) = replica.log().filter(|_| replica.leads()) else { return false };
+        let oldest = log.oldest_unstable_transaction(log.end_offset());
+        let written = oldest.and_then(|it| log.producers().last_write(it.producer));
+        written.is_some_and(|at| at.0 < self.clock.wall().0 - self.max_transaction_ms - LATE_MARGIN_MS)
     }
 
     fn cleaner(&self, scrape: &mut Scrape) {
@@ -130,11 +148,11 @@ impl Gauges {
 }
 
 fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scrape) {
-    let (status, log) = {
+    let (status, log, stable) = {
         let core = hosted.lock();
         let log = core.replica.log();
         let facts = log.map(|log| (log.size(), log.segment_count(), log.producers().entries().len()));
-        (core.replica.status(), facts)
+        (core.replica.status(), facts, core.replica.last_stable_offset())
     };
     let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
     sums.partitions += 1;
@@ -158,7 +176,8 @@ fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scra
         sums.largest_lag = sums.largest_lag.max(lag);
         scrape.put(&list::FOLLOWER_LAG, &[&REPLICA, &hosted.topic, &hosted.at.partition], lag);
     }
-    if let Some(bounds) = status.bounds {
+    if let Some((bounds, stable)) = status.bounds.zip(stable) {
+        scrape.put(&list::LAST_STABLE_LAG, &labels, bounds.high_watermark.since(stable));
         scrape.put(&list::LOG_START, &labels, bounds.log_start.0);
         scrape.put(&list::LOG_END, &labels, bounds.log_end.0);
         scrape.put(&list::HIGH_WATERMARK, &labels, bounds.high_watermark.0);

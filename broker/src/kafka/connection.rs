@@ -143,7 +143,10 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
             Err(end) => return Some(end),
         };
         let mut watch = handler.watch(&frame, frames.arrived());
-        let started = handler.begin(client, frame);
+        let mut started = handler.begin(client, frame);
+        while let Ok(Reply::Deferred(rest)) = started {
+            started = rest.await;
+        }
         watch.end_local();
         match started {
             Ok(Reply::Now(frame)) => {
@@ -153,6 +156,7 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
                 slot.send(Next::Frame(frame, watch, held));
             }
             Ok(Reply::Later(wait)) => slot.send(Next::Later(wait, watch)),
+            Ok(Reply::Deferred(_)) => unreachable!("a deferred request has been awaited"),
             Ok(Reply::Nothing) => watch.finish(),
             Err(reason) => {
                 slot.send(Next::Close(reason));

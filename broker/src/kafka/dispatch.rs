@@ -13,15 +13,16 @@ use super::cluster_view::ClusterView;
 use super::connection::{Client, RequestHandler};
 use super::handlers::{
     alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
-    describe_cluster, describe_configs, describe_log_dirs, describe_quorum, describe_topic_partitions,
-    diagnostics, elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets,
-    init_producer_id, list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce,
-    reassignments, unregister_broker, update_features,
+    describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
+    describe_topic_partitions, diagnostics, elect_leaders, fetch, find_coordinator, group_admin,
+    group_membership, group_offsets, init_producer_id, list_config_resources, list_offsets, metadata,
+    offset_for_leader_epoch, produce, reassignments, transaction, transaction_admin, txn_offset_commit,
+    unregister_broker, update_features,
 };
 use super::item_limit::limited;
 use super::reply::{CloseReason, Reply, Responder};
 use crate::controller_link::{Forwarder, ProducerIds};
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::explain::Explainer;
@@ -43,6 +44,7 @@ pub(crate) struct KafkaApis {
     pub(crate) produce: Arc<produce::ProduceHandler>,
     pub(crate) fetch: Arc<fetch::FetchHandler>,
     pub(crate) groups: Arc<GroupCoordinator>,
+    pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) forwarder: Forwarder,
     pub(crate) producer_ids: Arc<ProducerIds>,
 }
@@ -103,6 +105,7 @@ impl KafkaApis {
         let listener = Arc::clone(&client.listener);
         let view = ClusterView { image: &image, listener: &listener };
         let (settings, version) = (&self.settings, responder.version);
+        let transactions = &*self.transactions;
         match key {
             ApiKey::ApiVersions => {
                 responder.now(&api_versions::handle(read(frame)?, version, client, settings.id, &image))
@@ -116,6 +119,7 @@ impl KafkaApis {
                     &view,
                     settings,
                     &self.groups,
+                    transactions,
                     &self.forwarder,
                 ))
             }
@@ -126,6 +130,7 @@ impl KafkaApis {
                     version,
                     &view,
                     &self.groups,
+                    transactions,
                     &self.forwarder,
                 ))
             }
@@ -157,10 +162,46 @@ impl KafkaApis {
                 &self.logs,
                 &self.replicas.partitions,
             )),
-            ApiKey::InitProducerId => match init_producer_id::refusal(&read(frame)?) {
-                Some(refused) => responder.now(&refused),
-                None => Ok(responder.later(init_producer_id::handle(Arc::clone(&self.producer_ids)))),
-            },
+            ApiKey::InitProducerId => responder.when_ready(init_producer_id::handle(
+                read(frame)?,
+                version,
+                &self.producer_ids,
+                transactions,
+            )),
+            ApiKey::AddPartitionsToTxn => responder.when_ready(transaction::add_partitions(
+                limited(read(frame)?)?,
+                version,
+                &view,
+                transactions,
+            )),
+            ApiKey::AddOffsetsToTxn => {
+                self.groups.ensure_topic(&image, &self.forwarder);
+                responder.when_ready(transaction::add_offsets(
+                    read(frame)?,
+                    version,
+                    &self.groups,
+                    transactions,
+                ))
+            }
+            ApiKey::EndTxn => responder.when_ready(transaction::end(read(frame)?, version, transactions)),
+            ApiKey::WriteTxnMarkers => responder.when_ready(transaction_admin::write_markers(
+                limited(read(frame)?)?,
+                &view,
+                transactions,
+            )),
+            ApiKey::DescribeProducers => responder.now(&describe_producers::handle(
+                limited(read(frame)?)?,
+                &view,
+                &self.replicas.partitions,
+            )),
+            ApiKey::DescribeTransactions => {
+                responder.now(&transaction_admin::describe(limited(read(frame)?)?, transactions))
+            }
+            ApiKey::ListTransactions => responder.now(&transaction_admin::list(
+                read(frame)?,
+                self.produce.clock.now().wall,
+                transactions,
+            )),
             _ => self.begin_group(frame, responder, client, image),
         }
     }
@@ -191,6 +232,17 @@ impl KafkaApis {
             ApiKey::OffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };
                 Ok(responder.later(group_offsets::commit(read(frame)?, caller, &view, groups)))
+            }
+            ApiKey::TxnOffsetCommit => {
+                let view = ClusterView { image: &image, listener: &client.listener };
+                Ok(txn_offset_commit::handle(
+                    read(frame)?,
+                    caller,
+                    responder,
+                    &view,
+                    &self.groups,
+                    &self.transactions,
+                ))
             }
             ApiKey::OffsetFetch => {
                 responder.when_ready(group_offsets::fetch(limited(read(frame)?)?, &caller, groups))

@@ -1,19 +1,23 @@
-//! Limits the group requests in which each small item causes much more work or memory.
+//! Limits the coordinator requests in which each small item causes much more work or memory.
 
 use minikafka_wire::Request;
+use minikafka_wire::add_partitions_to_txn::AddPartitionsToTxnRequest;
 use minikafka_wire::consumer_group_describe::ConsumerGroupDescribeRequest;
 use minikafka_wire::delete_groups::DeleteGroupsRequest;
 use minikafka_wire::describe_groups::DescribeGroupsRequest;
+use minikafka_wire::describe_producers::DescribeProducersRequest;
+use minikafka_wire::describe_transactions::DescribeTransactionsRequest;
 use minikafka_wire::find_coordinator::FindCoordinatorRequest;
 use minikafka_wire::leave_group::LeaveGroupRequest;
 use minikafka_wire::offset_fetch::OffsetFetchRequest;
+use minikafka_wire::write_txn_markers::WriteTxnMarkersRequest;
 
 use super::reply::CloseReason;
 
 const MAX_ITEMS: usize = 200_000;
 
 pub(super) trait Items: Request {
-    /// The number of groups, members and partitions that the request names.
+    /// The number of groups, transactions, members and partitions that the request names.
     fn items(&self) -> usize;
 }
 
@@ -42,6 +46,32 @@ impl Items for DeleteGroupsRequest {
 impl Items for DescribeGroupsRequest {
     fn items(&self) -> usize {
         self.groups.len()
+    }
+}
+
+impl Items for AddPartitionsToTxnRequest {
+    fn items(&self) -> usize {
+        let topics = self.transactions.iter().flat_map(|it| &it.topics).chain(&self.v3_and_below_topics);
+        self.transactions.len() + topics.map(|it| it.partitions.len().max(1)).sum::<usize>()
+    }
+}
+
+impl Items for DescribeProducersRequest {
+    fn items(&self) -> usize {
+        self.topics.iter().map(|it| it.partition_indexes.len().max(1)).sum()
+    }
+}
+
+impl Items for DescribeTransactionsRequest {
+    fn items(&self) -> usize {
+        self.transactional_ids.len()
+    }
+}
+
+impl Items for WriteTxnMarkersRequest {
+    fn items(&self) -> usize {
+        let topics = self.markers.iter().flat_map(|it| &it.topics);
+        self.markers.len() + topics.map(|it| it.partition_indexes.len().max(1)).sum::<usize>()
     }
 }
 

@@ -12,6 +12,8 @@ pub(crate) enum Reply {
     Now(Frame),
     /// The synchronous part is done and the request is waiting. Responses are still sent in request order.
     Later(Pin<Box<dyn Future<Output = Result<Frame, CloseReason>> + Send>>),
+    /// The request must wait before it can write. The connection starts no other request until it has.
+    Deferred(Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>),
     /// The client expects no response (Produce with acks=0).
     Nothing,
 }

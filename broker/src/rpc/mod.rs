@@ -1,9 +1,10 @@
-//! The gRPC server on the inter-broker listener, from which followers replicate.
+//! The gRPC server on the inter-broker listener, for replication and transactions.
 
 mod chunks;
 mod replica_service;
 mod server;
 mod stream;
+mod transaction_service;
 
 pub(crate) use replica_service::ReplicaService;
 pub(crate) use server::{CONNECTIONS, serve_grpc};

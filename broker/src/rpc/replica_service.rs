@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::stream;
+use crate::coordinator::TransactionCoordinator;
 use crate::error_code::HasErrorCode;
 use crate::event::NodeEvent;
 use crate::grpc_limits::PEER_TIMEOUT;
@@ -26,11 +27,12 @@ const RESPONSE_QUEUE: usize = 8;
 pub(crate) struct ReplicaService {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) leader: Arc<stream::LeaderContext>,
+    pub(crate) transactions: Arc<TransactionCoordinator>,
 }
 
 impl ReplicaService {
     /// Checks that the caller has this cluster's id, the same protocol level and a current broker epoch.
-    fn check_peer(&self, hello: &Hello) -> Result<PeerBroker, String> {
+    pub(super) fn check_peer(&self, hello: &Hello) -> Result<PeerBroker, String> {
         let peer = PeerBroker::try_from(hello).map_err(|error: Malformed| error.to_string())?;
         let image = self.metadata.load();
         if peer.cluster != *image.cluster() {
@@ -58,7 +60,7 @@ impl ReplicaService {
         }
     }
 
-    fn refuse(&self, broker: i32, reason: String) -> Status {
+    pub(super) fn refuse(&self, broker: i32, reason: String) -> Status {
         self.leader
             .diagnostics
             .emit(NodeEvent::StreamRefused { peer: format!("broker {broker}"), reason: reason.clone() });

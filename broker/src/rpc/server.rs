@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use minikafka_node::Shutdown;
 use minikafka_proto::replica::replica_server::ReplicaServer;
+use minikafka_proto::replica::transactions_server::TransactionsServer;
 use minikafka_proto::witness::witness_server::WitnessServer;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::replica_service::ReplicaService;
+use super::transaction_service::TransactionService;
 use crate::explain::Explainer;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 use crate::kafka::Rewound;
@@ -27,6 +29,7 @@ pub(crate) async fn serve_grpc(
     connections: mpsc::Receiver<std::io::Result<Rewound>>,
     stop: Shutdown,
 ) {
+    let transactions = TransactionsServer::new(TransactionService::new(replica.clone()));
     let service = ReplicaServer::new(replica).max_decoding_message_size(REQUEST_LIMIT);
     let served = tonic::transport::Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
@@ -35,6 +38,7 @@ pub(crate) async fn serve_grpc(
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PEER_TIMEOUT))
         .tcp_nodelay(true)
+        .add_service(transactions.max_decoding_message_size(REQUEST_LIMIT))
         .add_service(service)
         .add_service(WitnessServer::new(explainer))
         .serve_with_incoming_shutdown(ReceiverStream::new(connections), async move { stop.wait().await });

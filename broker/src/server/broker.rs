@@ -23,7 +23,7 @@ use super::components::Components;
 use super::error::StartError;
 use super::network::{NetworkThread, start_network};
 use super::registration::registration;
-use crate::controller_link::{ControllerLink, Forwarder, LifecycleEnd, LinkParts, ProducerIds};
+use crate::controller_link::{ControllerLink, Forwarder, LifecycleEnd, LinkParts};
 use crate::diagnostics::Diagnostics;
 use crate::event::{NodeEvent, reason_of};
 use crate::fetcher::ReplicaFetcherManager;
@@ -94,7 +94,7 @@ impl Broker {
         let components = Components::new(Arc::clone(&settings), clock, Arc::new(logs));
 
         let (forwarder, forwards) = Forwarder::pair(settings.request_timeout);
-        let producer_ids = Arc::new(ProducerIds::default());
+        let producer_ids = Arc::clone(&components.producer_ids);
         let (stop_network, stop_background, stopping) = (Shutdown::new(), Shutdown::new(), Shutdown::new());
         let dispatch = Arc::new(components.kafka_apis(forwarder, Arc::clone(&producer_ids)));
         let (caught_up, metadata_ready) = watch::channel(false);

@@ -9,7 +9,7 @@ use minikafka_node::{Clock, Faults, Shutdown};
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
@@ -35,6 +35,8 @@ pub(super) struct Components {
     pub(super) logs: Arc<Logs>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: Arc<GroupCoordinator>,
+    pub(super) transactions: Arc<TransactionCoordinator>,
+    pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) epoch: Arc<BrokerEpochCell>,
     pub(super) fetchers: Arc<ReplicaFetcherManager>,
     pub(super) sessions: Arc<FetchSessions>,
@@ -56,7 +58,7 @@ impl Components {
         let groups =
             Arc::new(GroupCoordinator::new(&settings, clock, Arc::clone(&metadata), Arc::clone(&replicas)));
         let epoch = Arc::new(BrokerEpochCell::default());
-        let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::new(FetcherContext {
+        let context = Arc::new(FetcherContext {
             id,
             cluster: identity.cluster.clone(),
             directory: identity.directory,
@@ -67,7 +69,11 @@ impl Components {
             replicas: Arc::clone(&replicas),
             diagnostics: Arc::clone(&diagnostics),
             faults: Arc::clone(&faults),
-        })));
+        });
+        let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
+        let producer_ids = Arc::new(ProducerIds::default());
+        let transactions =
+            Arc::new(TransactionCoordinator::new(context, Arc::clone(&groups), Arc::clone(&producer_ids)));
         let sessions = Arc::new(FetchSessions::new(settings.fetch_session_slots));
         Components {
             id,
@@ -79,6 +85,8 @@ impl Components {
             logs,
             replicas,
             groups,
+            transactions,
+            producer_ids,
             epoch,
             fetchers,
             sessions,
@@ -87,6 +95,7 @@ impl Components {
 
     pub(super) fn kafka_apis(&self, forwarder: Forwarder, producer_ids: Arc<ProducerIds>) -> KafkaApis {
         let produce = Arc::new(ProduceHandler {
+            transactions: Arc::clone(&self.transactions),
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),
             replicas: Arc::clone(&self.replicas),
@@ -112,6 +121,7 @@ impl Components {
             produce,
             fetch,
             groups: Arc::clone(&self.groups),
+            transactions: Arc::clone(&self.transactions),
             forwarder,
             producer_ids,
         }
@@ -126,7 +136,11 @@ impl Components {
             faults: Arc::clone(&self.faults),
             max_outstanding: self.settings.replica_fetch_outstanding,
         });
-        ReplicaService { metadata: Arc::clone(&self.metadata), leader }
+        ReplicaService {
+            metadata: Arc::clone(&self.metadata),
+            leader,
+            transactions: Arc::clone(&self.transactions),
+        }
     }
 
     pub(super) fn controllers(&self) -> Controllers {
@@ -144,7 +158,7 @@ impl Components {
 
     pub(super) fn metadata_publisher(&self) -> MetadataPublisher {
         MetadataPublisher {
-            applied: Arc::clone(&self.groups.metadata_applied),
+            applied: [&self.groups.metadata_applied, &self.transactions.metadata_applied].map(Arc::clone),
             settings: Arc::clone(&self.settings),
             metadata: Arc::clone(&self.metadata),
             logs: Arc::clone(&self.logs),
@@ -162,6 +176,7 @@ impl Components {
 
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
+            transactions: Arc::clone(&self.transactions),
             groups: Arc::clone(&self.groups),
             id: self.id,
             settings: Arc::clone(&self.settings),
@@ -176,6 +191,8 @@ impl Components {
 
     pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
         let gauges = Gauges {
+            max_transaction_ms: self.settings.config.int("transaction.max.timeout.ms"),
+            transactions: Arc::clone(&self.transactions),
             groups: Arc::clone(&self.groups),
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),

@@ -42,8 +42,10 @@ pub(super) fn start_network(
     let (disk, faults) = (Arc::clone(&components.diagnostics.disk), Arc::clone(&components.faults));
     let stop = stop.clone();
     let groups = Arc::clone(&components.groups);
+    let transactions = Arc::clone(&components.transactions);
     let thread = block_on_threads("network", settings.front_threads, move || async move {
         tokio::spawn(groups.run());
+        tokio::spawn(transactions.run());
         tokio::spawn(fetchers.retry_unassigned());
         tokio::spawn(Arc::clone(&replicas).run_flushes());
         tokio::spawn(open);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_metadata::{PartitionState, Record};
+use minikafka_metadata::{PartitionState, Record, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicPartition};
 
@@ -66,6 +66,10 @@ impl Draft<'_> {
         }
         if *name == *OFFSETS_TOPIC {
             let text = format!("Adding partitions to {name} would separate groups from their offsets.");
+            return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
+        }
+        if *name == *TRANSACTION_TOPIC {
+            let text = format!("Adding partitions to {name} would separate producers from their state.");
             return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
         }
         *left = left.checked_sub(count - has).ok_or_else(too_many_more)?;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_metadata::{ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record};
+use minikafka_metadata::{
+    ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record, TRANSACTION_VERSION,
+};
 use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::command::{FeatureUpdate, Overrides, UpdateFeatures, UpgradeType};
@@ -30,11 +32,14 @@ pub const METADATA_VERSION_LEVEL: u16 = 33;
 /// [`METADATA_VERSION_LEVEL`] and never goes below that.
 const LOWEST_METADATA_VERSION: u16 = 7;
 
-/// The features of this program.
+/// The features that affect the controller.
 pub const FEATURES: [FeatureRange; 2] = [
     FeatureRange { name: ELIGIBLE_LEADER_REPLICAS, min: 0, max: 1 },
     FeatureRange { name: METADATA_VERSION, min: LOWEST_METADATA_VERSION, max: METADATA_VERSION_LEVEL },
 ];
+
+/// Only clients act on this feature. Brokers serve both transaction protocols at every level.
+const TRANSACTIONS: FeatureRange = FeatureRange { name: TRANSACTION_VERSION, min: 0, max: 2 };
 
 /// The feature records that [`crate::Control::tick`] writes for a new cluster, for use in tests. `elr` is the
 /// level of `eligible.leader.replicas.version`.
@@ -42,6 +47,7 @@ pub fn bootstrap_records(elr: u16) -> Vec<Record> {
     vec![
         Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level: METADATA_VERSION_LEVEL },
         Record::FeatureLevel { name: ELIGIBLE_LEADER_REPLICAS.to_owned(), level: elr },
+        Record::FeatureLevel { name: TRANSACTION_VERSION.to_owned(), level: TRANSACTIONS.max },
     ]
 }
 
@@ -84,7 +90,7 @@ impl Draft<'_> {
         let Ok(wanted) = u16::try_from(*level) else {
             return invalid("A feature version cannot be less than 0.".to_owned());
         };
-        let Some(range) = FEATURES.iter().find(|range| range.name == name) else {
+        let Some(range) = FEATURES.iter().chain([&TRANSACTIONS]).find(|range| range.name == name) else {
             return invalid(format!("Local controller {controller} does not support this feature."));
         };
         if !(range.min..=range.max).contains(&wanted) {
@@ -120,6 +126,7 @@ impl Draft<'_> {
     pub(crate) fn set_features_of_new_cluster(&mut self) {
         self.set_feature(METADATA_VERSION, METADATA_VERSION_LEVEL);
         self.set_feature(ELIGIBLE_LEADER_REPLICAS, self.config.elr_of_new_cluster);
+        self.set_feature(TRANSACTION_VERSION, TRANSACTIONS.max);
     }
 
     fn set_feature(&mut self, name: &str, level: u16) {

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use minikafka_metadata::Image;
-use minikafka_model::{ErrorCode, Now, Offset, Ticket};
+use minikafka_model::batch::{BatchBuilder, Marker, ProducerStamp};
+use minikafka_model::{ErrorCode, LeaderEpoch, Now, Offset, Ticket};
 
-use crate::batches::KeyValue;
+use crate::batches::{KeyValue, Unwritten};
 use crate::log::ShardError;
 use crate::seeded::SeededBug;
 
@@ -26,6 +27,10 @@ pub struct Context<'a, R, E> {
     pub now: Now,
     /// The cluster metadata.
     pub image: &'a Image,
+    /// The leader epoch in which the shard was loaded.
+    pub epoch: LeaderEpoch,
+    /// The high watermark that the shard last saw.
+    pub high_watermark: Offset,
     /// The records of an operation are appended atomically if they fit in a batch of this size.
     pub max_batch_bytes: usize,
     /// Whether everything that was loaded is known to be committed.
@@ -36,6 +41,7 @@ pub struct Context<'a, R, E> {
     pub seeded: Option<SeededBug>,
     pub(crate) first_offset: Offset,
     pub(crate) records: Vec<KeyValue>,
+    pub(crate) transactional: Option<Unwritten>,
     pub(crate) responses: Vec<(Ticket, Result<Outcome<R>, ErrorCode>)>,
     pub(crate) events: Vec<E>,
     pub(crate) failure: Option<ShardError>,
@@ -50,6 +56,20 @@ impl<R, E> Context<'_, R, E> {
     /// Writes a record, or a tombstone if there is no value.
     pub fn write(&mut self, key: Bytes, value: Option<Bytes>) {
         self.records.push((key, value));
+    }
+
+    /// Writes a record in a producer's transaction. These records follow the operation's other records, in a
+    /// batch of their own.
+    pub fn write_transactional(&mut self, producer: ProducerStamp, key: &[u8], value: &[u8]) {
+        let open = || Unwritten::Records(BatchBuilder::new(), Some(producer));
+        if let Unwritten::Records(batch, _) = self.transactional.get_or_insert_with(open) {
+            batch.push(self.now.wall.0, Some(key), Some(value), &[]);
+        }
+    }
+
+    /// Writes a transaction marker after the operation's other records, which must not be transactional.
+    pub fn write_marker(&mut self, marker: Marker, v2: bool) {
+        self.transactional = Some(Unwritten::Marker(marker, v2));
     }
 
     /// Completes a parked operation.

@@ -13,7 +13,7 @@ mod seeded;
 mod shard;
 
 pub use context::{Context, Outcome};
-pub use log::{Append, LeaderLog, PartitionLog, ShardError, read_step};
+pub use log::{Append, Content, LeaderLog, PartitionLog, ShardError, read_step};
 pub use machine::StateMachine;
 pub use seeded::SeededBug;
 pub use shard::{Output, Shard, ShardConfig};

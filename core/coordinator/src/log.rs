@@ -1,9 +1,13 @@
 //! A shard's access to its partition.
 
 use bytes::Bytes;
-use minikafka_model::batch::{Batch, BatchError, CheckRules, Received, RecordFormatError, TimestampType};
+use minikafka_model::batch::{
+    Batch, BatchError, CheckRules, Marker, Received, RecordFormatError, TimestampType,
+};
 use minikafka_model::{LeaderEpoch, Now, Offset, Ticket};
-use minikafka_replication::{Acks, Effect, EpochEndResult, Produce, ProduceRefusal, Produced, Replica};
+use minikafka_replication::{
+    Acks, Effect, EpochEndResult, Produce, ProduceRefusal, Produced, Replica, TransactionRefusal, WriteMarker,
+};
 use minikafka_storage::{LogError, LogReader, ReadLimit};
 
 /// The bytes replayed in one step of a load. Other work runs between the steps.
@@ -35,6 +39,9 @@ pub enum ShardError {
     /// The replica rejected a batch.
     #[error("cannot append: {0}")]
     Append(Box<ProduceRefusal>),
+    /// The replica rejected a transaction marker.
+    #[error("cannot append a marker: {0}")]
+    Marker(#[from] TransactionRefusal),
     /// The log cannot be read.
     #[error("cannot read the log: {0}")]
     Read(#[from] LogError),
@@ -114,8 +121,17 @@ pub struct Append {
     pub epoch: LeaderEpoch,
     /// The offset of the first record.
     pub offset: Offset,
-    /// The encoded batch.
-    pub batch: Bytes,
+    /// The batch.
+    pub content: Content,
+}
+
+/// What a shard appends.
+#[derive(Debug)]
+pub enum Content {
+    /// An encoded batch of records.
+    Records(Bytes),
+    /// A transaction marker, and whether it raises the producer's epoch (KIP-890).
+    Marker(Marker, bool),
 }
 
 impl Append {
@@ -128,11 +144,18 @@ impl Append {
         if log.ok_or(ShardError::NotLeader)?.end != self.offset {
             return Err(ShardError::LogChanged);
         }
-        let batch =
-            Batch::<Received>::from_client(self.batch).and_then(|batch| batch.check(&RULES, now.wall));
         // The ticket and the deadline are unused, because the write does not wait.
-        let produce = Produce { batch, acks: Acks::None, ticket: Ticket(0), deadline: now.mono };
-        match replica.produce(now, produce, out) {
+        let (acks, ticket, deadline) = (Acks::None, Ticket(0), now.mono);
+        let produced = match self.content {
+            Content::Records(batch) => {
+                let batch = Batch::<Received>::from_client(batch).and_then(|it| it.check(&RULES, now.wall));
+                replica.produce_as_coordinator(now, Produce { batch, acks, ticket, deadline }, out)
+            }
+            Content::Marker(marker, v2) => {
+                replica.write_marker(now, WriteMarker { marker, v2, acks, ticket, deadline }, out)?
+            }
+        };
+        match produced {
             Produced::Done(_) | Produced::Waiting(_) => Ok(()),
             Produced::Refused(refusal) => Err(ShardError::Append(Box::new(refusal))),
         }

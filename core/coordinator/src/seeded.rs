@@ -15,6 +15,10 @@ pub enum SeededBug {
     AssignBeforeRevocation,
     /// A classic group's assignment is distributed without being stored.
     GenerationNotStored,
+    /// After the first marker of a commit, the other partitions get abort markers.
+    AbortRemainingPartitions,
+    /// A new leader aborts a transaction whose commit was already decided.
+    AbortPreparedOnLoad,
 }
 
 impl SeededBug {

@@ -5,11 +5,11 @@ use std::mem;
 use std::time::Duration;
 
 use minikafka_metadata::Image;
-use minikafka_model::batch::{BatchBuilder, BatchHeader, CompressionType, Records, split_batches};
+use minikafka_model::batch::{BatchHeader, Records, split_batches};
 use minikafka_model::group::CoordinatorState;
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Ticket};
 
-use crate::batches::pack;
+use crate::batches::{Unwritten, pack};
 use crate::context::{Context, Outcome};
 use crate::log::{Append, LeaderLog, PartitionLog, ShardError};
 use crate::machine::StateMachine;
@@ -71,7 +71,7 @@ pub struct Shard<S: StateMachine, W> {
     loaded_end: Offset,
     /// When the high watermark last advanced or was at the log end.
     progressed: Mono,
-    batches: Vec<BatchBuilder>,
+    batches: Vec<Unwritten>,
     next_ticket: u64,
     parked: BTreeMap<Ticket, W>,
     /// Ordered by both offset and deadline.
@@ -131,6 +131,22 @@ impl<S: StateMachine, W> Shard<S, W> {
             cx.complete(ticket, result);
         }
         if let Err(error) = self.finish(cx) {
+            self.fail(now.mono, error);
+        }
+    }
+
+    /// Runs an operation and appends its records at once. Transactional records and markers need this: the
+    /// caller checks each against the replica's producer state, which must include the earlier ones.
+    pub fn submit_and_append(
+        &mut self,
+        now: Now,
+        image: &Image,
+        log: &mut impl PartitionLog,
+        waiter: W,
+        request: S::Request,
+    ) {
+        self.submit(now, image, waiter, request);
+        if let Err(error) = self.advance(now, image, log) {
             self.fail(now.mono, error);
         }
     }
@@ -216,12 +232,15 @@ impl<S: StateMachine, W> Shard<S, W> {
         Context {
             now,
             image,
+            epoch: self.log.epoch,
+            high_watermark: self.log.high_watermark,
             max_batch_bytes: self.log.max_batch_bytes,
             load_committed: self.is_committed(self.loaded_end),
             stalled: self.stalled_for(now.mono) > self.config.write_timeout,
             seeded: self.config.seeded,
             first_offset: self.log.end,
             records: Vec::new(),
+            transactional: None,
             responses: Vec::new(),
             events: Vec::new(),
             failure: None,
@@ -237,7 +256,8 @@ impl<S: StateMachine, W> Shard<S, W> {
             self.progressed = cx.now.mono;
         }
         pack(&mut self.batches, &cx.records, cx.now.wall, self.log.max_batch_bytes);
-        self.log.end = cx.next_offset();
+        self.log.end = cx.next_offset().plus(cx.transactional.as_ref().map_or(0, Unwritten::count));
+        self.batches.extend(cx.transactional);
         self.outputs.extend(cx.events.into_iter().map(Output::Event));
         let committed = self.is_committed(self.log.end) || SeededBug::RespondBeforeCommit.is(cx.seeded);
         for (ticket, result) in cx.responses {
@@ -323,13 +343,11 @@ impl<S: StateMachine, W> Shard<S, W> {
     }
 
     fn flush(&mut self, log: &mut impl PartitionLog) -> Result<(), ShardError> {
-        let mut unwritten: i64 = self.batches.iter().map(|batch| i64::from(batch.count())).sum();
+        let mut unwritten: i64 = self.batches.iter().map(Unwritten::count).sum();
         for batch in self.batches.drain(..) {
             let offset = self.log.end.plus(-unwritten);
-            unwritten -= i64::from(batch.count());
-            let batch =
-                batch.finish(CompressionType::None, None).map_err(|it| ShardError::Encode(it.into()))?;
-            log.append(Append { epoch: self.log.epoch, offset, batch })?;
+            unwritten -= batch.count();
+            log.append(Append { epoch: self.log.epoch, offset, content: batch.finish()? })?;
             self.backoff = MIN_BACKOFF;
         }
         Ok(())

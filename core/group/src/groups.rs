@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use minikafka_coordinator::StateMachine;
+use minikafka_coordinator::{Outcome, StateMachine};
 use minikafka_metadata::{Image, TopicImage};
-use minikafka_model::batch::{BatchHeader, Record};
+use minikafka_model::batch::{BatchHeader, Marker, Record};
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, Rebalance};
 use minikafka_model::{Mono, Offset, Ticket, Uuid};
 use minikafka_wire::consumer_offsets::OffsetCommit;
@@ -187,9 +187,12 @@ impl StateMachine for Groups {
     type Event = GroupEvent;
 
     fn replay(loader: &mut Loader, batch: &BatchHeader, record: Record) -> Result<(), ReplayError> {
+        if let Some(marker) = Marker::from_record(batch, &record) {
+            loader.replay_marker(marker);
+        }
+        let producer = batch.producer_id.filter(|_| batch.is_transactional());
         match record.key {
-            _ if batch.is_transactional() => Err(ReplayError::Transactional),
-            Some(key) if !batch.is_control() => loader.replay(&key, record.value),
+            Some(key) if !batch.is_control() => loader.replay(&key, record.value, producer),
             _ => Ok(()),
         }
     }
@@ -226,7 +229,16 @@ impl StateMachine for Groups {
             Body::Heartbeat(request) => group.heartbeat(op, &request),
             Body::Leave(members) => Ok(group.leave(op, &members)),
             Body::ConsumerHeartbeat(request) => Ok(group.consumer_heartbeat(op, &caller, request)),
-            Body::Commit(request) => commit(op, group, offsets, &caller, request),
+            Body::Commit(request) => commit(op, group, offsets, &caller, request, None),
+            Body::TransactionalCommit(producer, request) => {
+                commit(op, group, offsets, &caller, request, Some(producer))
+            }
+            // The offsets are applied in the step that writes the marker (KAFKA-17507).
+            Body::Marker { marker, v2 } => {
+                offsets.end_transaction(marker, Some(op.cx.next_offset()));
+                op.cx.write_marker(marker, v2);
+                Ok(Outcome::AfterCommit(Response::Done(())))
+            }
             Body::Fetch { request, require_stable } => {
                 fetch(op, group, offsets, &caller, request, require_stable)
             }

@@ -8,7 +8,7 @@
 //! 1. `groups`: routes requests and timers, and loads the log.
 //! 2. `group`, `migration`, `offset_requests`: what applies to both kinds of group.
 //! 3. `classic`, `consumer`, `offsets`: the two rebalance protocols and the offset table.
-//! 4. `operation`, `record`, `session`, `config`, `message`: shared types.
+//! 4. `operation`, `pending`, `record`, `session`, `config`, `message`: shared types.
 
 mod classic;
 mod config;
@@ -22,10 +22,12 @@ mod migration;
 mod offset_requests;
 mod offsets;
 mod operation;
+mod pending;
 mod record;
 mod session;
 
 pub use config::{Assignor, GroupConfig};
+pub use consumer::compile_regex;
 pub use groups::Groups;
 pub use loader::{Loader, ReplayError};
 pub use message::{Body, Caller, GroupEvent, Request, Response};

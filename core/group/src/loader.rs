@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use minikafka_model::ProducerId;
+use minikafka_model::batch::Marker;
 use minikafka_wire::codec::Codec;
 use minikafka_wire::consumer_offsets::{
     ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
@@ -30,9 +32,6 @@ pub enum ReplayError {
     /// The key or the value is malformed.
     #[error(transparent)]
     Malformed(#[from] WireError),
-    /// The log was written by a broker that supports transactions.
-    #[error("transactional offset commits are not supported")]
-    Transactional,
     /// The value was written by a newer release.
     #[error("record type {kind} has the unknown version {version}; upgrade this broker")]
     UnknownVersion {
@@ -80,11 +79,26 @@ fn set_item<T>(items: &mut BTreeMap<String, T>, key: &Bytes, value: Option<T>) -
 }
 
 impl Loader {
-    pub(crate) fn replay(&mut self, key: &Bytes, value: Option<Bytes>) -> Result<(), ReplayError> {
+    pub(crate) fn replay_marker(&mut self, marker: Marker) {
+        self.offsets.end_transaction(marker, None);
+    }
+
+    /// Replays a record. `producer` is set if the record is part of a transaction.
+    pub(crate) fn replay(
+        &mut self,
+        key: &Bytes,
+        value: Option<Bytes>,
+        producer: Option<ProducerId>,
+    ) -> Result<(), ReplayError> {
         match embedded::version(key)? {
             kind @ (LEGACY_OFFSET | OFFSET) => {
                 let OffsetKey { group, topic, partition } = embedded::decode(key, false)?;
-                self.offsets.apply(&group, &topic, partition, decode(kind, value)?);
+                match (producer, decode(kind, value)?) {
+                    (Some(producer), Some(value)) => {
+                        self.offsets.pending.insert(producer, (group.into(), topic.into(), partition), value);
+                    }
+                    (_, value) => drop(self.offsets.apply(&group, &topic, partition, value)),
+                }
             }
             kind @ (CLASSIC_GROUP | CONSUMER_GROUP | MEMBER..=CURRENT | REGEX) => {
                 let GroupKey { group } = embedded::decode(key, false)?;
@@ -103,7 +117,7 @@ impl Loader {
 
     pub(crate) fn finish(mut self) -> (Offsets, impl Iterator<Item = (String, Group)>) {
         for id in self.offsets.group_ids() {
-            self.groups.entry(id.clone()).or_default();
+            self.groups.entry(id.to_owned()).or_default();
         }
         (self.offsets, self.groups.into_iter().map(|(id, records)| (id, records.assemble())))
     }

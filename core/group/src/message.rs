@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use minikafka_model::ErrorCode;
+use minikafka_model::batch::{Marker, ProducerStamp};
 use minikafka_model::group::{GroupType, Rebalance};
 use minikafka_wire::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -62,11 +63,20 @@ pub enum Body {
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
     /// OffsetCommit for partitions that exist. Each topic has both its name and its id.
     Commit(OffsetCommitRequest),
+    /// TxnOffsetCommit, in the same form. The transaction coordinator has confirmed the producer.
+    TransactionalCommit(ProducerStamp, OffsetCommitRequest),
+    /// Ends a transaction for all groups of the partition. See [`Request::marker`].
+    Marker {
+        /// The producer and the outcome.
+        marker: Marker,
+        /// Whether the marker raises the producer's epoch (KIP-890).
+        v2: bool,
+    },
     /// OffsetFetch.
     Fetch {
         /// The member and the partitions.
         request: RequestGroup,
-        /// Whether to wait for commits that are being replicated.
+        /// Whether to wait for commits that are being replicated, and to report those of open transactions.
         require_stable: bool,
     },
     /// OffsetDelete, by topic name and partitions.
@@ -76,6 +86,12 @@ pub enum Body {
 }
 
 impl Request {
+    /// Creates the request that writes a transaction marker.
+    pub fn marker(marker: Marker, v2: bool) -> Request {
+        let caller = Caller { client_id: String::new(), address: [0; 4].into(), version: 0 };
+        Request { group_id: String::new(), caller, body: Body::Marker { marker, v2 } }
+    }
+
     /// Runs the checks that come before the coordinator is looked up.
     ///
     /// # Errors
@@ -84,7 +100,7 @@ impl Request {
         match &self.body {
             _ if self.group_id.len() > MAX_STRING_BYTES => Err(ErrorCode::InvalidGroupId),
             // Old clients store offsets under the empty group id.
-            Body::Commit(_) | Body::Fetch { .. } | Body::Delete => Ok(()),
+            Body::Commit(_) | Body::Fetch { .. } | Body::Delete | Body::Marker { .. } => Ok(()),
             Body::ConsumerHeartbeat(_) if !config.consumer_enabled() => Err(ErrorCode::UnsupportedVersion),
             Body::ConsumerHeartbeat(_) if self.group_id.trim().is_empty() => Err(ErrorCode::InvalidRequest),
             Body::Sync(it)
@@ -115,7 +131,7 @@ pub enum Response {
     Offsets(Vec<FetchedGroupTopic>),
     /// One code for each member or partition of the request, in order.
     Codes(Vec<ErrorCode>),
-    /// For [`Body::Heartbeat`] and [`Body::Delete`].
+    /// For [`Body::Heartbeat`], [`Body::Delete`] and [`Body::Marker`].
     Done(()),
     /// An error that holds only once the preceding records are committed.
     Failed(ErrorCode),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use minikafka_coordinator::Outcome;
 use minikafka_metadata::Image;
+use minikafka_model::batch::ProducerStamp;
 use minikafka_model::group::GroupState;
 use minikafka_model::{ErrorCode, TopicId, Uuid};
 use minikafka_wire::consumer_offsets::OffsetCommit;
@@ -24,6 +25,9 @@ use crate::operation::{Operation, Reply};
 
 /// The first version of OffsetCommit that can fail with GROUP_ID_NOT_FOUND.
 const COMMIT_NOT_FOUND: i16 = 9;
+
+/// The first version of TxnOffsetCommit that can fail with GROUP_ID_NOT_FOUND or STALE_MEMBER_EPOCH.
+const TRANSACTIONAL_NOT_FOUND: i16 = 6;
 
 /// The first version of OffsetFetch that names topics by id.
 const FETCH_BY_ID: i16 = 10;
@@ -49,15 +53,41 @@ fn check_committer(
     }
 }
 
+/// A producer may omit the member (before KIP-447), and may commit in any phase of a rebalance.
+fn check_transactional_committer(
+    op: &mut Operation,
+    group: &mut Group,
+    caller: &Caller,
+    request: &OffsetCommitRequest,
+) -> Result<(), ErrorCode> {
+    let anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
+    if anonymous && request.generation_id_or_member_epoch < 0 {
+        return Ok(());
+    }
+    match check_committer(op, group, &Caller { version: COMMIT_NOT_FOUND, ..caller.clone() }, request) {
+        Err(ErrorCode::RebalanceInProgress) => Ok(()),
+        Err(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch)
+            if caller.version < TRANSACTIONAL_NOT_FOUND =>
+        {
+            Err(ErrorCode::IllegalGeneration)
+        }
+        other => other,
+    }
+}
+
 pub(crate) fn commit(
     op: &mut Operation,
     group: &mut Group,
     offsets: &mut Offsets,
     caller: &Caller,
     request: OffsetCommitRequest,
+    producer: Option<ProducerStamp>,
 ) -> Reply {
-    check_committer(op, group, caller, &request)?;
-    if op.cx.stalled && offsets.uncommitted() >= MAX_STALLED_OFFSETS {
+    match producer {
+        Some(_) => check_transactional_committer(op, group, caller, &request)?,
+        None => check_committer(op, group, caller, &request)?,
+    }
+    if op.cx.stalled && (producer.is_some() || offsets.uncommitted() >= MAX_STALLED_OFFSETS) {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
     let limit = op.config.max_offset_metadata;
@@ -89,7 +119,12 @@ pub(crate) fn commit(
                 expire_timestamp,
                 topic_id: topic.topic_id,
             };
-            offsets.write(op, &name, partition.partition_index, Some(value));
+            match producer {
+                Some(producer) => {
+                    offsets.write_pending(op, producer, &name, partition.partition_index, value);
+                }
+                None => offsets.write(op, &name, partition.partition_index, Some(value)),
+            }
             codes.push(ErrorCode::None);
         }
     }
@@ -119,8 +154,10 @@ pub(crate) fn fetch(
     let wait = require_stable || !op.cx.load_committed;
     let older = if wait { View::new() } else { offsets.at_high_watermark(op.group_id) };
     let image = op.cx.image;
+    let pending = offsets.pending.of_group(op.group_id).take_while(|_| require_stable);
+    let unstable: View = pending.map(|(topic, index, _)| ((topic, index), None)).collect();
     let topics = match request.topics {
-        None => fetch_all(op, offsets, older),
+        None => fetch_all(op, offsets, older, unstable),
         Some(mut topics) => {
             remove_duplicates(&mut topics);
             let fetch_topic = |topic: RequestGroupTopic| {
@@ -130,6 +167,9 @@ pub(crate) fn fetch(
                     image.topic_name(TopicId(topic.topic_id)).map(|it| &**it)
                 };
                 let fetch_partition = |&index: &i32| match name {
+                    Some(name) if unstable.contains_key(&(name, index)) => {
+                        failed(index, ErrorCode::UnstableOffsetCommit)
+                    }
                     Some(name) => {
                         let value = older
                             .get(&(name, index))
@@ -137,10 +177,7 @@ pub(crate) fn fetch(
                             .unwrap_or_else(|| offsets.get(op.group_id, name, index));
                         fetched(index, value.filter(|it| topic_exists(it, image)))
                     }
-                    None => FetchedGroupPartition {
-                        error_code: ErrorCode::UnknownTopicId.code(),
-                        ..fetched(index, None)
-                    },
+                    None => failed(index, ErrorCode::UnknownTopicId),
                 };
                 let partitions = topic.partition_indexes.iter().map(fetch_partition).collect();
                 FetchedGroupTopic { name: topic.name, topic_id: topic.topic_id, partitions }
@@ -164,15 +201,25 @@ fn remove_duplicates(topics: &mut [RequestGroupTopic]) {
     }
 }
 
-fn fetch_all<'a>(op: &Operation, offsets: &'a Offsets, older: View<'a>) -> Vec<FetchedGroupTopic> {
+fn fetch_all<'a>(
+    op: &Operation,
+    offsets: &'a Offsets,
+    older: View<'a>,
+    unstable: View<'a>,
+) -> Vec<FetchedGroupTopic> {
     let mut view: View =
         offsets.of_group(op.group_id).map(|(topic, index, it)| ((topic, index), Some(it))).collect();
     view.extend(older);
     view.retain(|_, value| value.is_some_and(|it| topic_exists(it, op.cx.image)));
+    view.extend(unstable);
     let entries = Vec::from_iter(view);
     let topics = entries.chunk_by(|(a, _), (b, _)| a.0 == b.0).filter_map(|entries| {
         let ((name, _), _) = entries[0];
-        let partitions = entries.iter().map(|((_, index), value)| fetched(*index, *value)).collect();
+        let partitions = entries.iter().map(|((_, index), value)| match value {
+            Some(_) => fetched(*index, *value),
+            None => failed(*index, ErrorCode::UnstableOffsetCommit),
+        });
+        let partitions = partitions.collect();
         Some(FetchedGroupTopic { name: name.to_owned(), topic_id: op.cx.image.topic_id(name)?.0, partitions })
     });
     topics.collect()
@@ -192,6 +239,10 @@ fn fetched(partition_index: i32, value: Option<&OffsetCommit>) -> FetchedGroupPa
         metadata: Some(value.map(|it| it.metadata.clone()).unwrap_or_default()),
         error_code: ErrorCode::None.code(),
     }
+}
+
+fn failed(partition_index: i32, code: ErrorCode) -> FetchedGroupPartition {
+    FetchedGroupPartition { error_code: code.code(), ..fetched(partition_index, None) }
 }
 
 pub(crate) fn delete_offsets(
@@ -254,9 +305,13 @@ pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offset
         -1 => value.commit_timestamp.max(empty_since).saturating_add(retention),
         explicit => explicit,
     };
-    let expired =
-        offsets.delete_where(op, |topic, _, value| expiry(value) <= now && !subscribed.contains(topic));
-    if !group.has_members() && offsets.of_group(op.group_id).next().is_none() {
+    // An open transaction keeps its partitions' offsets and the group (KAFKA-19163).
+    let pending: BTreeSet<_> =
+        offsets.pending.of_group(op.group_id).map(|(topic, index, _)| (topic.to_owned(), index)).collect();
+    let expired = offsets.delete_where(op, |topic, index, value| {
+        expiry(value) <= now && !subscribed.contains(topic) && !pending.contains(&(topic.to_owned(), index))
+    });
+    if !group.has_members() && pending.is_empty() && offsets.of_group(op.group_id).next().is_none() {
         group.erase(op);
     }
     expired

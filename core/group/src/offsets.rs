@@ -1,14 +1,16 @@
 //! The table of committed offsets.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
 use minikafka_model::Offset;
+use minikafka_model::batch::{Marker, ProducerStamp};
 use minikafka_wire::consumer_offsets::OffsetCommit;
 use minikafka_wire::embedded;
 
 use crate::operation::Operation;
+use crate::pending::PendingOffsets;
 use crate::record::{Key, OFFSET, newest_version};
 
 /// The only value version that has an expiry time.
@@ -36,6 +38,7 @@ pub(crate) struct Offsets {
     groups: BTreeMap<String, BTreeMap<String, TopicOffsets>>,
     /// In log order.
     replaced: VecDeque<Replaced>,
+    pub(crate) pending: PendingOffsets,
 }
 
 /// Like `entry().or_default()`, but allocates a key only to insert it.
@@ -49,6 +52,17 @@ fn entry<'a, V: Default>(map: &'a mut BTreeMap<String, V>, key: &str) -> &'a mut
 impl Offsets {
     /// Sets or removes an offset in memory, and returns the previous value.
     pub(crate) fn apply(
+        &mut self,
+        group: &str,
+        topic: &str,
+        partition: i32,
+        value: Option<OffsetCommit>,
+    ) -> Option<OffsetCommit> {
+        self.pending.supersede(group, topic, partition, value.is_none());
+        self.set(group, topic, partition, value)
+    }
+
+    fn set(
         &mut self,
         group: &str,
         topic: &str,
@@ -94,15 +108,40 @@ impl Offsets {
         self.replaced.push_back(Replaced { record, group, topic, partition, value });
     }
 
-    /// Deletes the group's offsets that pass `test`, and returns their number.
+    /// Writes an offset that takes effect if the producer's transaction commits.
+    pub(crate) fn write_pending(
+        &mut self,
+        op: &mut Operation,
+        producer: ProducerStamp,
+        topic: &Arc<str>,
+        partition: i32,
+        value: OffsetCommit,
+    ) {
+        let key = Key::Offset(topic, partition).encode(op.group_id);
+        match (key, embedded::encode(&value, newest_version(OFFSET), true)) {
+            (Ok(key), Ok(value)) => op.cx.write_transactional(producer, &key, &value),
+            (Err(error), _) | (_, Err(error)) => op.cx.abort(error),
+        }
+        self.pending.insert(producer.id, (Arc::clone(op.group_id), Arc::clone(topic), partition), value);
+    }
+
+    /// Applies a marker. `record` is its offset, unless it is being replayed.
+    pub(crate) fn end_transaction(&mut self, marker: Marker, record: Option<Offset>) {
+        for ((group, topic, partition), value) in self.pending.end(marker.producer, marker.commit) {
+            let value = self.set(&group, &topic, partition, Some(value));
+            self.replaced.extend(record.map(|record| Replaced { record, group, topic, partition, value }));
+        }
+    }
+
+    /// Deletes the group's committed and pending offsets that pass `test`, and returns their number.
     pub(crate) fn delete_where(
         &mut self,
         op: &mut Operation,
         test: impl Fn(&str, i32, &OffsetCommit) -> bool,
     ) -> usize {
-        let selected =
-            self.of_group(op.group_id).filter(|(topic, partition, value)| test(topic, *partition, value));
-        let keys: Vec<_> = selected.map(|(topic, partition, _)| (Arc::from(topic), partition)).collect();
+        let all = self.of_group(op.group_id).chain(self.pending.of_group(op.group_id));
+        let selected = all.filter(|(topic, partition, value)| test(topic, *partition, value));
+        let keys: BTreeSet<_> = selected.map(|(topic, partition, _)| (Arc::from(topic), partition)).collect();
         keys.iter().rev().for_each(|(topic, partition)| self.write(op, topic, *partition, None));
         keys.len()
     }
@@ -138,8 +177,8 @@ impl Offsets {
         self.replaced.len()
     }
 
-    pub(crate) fn group_ids(&self) -> impl Iterator<Item = &String> {
-        self.groups.keys()
+    pub(crate) fn group_ids(&self) -> impl Iterator<Item = &str> {
+        self.groups.keys().map(String::as_str).chain(self.pending.group_ids())
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -27,5 +27,6 @@ pub use partition::{PartitionChange, PartitionState, Recovery};
 pub use plan::{LocalPlan, LocalReplica, local_plan};
 pub use record::{
     BrokerChange, ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record, RegisterBroker,
+    TRANSACTION_TOPIC, TRANSACTION_VERSION,
 };
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot};

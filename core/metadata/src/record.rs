@@ -10,6 +10,10 @@ use crate::partition::{PartitionChange, PartitionState};
 
 /// Feature: the version of the metadata format.
 pub const METADATA_VERSION: &str = "metadata.version";
+/// The feature whose level 2 tells clients to use the transaction protocol of KIP-890.
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// The internal topic that stores the state of transactional ids.
+pub const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// Feature: eligible leader replicas (KIP-966); level 0 is off, 1 is on.
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 

@@ -1,6 +1,6 @@
 //! ApiVersions: lists the supported APIs and features.
 
-use minikafka_metadata::{ELIGIBLE_LEADER_REPLICAS, Image, METADATA_VERSION};
+use minikafka_metadata::{ELIGIBLE_LEADER_REPLICAS, Image, METADATA_VERSION, TRANSACTION_VERSION};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::api::advertised;
 use minikafka_wire::api_versions::{
@@ -10,7 +10,8 @@ use minikafka_wire::api_versions::{
 use crate::kafka::connection::Client;
 
 /// The supported features, with their minimum and maximum levels.
-const FEATURES: &[(&str, i16, i16)] = &[(ELIGIBLE_LEADER_REPLICAS, 0, 1), (METADATA_VERSION, 7, 33)];
+const FEATURES: &[(&str, i16, i16)] =
+    &[(ELIGIBLE_LEADER_REPLICAS, 0, 1), (METADATA_VERSION, 7, 33), (TRANSACTION_VERSION, 0, 2)];
 
 /// Builds the response and records the client's software name and version.
 pub(crate) fn handle(

@@ -1,11 +1,11 @@
-//! FindCoordinator: returns the leader of the offsets partition that stores a group.
+//! FindCoordinator: returns the leader of the partition that stores a group or a transactional id.
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::outcome::INVALID_REQUEST_MESSAGE;
 use crate::controller_link::Forwarder;
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::kafka::cluster_view::ClusterView;
 
 const GROUP: i8 = 0;
@@ -19,18 +19,22 @@ pub(crate) fn handle(
     version: i16,
     view: &ClusterView<'_>,
     groups: &GroupCoordinator,
+    transactions: &TransactionCoordinator,
     forwarder: &Forwarder,
 ) -> FindCoordinatorResponse {
-    if request.key_type == GROUP {
-        groups.ensure_topic(view.image, forwarder);
+    match request.key_type {
+        GROUP => groups.ensure_topic(view.image, forwarder),
+        TRANSACTION => transactions.ensure_topic(view.image, forwarder),
+        _ => {}
     }
-    let leader = |key: &str| view.endpoint(view.leader(groups.partition_of(key)?)?.0);
+    let leader = |at: Option<_>| {
+        at.and_then(|at| view.endpoint(view.leader(at)?.0))
+            .ok_or((ErrorCode::CoordinatorNotAvailable, "The coordinator is not available."))
+    };
     let find = |key: String| {
         let found = match request.key_type {
-            GROUP => {
-                leader(&key).ok_or((ErrorCode::CoordinatorNotAvailable, "The coordinator is not available."))
-            }
-            TRANSACTION => Err((ErrorCode::UnsupportedVersion, "minikafka does not support transactions.")),
+            GROUP => leader(groups.partition_of(&key)),
+            TRANSACTION => leader(transactions.partition_of(&key)),
             _ => Err((ErrorCode::InvalidRequest, INVALID_REQUEST_MESSAGE)),
         };
         let (code, message) =

@@ -31,22 +31,33 @@ pub(crate) fn commit(
     groups: &GroupCoordinator,
 ) -> impl Future<Output = OffsetCommitResponse> + use<> {
     let mut topics: Vec<_> =
-        request.topics.iter_mut().map(|topic| resolve(topic, caller.version, view)).collect();
+        request.topics.iter_mut().map(|topic| resolve(topic, caller.version >= COMMIT_BY_ID, view)).collect();
     groups.submit::<Vec<ErrorCode>>(take(&mut request.group_id), caller, Body::Commit(request)).map(
         |result| {
-            let known =
-                topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.error_code == 0);
-            for (index, partition) in known.enumerate() {
-                partition.error_code = result.as_ref().map_or_else(|code| *code, |codes| codes[index]).code();
-            }
+            set_codes(&mut topics, &result);
             OffsetCommitResponse { topics, ..Default::default() }
         },
     )
 }
 
+/// Gives the coordinator's result to the partitions that [`resolve`] kept.
+pub(super) fn set_codes(
+    topics: &mut [offset_commit::TopicResult],
+    result: &Result<Vec<ErrorCode>, ErrorCode>,
+) {
+    let known = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.error_code == 0);
+    for (index, partition) in known.enumerate() {
+        partition.error_code = result.as_ref().map_or_else(|code| *code, |codes| codes[index]).code();
+    }
+}
+
 /// Completes a topic's name or id and removes its unknown partitions. Returns a result with their errors.
-fn resolve(topic: &mut CommitTopic, version: i16, view: &ClusterView<'_>) -> offset_commit::TopicResult {
-    let known = view.topic(&topic_key(version >= COMMIT_BY_ID, &topic.name, topic.topic_id));
+pub(super) fn resolve(
+    topic: &mut CommitTopic,
+    by_id: bool,
+    view: &ClusterView<'_>,
+) -> offset_commit::TopicResult {
+    let known = view.topic(&topic_key(by_id, &topic.name, topic.topic_id));
     let mut result = offset_commit::TopicResult {
         name: take(&mut topic.name),
         topic_id: topic.topic_id,

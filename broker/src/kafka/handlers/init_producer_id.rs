@@ -1,47 +1,53 @@
-//! InitProducerId: assigns an id to an idempotent producer.
+//! InitProducerId: assigns an id and an epoch to an idempotent or transactional producer.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
+use minikafka_transaction::{Body, Producer};
 use minikafka_wire::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
+use super::transaction::wire_code;
 use crate::controller_link::ProducerIds;
+use crate::coordinator::TransactionCoordinator;
 
 /// How long a request waits for an id block before it fails with COORDINATOR_LOAD_IN_PROGRESS.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns an error response if the request is invalid or transactional. The client's previous id and epoch
-/// are ignored, but must be both set or both unset.
-pub(crate) fn refusal(request: &InitProducerIdRequest) -> Option<InitProducerIdResponse> {
-    let failed = |code: ErrorCode| InitProducerIdResponse {
-        error_code: code.code(),
-        producer_epoch: -1,
-        ..InitProducerIdResponse::default()
-    };
-    if (request.producer_id == -1) != (request.producer_epoch == -1) {
-        return Some(failed(ErrorCode::InvalidRequest));
-    }
-    match request.transactional_id.as_deref() {
-        None => None,
-        Some("") => Some(failed(ErrorCode::InvalidRequest)),
-        // Transactions are not supported.
-        Some(_) => Some(failed(ErrorCode::NotCoordinator)),
-    }
-}
+/// The first version that can fail with PRODUCER_FENCED.
+const KNOWS_FENCED: i16 = 4;
 
-/// Assigns an id from this broker's block.
-pub(crate) async fn handle(ids: Arc<ProducerIds>) -> InitProducerIdResponse {
-    match ids.next_within(TIMEOUT).await {
-        Some(id) => InitProducerIdResponse {
-            producer_id: id.0,
-            producer_epoch: 0,
-            ..InitProducerIdResponse::default()
-        },
-        None => InitProducerIdResponse {
-            error_code: ErrorCode::CoordinatorLoadInProgress.code(),
-            producer_epoch: -1,
-            ..InitProducerIdResponse::default()
-        },
+/// Without a transactional id, the producer gets a new id from this broker's block, whatever it had before.
+pub(crate) fn handle(
+    request: InitProducerIdRequest,
+    version: i16,
+    ids: &Arc<ProducerIds>,
+    transactions: &TransactionCoordinator,
+) -> impl Future<Output = InitProducerIdResponse> + use<> {
+    let current = match (request.producer_id, request.producer_epoch) {
+        (-1, -1) => Ok(None),
+        (-1, _) | (_, -1) => Err(ErrorCode::InvalidRequest),
+        (id, epoch) => Ok(Some(Producer::new(id, epoch))),
+    };
+    let submitted = current.map(|current| {
+        let body = Body::Init { timeout_ms: request.transaction_timeout_ms, current };
+        request.transactional_id.map(|id| transactions.submit(id.into(), body))
+    });
+    let ids = Arc::clone(ids);
+    let assigned = async move {
+        match submitted? {
+            Some(response) => response.await?.producer(),
+            None => ids
+                .next_within(TIMEOUT)
+                .await
+                .map(|id| Producer::new(id.0, 0))
+                .ok_or(ErrorCode::CoordinatorLoadInProgress),
+        }
+    };
+    async move {
+        let result = assigned.await;
+        let (producer_id, producer_epoch) = result.map_or((-1, -1), |it| (it.id.0, it.epoch.0));
+        let error_code = result.err().map_or(0, |code| wire_code(code, version >= KNOWS_FENCED));
+        InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
     }
 }

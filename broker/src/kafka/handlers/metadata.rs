@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use minikafka_metadata::{PartitionState, TopicImage};
+use minikafka_metadata::{PartitionState, TRANSACTION_TOPIC, TopicImage};
 use minikafka_model::config::Resolved;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
@@ -13,7 +13,7 @@ use minikafka_wire::metadata::{
 };
 
 use crate::controller_link::Forwarder;
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
 use crate::settings::BrokerSettings;
 
@@ -31,6 +31,7 @@ pub(crate) fn handle(
     view: &ClusterView<'_>,
     settings: &BrokerSettings,
     groups: &GroupCoordinator,
+    transactions: &TransactionCoordinator,
     forwarder: &Forwarder,
 ) -> MetadataResponse {
     let create = settings.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);
@@ -53,6 +54,10 @@ pub(crate) fn handle(
     if let Some(index) = missing.iter().position(|name| name == OFFSETS_TOPIC) {
         missing.remove(index);
         groups.ensure_topic(view.image, forwarder);
+    }
+    if let Some(index) = missing.iter().position(|name| name == TRANSACTION_TOPIC) {
+        missing.remove(index);
+        transactions.ensure_topic(view.image, forwarder);
     }
     if !missing.is_empty() {
         let topics = missing.into_iter().map(|name| auto_created(name, &settings.config)).collect();

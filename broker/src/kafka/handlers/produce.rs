@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use minikafka_model::batch::BatchHeader;
 use minikafka_model::{BrokerId, ErrorCode, Offset, TopicPartition};
 use minikafka_node::Clock;
-use minikafka_replication::{Acks, ProduceDone, ProduceRefusal, Written};
+use minikafka_replication::{Acks, ProduceDone, ProduceRefusal, VerificationGuard, Written};
+use minikafka_transaction::Producer;
 use minikafka_wire::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionResponse, ProduceRequest, ProduceResponse, RecordError,
     TopicResponse,
 };
 use tokio::sync::oneshot;
 
+use crate::coordinator::{TransactionCoordinator, TransactionalWrite};
 use crate::diagnostics::{Diagnostics, FailedWrite};
 use crate::error_code::HasErrorCode;
 use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
@@ -26,6 +29,10 @@ use crate::replica_manager::{ReplicaManager, WriteOutcome, WriteStart};
 
 /// First version with `CurrentLeader` and `NodeEndpoints` (KIP-951).
 const SENDS_LEADERS: i16 = 10;
+/// First version whose clients handle TRANSACTION_ABORTABLE.
+const KNOWS_ABORTABLE: i16 = 11;
+/// First version that adds its partitions to the transaction (KIP-890).
+const TRANSACTION_V2: i16 = 12;
 const BY_ID: i16 = 13;
 /// First version that may carry zstd.
 const ZSTD: i16 = 7;
@@ -33,6 +40,7 @@ const ZSTD: i16 = 7;
 /// The components that Produce requests use.
 #[derive(Debug)]
 pub(crate) struct ProduceHandler {
+    pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) clock: Clock,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -49,7 +57,7 @@ struct Slot {
 
 enum State {
     /// Passed all checks so far.
-    Payload(Bytes),
+    Payload(Bytes, Option<VerificationGuard>),
     Failed(ErrorCode, Option<String>),
     Ended(WriteOutcome),
     Waiting(oneshot::Receiver<ProduceDone>),
@@ -60,7 +68,7 @@ impl State {
         match self {
             State::Failed(code, _) => *code,
             State::Ended(outcome) => outcome.code(),
-            State::Payload(_) | State::Waiting(_) => ErrorCode::None,
+            State::Payload(..) | State::Waiting(_) => ErrorCode::None,
         }
     }
 
@@ -70,7 +78,7 @@ impl State {
             State::Failed(_, Some(message)) => message.clone(),
             State::Failed(code, None) => reason(*code).to_owned(),
             State::Ended(outcome) => outcome.to_string(),
-            State::Payload(_) | State::Waiting(_) => String::new(),
+            State::Payload(..) | State::Waiting(_) => String::new(),
         }
     }
 }
@@ -85,10 +93,13 @@ const fn reason(code: ErrorCode) -> &'static str {
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
         ErrorCode::InvalidRecord => "the payload is not exactly one v2 record batch",
         ErrorCode::UnsupportedCompressionType => "zstd needs version 7 of Produce",
-        ErrorCode::InvalidProducerIdMapping | ErrorCode::TransactionalIdAuthorizationFailed => {
-            "the batch is transactional, but transactions are not supported"
-        }
-        ErrorCode::NotLeaderOrFollower => "the broker stopped while the write waited",
+        ErrorCode::TransactionalIdAuthorizationFailed => "a transactional batch needs a transactional id",
+        ErrorCode::InvalidProducerIdMapping => "the producer id does not belong to the transactional id",
+        ErrorCode::InvalidProducerEpoch => "the producer was fenced, or its transaction has ended",
+        ErrorCode::TransactionAbortable => "the partition is not part of an ongoing transaction",
+        ErrorCode::ConcurrentTransactions => "the producer's previous transaction is still completing",
+        ErrorCode::NotLeaderOrFollower => "this broker does not lead the partition, or is stopping",
+        ErrorCode::KafkaStorageError => "the replica is offline",
         _ => "the request is invalid",
     }
 }
@@ -105,6 +116,7 @@ pub(crate) fn handle(
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     let names: Vec<(String, minikafka_model::Uuid)> =
         request.topic_data.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
+    let transactional_id = request.transactional_id.clone();
     let mut slots = validate(request, responder.version, &view);
     let acks = match acks {
         0 => Some(Acks::None),
@@ -113,26 +125,91 @@ pub(crate) fn handle(
         _ => None,
     };
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let builder =
+        ResponseBuilder { responder, names, listener: listener.into(), handler: Arc::clone(handler) };
+    match transactional_id.filter(|_| acks.is_some()) {
+        None => append(slots, acks, timeout, builder),
+        Some(id) => Ok(Reply::Deferred(Box::pin(async move {
+            verify(&mut slots, id, responder.version, &builder.handler.transactions).await;
+            append(slots, acks, timeout, builder)
+        }))),
+    }
+}
+
+/// Gives each transactional batch its guard, or fails it.
+async fn verify(
+    slots: &mut [Slot],
+    transactional_id: String,
+    version: i16,
+    coordinator: &TransactionCoordinator,
+) {
+    let (mut states, mut producers, mut batches) = (Vec::new(), Vec::new(), Vec::new());
+    for slot in slots {
+        if let (Some(at), State::Payload(records, _)) = (slot.at, &slot.state)
+            && let Ok(header) = BatchHeader::parse(records)
+            && header.is_transactional()
+        {
+            states.push(&mut slot.state);
+            producers.push(Producer::new(header.producer_id.map_or(-1, |id| id.0), header.producer_epoch.0));
+            batches.push((at, header.base_sequence));
+        }
+    }
+    producers.dedup();
+    let guards = if let [producer] = producers[..] {
+        let (v2, knows_abortable) = (version >= TRANSACTION_V2, version >= KNOWS_ABORTABLE);
+        coordinator
+            .verify(TransactionalWrite { transactional_id, producer, batches, v2, knows_abortable })
+            .await
+    } else {
+        vec![Err(ErrorCode::InvalidProducerIdMapping); batches.len()]
+    };
+    for (state, result) in states.into_iter().zip(guards) {
+        match result {
+            Err(code) => *state = unverified(code),
+            Ok(granted) => {
+                if let State::Payload(_, guard) = state {
+                    *guard = Some(granted);
+                }
+            }
+        }
+    }
+}
+
+fn unverified(code: ErrorCode) -> State {
+    let (code, message) = match code {
+        // Every client retries this code, and keeps its metadata.
+        ErrorCode::CoordinatorNotAvailable => {
+            (ErrorCode::NotEnoughReplicas, "The transaction coordinator cannot confirm the write yet.")
+        }
+        ErrorCode::InvalidTxnState => (code, "Partition was not added to the transaction"),
+        _ => return State::Failed(code, None),
+    };
+    State::Failed(code, Some(message.to_owned()))
+}
+
+fn append(
+    mut slots: Vec<Slot>,
+    acks: Option<Acks>,
+    timeout: Duration,
+    builder: ResponseBuilder,
+) -> Result<Reply, CloseReason> {
+    let (responder, handler) = (builder.responder, &builder.handler);
     for slot in &mut slots {
-        let State::Payload(_) = slot.state else { continue };
-        let State::Payload(records) =
-            std::mem::replace(&mut slot.state, State::Failed(ErrorCode::None, None))
-        else {
-            continue;
-        };
+        let State::Payload(records, guard) = &mut slot.state else { continue };
+        let (records, guard) = (std::mem::take(records), *guard);
         slot.state = match (acks, slot.at) {
-            (Some(acks), Some(at)) => match handler.replicas.write(at, records, acks, timeout) {
-                WriteStart::Done(outcome) => State::Ended(outcome),
-                WriteStart::Waiting(waiting) => State::Waiting(waiting),
-            },
+            (Some(acks), Some(at)) => {
+                match handler.replicas.write_verified(at, records, acks, timeout, guard) {
+                    WriteStart::Done(outcome) => State::Ended(outcome),
+                    WriteStart::Waiting(waiting) => State::Waiting(waiting),
+                }
+            }
             _ => State::Failed(ErrorCode::InvalidRequiredAcks, None),
         };
     }
     if acks == Some(Acks::None) {
-        return finish_without_response(&slots, &names, handler);
+        return finish_without_response(&slots, &builder.names, handler);
     }
-    let builder =
-        ResponseBuilder { responder, names, listener: listener.into(), handler: Arc::clone(handler) };
     if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
         return Ok(responder.later(builder.wait(slots)));
     }
@@ -159,12 +236,10 @@ fn validate(request: ProduceRequest, version: i16, view: &ClusterView<'_>) -> Ve
                         State::Failed(ErrorCode::UnknownServerError, None)
                     } else if version < ZSTD && header.is_zstd() {
                         State::Failed(ErrorCode::UnsupportedCompressionType, None)
-                    } else if header.is_transactional() && scan.known_id {
-                        State::Failed(ErrorCode::InvalidProducerIdMapping, None)
                     } else if view.topic(&key).is_ok_and(|topic| is_internal(&topic.name)) {
                         State::Failed(ErrorCode::InvalidTopicException, None)
                     } else {
-                        State::Payload(records)
+                        State::Payload(records, None)
                     }
                 }
                 (Ok(_), Payload::Invalid) => State::Failed(ErrorCode::InvalidRecord, None),
@@ -276,7 +351,7 @@ fn partition_response(outcome: &WriteOutcome, partition: &dyn Display) -> Partit
     match outcome {
         WriteOutcome::Written(it) => written(code, it),
         WriteOutcome::Waited(done) => written(code, &done.written()),
-        WriteOutcome::NotHosted => failed(code, None),
+        WriteOutcome::NotHosted | WriteOutcome::TransactionRefused(_) => failed(code, None),
         WriteOutcome::Refused(refusal) => match refusal {
             ProduceRefusal::NotEnoughReplicas(few) => failed(code, Some(few.to_string())),
             ProduceRefusal::Batch(refusal) => PartitionResponse {
@@ -332,7 +407,7 @@ impl ResponseBuilder {
                     _ => response,
                 }
             }
-            State::Payload(_) | State::Waiting(_) => failed(ErrorCode::UnknownServerError, None),
+            State::Payload(..) | State::Waiting(_) => failed(ErrorCode::UnknownServerError, None),
         };
         (slot.topic, slot.at, PartitionResponse { index: slot.index, ..response })
     }

@@ -14,4 +14,5 @@ mod state;
 pub(crate) use heartbeat::validate_heartbeat;
 pub(crate) use member::{Member, Progress};
 pub(crate) use pattern::Pattern;
+pub use pattern::compile as compile_regex;
 pub(crate) use state::ConsumerGroup;

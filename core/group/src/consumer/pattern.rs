@@ -12,8 +12,11 @@ use crate::message::Rejection;
 use crate::operation::Operation;
 use crate::record::{Key, REGEX};
 
-/// Compiles an expression that must match an entire topic name.
-pub(super) fn compile(source: &str) -> Result<Regex, Rejection> {
+/// Compiles an expression that must match an entire name.
+///
+/// # Errors
+/// The expression is invalid or too large.
+pub fn compile(source: &str) -> Result<Regex, Rejection> {
     let invalid = |problem| (ErrorCode::InvalidRegularExpression, format!("SubscribedTopicRegex {problem}."));
     if source.len() > MAX_REGEX_BYTES {
         return Err(invalid(format!("is longer than {MAX_REGEX_BYTES} bytes")));

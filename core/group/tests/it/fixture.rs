@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_coordinator::{Append, LeaderLog, Output, PartitionLog, Shard, ShardConfig, ShardError};
+use minikafka_coordinator::{
+    Append, Content, LeaderLog, Output, PartitionLog, Shard, ShardConfig, ShardError,
+};
 use minikafka_group::{Body, Caller, GroupConfig, Groups, Request, Response};
 use minikafka_metadata::{self as metadata, Image, PartitionState, Position};
-use minikafka_model::batch::{BatchBuilder, CompressionType, Records};
+use minikafka_model::batch::{BatchBuilder, BatchHeader, CompressionType, Records};
 use minikafka_model::config::{Given, Source, resolve};
 use minikafka_model::group::{GroupStatus, RebalanceCause, WaitKind};
 use minikafka_model::{
@@ -22,6 +24,8 @@ pub(crate) const TOPIC: Uuid = Uuid(100);
 #[derive(Default)]
 pub(crate) struct MemoryLog {
     pub(crate) records: BTreeMap<i64, (Bytes, Option<Bytes>)>,
+    /// The transactional batches and markers, by their first offset.
+    transactional: BTreeMap<i64, Bytes>,
     pub(crate) end: i64,
     pub(crate) epoch: i32,
     /// Keeps the high watermark from following the log end.
@@ -59,6 +63,9 @@ impl PartitionLog for MemoryLog {
         let Some((offset, (key, value))) = self.records.range(from.0..).next() else {
             return Ok(Bytes::new());
         };
+        if let Some(batch) = self.transactional.get(offset) {
+            return Ok(batch.clone());
+        }
         let mut batch = BatchBuilder::new();
         batch.push(0, Some(key), value.as_deref(), &[]);
         let batch = batch.finish(CompressionType::None, None).unwrap();
@@ -71,10 +78,14 @@ impl PartitionLog for MemoryLog {
         }
         assert_eq!((append.epoch.0, append.offset.0), (self.epoch, self.end));
         self.appends += 1;
-        Records::of(&append.batch)
-            .unwrap()
-            .map(Result::unwrap)
-            .for_each(|it| self.push(it.key.unwrap(), it.value));
+        let batch = match append.content {
+            Content::Records(batch) => batch,
+            Content::Marker(marker, _) => marker.to_batch(WallMs(0)).into_bytes(),
+        };
+        if BatchHeader::parse(&batch).unwrap().is_transactional() {
+            self.transactional.insert(self.end, [&self.end.to_be_bytes(), &batch[8..]].concat().into());
+        }
+        Records::of(&batch).unwrap().map(Result::unwrap).for_each(|it| self.push(it.key.unwrap(), it.value));
         Ok(())
     }
 }

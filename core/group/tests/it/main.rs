@@ -7,3 +7,4 @@ mod migration;
 mod offsets;
 mod requests;
 mod runtime;
+mod transactions;

@@ -116,6 +116,13 @@ const IMPLEMENTED: &[&str] = &[
     "replica.selector.class",
     "request.timeout.ms",
     "socket.request.max.bytes",
+    "transaction.max.timeout.ms",
+    "transaction.partition.verification.enable",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.num.partitions",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.segment.bytes",
+    "transactional.id.expiration.ms",
     "unclean.leader.election.enable",
     "unclean.leader.election.interval.ms",
 ];
@@ -131,7 +138,6 @@ const AUTHENTICATION: &str = "authentication is not implemented";
 const QUOTAS: &str = "client quotas are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
-const TRANSACTIONS: &str = "transactions are not implemented";
 const ONE_DIRECTORY: &str = "a broker has one log directory";
 const METADATA_LOG: &str = "the metadata log is trimmed by snapshots and has no other settings";
 const OTHERWISE: &str = "this Kafka feature is not implemented";
@@ -156,8 +162,10 @@ const REASONS: &[(&str, &str)] = &[
     ("group.", "the group coordinator runs on the network threads and batches writes without a delay"),
     ("offsets.load", "offsets are loaded in small steps between requests"),
     ("offsets.topic.compression", "the group coordinator does not compress its records"),
-    ("transaction", TRANSACTIONS),
-    ("add.partitions.to.txn", TRANSACTIONS),
+    ("transaction.cleanup.interval", "each transactional id has its own timer, so there is no periodic scan"),
+    ("transaction.state.log.load", "transactions are loaded in small steps between requests"),
+    ("transaction.two.phase", "two-phase commit is not implemented"),
+    ("add.partitions.to.txn", "the coordinator holds a request until the previous transaction completes"),
     ("alter.log.dirs", ONE_DIRECTORY),
     ("replication.quota", "replication throttles use a token bucket instead of sample windows"),
     ("quota", QUOTAS),

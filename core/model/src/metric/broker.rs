@@ -23,6 +23,8 @@ metrics! {
         "Led partitions with a reassignment in progress.";
     PRODUCER_IDS = Gauge, "kafka_server_replicamanager_produceridcount" []
         "Idempotent producers tracked across all hosted partitions.";
+    LATE_TRANSACTIONS = Gauge, "kafka_server_replicamanager_partitionswithlatetransactionscount" []
+        "Led partitions whose oldest open transaction has not written for transaction.max.timeout.ms + 5 min.";
     ISR_SHRINKS = Counter, "kafka_server_replicamanager_isrshrinks" []
         "Confirmed ISR shrinks requested by this broker. Excludes removals initiated by the controller.";
     ISR_EXPANDS = Counter, "kafka_server_replicamanager_isrexpands" []
@@ -40,6 +42,8 @@ metrics! {
         "Members of the committed ISR; 0 on followers.";
     PARTITION_REPLICAS = Gauge, "kafka_cluster_partition_replicascount" ["topic" "partition"]
         "Assigned replicas; 0 on followers.";
+    LAST_STABLE_LAG = Gauge, "kafka_cluster_partition_laststableoffsetlag" ["topic" "partition"]
+        "The high watermark minus the last stable offset.";
     LOG_START = Gauge, "kafka_log_log_logstartoffset" ["topic" "partition"]
         "Log start offset.";
     LOG_END = Gauge, "kafka_log_log_logendoffset" ["topic" "partition"]
@@ -149,6 +153,16 @@ metrics! {
         "Completed rebalances of classic groups.";
     CONSUMER_REBALANCES = Counter, "kafka_server_group_coordinator_metrics_consumer_group_rebalance_count" []
         "Target assignments computed for KIP-848 groups.";
+    TRANSACTIONAL_IDS = Gauge, "minikafka_transactional_ids" ["state"]
+        "Transactional ids that this broker coordinates.";
+    TRANSACTIONS_ENDED = Counter, "minikafka_transactions" ["outcome"]
+        "Transactions that ended: committed, aborted, fenced by a new producer, or timed_out.";
+    TRANSACTION_MARKERS_PENDING = Gauge, "minikafka_transaction_markers_pending" []
+        "Markers of ended transactions that partition leaders have yet to acknowledge.";
+    TRANSACTION_LOAD_TIME = Gauge, "kafka_server_transaction_coordinator_metrics_partition_load_time_max" []
+        "The longest load of a transaction partition since the broker started, in milliseconds.";
+    VERIFICATION_FAILURES = Counter, "kafka_server_addpartitionstotxnmanager_verificationfailurerate" []
+        "Transactional writes that their coordinator did not confirm.";
     UNDER_REPAIR = Gauge, "minikafka_replicas_under_repair" []
         "Replicas that are damaged or still copying from the leader.";
     REPAIRS = Counter, "minikafka_replica_repairs" []

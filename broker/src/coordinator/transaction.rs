@@ -1,0 +1,279 @@
+//! The transaction coordinator: routes requests to the shards of `__transaction_state`, and their markers to
+//! the partition leaders.
+
+use std::fmt;
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use minikafka_coordinator::ShardConfig;
+use minikafka_metadata::{Image, TRANSACTION_TOPIC};
+use minikafka_model::batch::Marker;
+use minikafka_model::config::Resolved;
+use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_model::metric::broker as metric;
+use minikafka_model::{BrokerId, ErrorCode, TopicPartition};
+use minikafka_node::{Count, Scrape};
+use minikafka_transaction::{
+    AddMode, Body, EndCause, MarkerWrite, Request, Response, Transaction, TransactionConfig,
+    TransactionEvent, TransactionState, Transactions,
+};
+use parking_lot::RwLock;
+use tokio::sync::{Mutex, Notify, mpsc};
+
+use super::call::Call;
+use super::group::GroupCoordinator;
+use super::internal_topic::InternalTopic;
+use super::peers::Peers;
+use super::runtime::CoordinatorRuntime;
+use crate::controller_link::{Forwarder, ProducerIds};
+use crate::error_code::HasErrorCode;
+use crate::fetcher::FetcherContext;
+use crate::replica_manager::WriteStart;
+
+/// How long a state record or a marker may take to commit before its request fails.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a request waits for the markers of the previous transaction.
+const MAX_HOLD: Duration = Duration::from_secs(1);
+
+/// The metric labels, in the order of [`EndCause`].
+const OUTCOMES: [&str; 4] = ["committed", "aborted", "fenced", "timed_out"];
+
+pub(crate) struct TransactionCoordinator {
+    /// Notified after new metadata has been applied to the replicas.
+    pub(crate) metadata_applied: Arc<Notify>,
+    pub(super) runtime: Arc<CoordinatorRuntime<Transactions>>,
+    pub(super) config: Arc<Resolved>,
+    pub(super) verification_failures: Count,
+    topic: InternalTopic,
+    groups: Arc<GroupCoordinator>,
+    peers: Arc<Peers>,
+    /// Shards request markers under their locks, so another task sends them.
+    markers: Mutex<mpsc::UnboundedReceiver<MarkerWrite>>,
+    ended: Arc<[Count; 4]>,
+}
+
+impl fmt::Debug for TransactionCoordinator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TransactionCoordinator").finish_non_exhaustive()
+    }
+}
+
+impl TransactionCoordinator {
+    pub(crate) fn new(
+        context: Arc<FetcherContext>,
+        groups: Arc<GroupCoordinator>,
+        producer_ids: Arc<ProducerIds>,
+    ) -> TransactionCoordinator {
+        let config = Arc::clone(&context.settings.config);
+        let machine = TransactionConfig {
+            max_timeout_ms: config.int("transaction.max.timeout.ms") as i32,
+            id_expiration: config.millis("transactional.id.expiration.ms"),
+            max_hold: MAX_HOLD,
+            marker_timeout: 2 * WRITE_TIMEOUT,
+            producer_ids: Arc::new(move || producer_ids.next()),
+        };
+        let (sender, markers) = mpsc::unbounded_channel();
+        let ended = Arc::<[Count; 4]>::default();
+        let counts = Arc::clone(&ended);
+        let runtime = Arc::new(CoordinatorRuntime::<Transactions> {
+            broker: context.id,
+            topic: TRANSACTION_TOPIC,
+            config: ShardConfig { machine, write_timeout: WRITE_TIMEOUT, seed: 0, seeded: None },
+            clock: context.clock,
+            metadata: Arc::clone(&context.metadata),
+            replicas: Arc::clone(&context.replicas),
+            on_event: Box::new(move |event| handle_event(event, &sender, &counts)),
+            slots: RwLock::default(),
+            longest_load_ms: AtomicU64::new(0),
+        });
+        TransactionCoordinator {
+            metadata_applied: Arc::default(),
+            runtime,
+            topic: InternalTopic::new(TRANSACTION_TOPIC, "transaction.state.log", Arc::clone(&config)),
+            config,
+            verification_failures: Count::default(),
+            groups,
+            peers: Peers::new(context),
+            markers: Mutex::new(markers),
+            ended,
+        }
+    }
+
+    /// Sends markers and follows the metadata until the network threads stop.
+    pub(crate) async fn run(self: Arc<Self>) {
+        tokio::spawn(self.runtime.replicas.diagnostics.disk.isolate(Arc::clone(&self).send_markers()));
+        loop {
+            self.metadata_applied.notified().await;
+            self.topic.follow_metadata(&self.runtime.metadata.load());
+            self.runtime.follow_metadata();
+        }
+    }
+
+    async fn send_markers(self: Arc<Self>) {
+        let (mut requested, mut sent) = (self.markers.lock().await, FuturesUnordered::new());
+        loop {
+            tokio::select! {
+                Some(write) = requested.recv() => {
+                    let MarkerWrite { at, leader, leader_epoch, marker, v2, .. } = write;
+                    let codes = self.call(leader, Call::WriteMarker { at, leader_epoch, marker, v2 });
+                    sent.push(codes.map(|codes| write.result(codes[0])));
+                }
+                // A result has no response to wait for.
+                Some(result) = sent.next() => drop(self.submit(result.transactional_id, result.body)),
+            }
+        }
+    }
+
+    /// Starts to create the transaction topic unless it exists.
+    pub(crate) fn ensure_topic(&self, image: &Image, forwarder: &Forwarder) {
+        self.topic.ensure(image, forwarder);
+    }
+
+    /// Returns the partition that stores a transactional id, if the topic exists.
+    pub(crate) fn partition_of(&self, id: &str) -> Option<TopicPartition> {
+        self.runtime.partition_of(id, &self.runtime.metadata.load())
+    }
+
+    /// Runs an operation before it returns. The future only waits for the result.
+    pub(crate) fn submit(
+        &self,
+        transactional_id: Arc<str>,
+        body: Body,
+    ) -> impl Future<Output = Result<Response, ErrorCode>> + use<> {
+        let at = self.partition_of(&transactional_id).ok_or(ErrorCode::NotCoordinator);
+        let request = Request { transactional_id, body };
+        let receiver =
+            request.validate(&self.runtime.config.machine).and_then(|()| self.runtime.submit(at?, request));
+        async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator)) }
+    }
+
+    /// Starts a call to any broker, including this one.
+    pub(super) fn call(&self, broker: BrokerId, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
+        if broker == self.runtime.broker { self.serve(call) } else { self.peers.call(broker, call).boxed() }
+    }
+
+    /// Runs a call before it returns. The future only waits for the result.
+    pub(crate) fn serve(&self, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
+        let count = call.partition_count();
+        match call {
+            Call::WriteMarker { at, leader_epoch, marker, v2 } => {
+                match self.runtime.replicas.get(at).and_then(|hosted| hosted.lock().replica.leader()) {
+                    Some((_, epoch)) if epoch == leader_epoch => {
+                        self.write_marker(at, marker, v2).map(|code| vec![code]).boxed()
+                    }
+                    _ => ready(vec![ErrorCode::NotLeaderOrFollower]).boxed(),
+                }
+            }
+            Call::AddPartitions {
+                transactional_id,
+                producer,
+                partitions,
+                verify_only,
+                min_coordinator_epoch,
+            } => {
+                let mode = if verify_only { AddMode::Verify } else { AddMode::Implicit };
+                self.submit(
+                    transactional_id.into(),
+                    Body::Add { producer, partitions, mode, min_coordinator_epoch },
+                )
+                .map(move |result| result.and_then(Response::codes).unwrap_or_else(|code| vec![code; count]))
+                .boxed()
+            }
+        }
+    }
+
+    /// Appends a marker to a local partition. The future waits until it is committed.
+    pub(crate) fn write_marker(
+        &self,
+        at: TopicPartition,
+        marker: Marker,
+        v2: bool,
+    ) -> BoxFuture<'static, ErrorCode> {
+        match self.runtime.metadata.load().topic_name(at.topic).map(|name| &**name) {
+            _ if marker.producer.0 < 0 || marker.epoch.0 < 0 => ready(ErrorCode::InvalidRequest).boxed(),
+            Some(TRANSACTION_TOPIC) => ready(ErrorCode::InvalidTopicException).boxed(),
+            Some(OFFSETS_TOPIC) => {
+                let request = minikafka_group::Request::marker(marker, v2);
+                let written =
+                    self.groups.submit_checked(at, request, &|replica| replica.check_marker(&marker, v2));
+                let code = |result| match result {
+                    Ok(()) => ErrorCode::None,
+                    Err(
+                        ErrorCode::NotCoordinator
+                        | ErrorCode::CoordinatorNotAvailable
+                        | ErrorCode::CoordinatorLoadInProgress,
+                    ) => ErrorCode::NotLeaderOrFollower,
+                    Err(code) => code,
+                };
+                written.map(code).boxed()
+            }
+            _ => match self.runtime.replicas.write_marker(at, marker, v2, WRITE_TIMEOUT) {
+                WriteStart::Done(outcome) => ready(outcome.code()).boxed(),
+                WriteStart::Waiting(done) => done
+                    .map(|done| done.as_ref().map_or(ErrorCode::NotLeaderOrFollower, HasErrorCode::code))
+                    .boxed(),
+            },
+        }
+    }
+
+    /// Reads the latest state of a transactional id.
+    pub(crate) fn read<T>(&self, id: &str, read: impl FnOnce(&Transaction) -> T) -> Result<T, ErrorCode> {
+        let at = self.partition_of(id).ok_or(ErrorCode::NotCoordinator)?;
+        self.runtime.inspect(at, |shard| {
+            shard.machine()?.get(id).map(read).ok_or(ErrorCode::TransactionalIdNotFound)
+        })?
+    }
+
+    /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
+    pub(crate) fn read_all(&self, visit: impl FnMut(&Transactions)) -> Vec<ErrorCode> {
+        self.runtime.read_all(visit)
+    }
+
+    pub(crate) fn scrape(&self, scrape: &mut Scrape) {
+        let (mut ids, mut markers) = ([0_usize; TransactionState::ALL.len()], 0);
+        self.read_all(|shard| {
+            for (_, it) in shard.list() {
+                ids[it.state as usize] += 1;
+                markers += if it.state.is_prepared() { it.partitions.len() } else { 0 };
+            }
+        });
+        for (state, count) in TransactionState::ALL.into_iter().zip(ids) {
+            scrape.put(&metric::TRANSACTIONAL_IDS, &[&state.name()], count);
+        }
+        for (outcome, count) in OUTCOMES.into_iter().zip(&*self.ended) {
+            scrape.put(&metric::TRANSACTIONS_ENDED, &[&outcome], count.get());
+        }
+        scrape.put(&metric::TRANSACTION_MARKERS_PENDING, &[], markers);
+        scrape.put(&metric::TRANSACTION_LOAD_TIME, &[], self.runtime.longest_load_ms.load(Ordering::Relaxed));
+        scrape.put(&metric::VERIFICATION_FAILURES, &[], self.verification_failures.get());
+    }
+}
+
+/// Transactional ids are quoted, so that they cannot forge a log line.
+fn handle_event(event: TransactionEvent, markers: &mpsc::UnboundedSender<MarkerWrite>, ended: &[Count; 4]) {
+    match event {
+        TransactionEvent::WriteMarker(write) => drop(markers.send(write)),
+        TransactionEvent::MarkerDelayed(it, code) => tracing::warn!(
+            "Cannot complete the transaction of {:?} yet: its marker for {}-{} on broker {} fails with \
+             {code}; retrying",
+            it.transactional_id,
+            it.topic,
+            it.at.partition,
+            it.leader
+        ),
+        TransactionEvent::Ended(id, cause) => {
+            ended[cause as usize].one();
+            match cause {
+                EndCause::Fenced => tracing::info!("Aborting the transaction of {id:?} for a new producer"),
+                EndCause::TimedOut => tracing::info!("Aborting the transaction of {id:?} after its timeout"),
+                EndCause::Committed | EndCause::Aborted => {}
+            }
+        }
+    }
+}
