@@ -4,8 +4,9 @@ use minikafka_control::{
     Command, ConfigOp, CreateTopics, DeleteTopics, IncrementalAlterConfigs, NamedResource, NewTopic,
     PartitionName, ReassignPartitions, Reassignment, TopicSelector,
 };
+use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
-use minikafka_model::{BrokerId, PartitionIndex};
+use minikafka_model::{BrokerId, PartitionIndex, TopicPartition};
 
 use crate::context::Context;
 
@@ -14,24 +15,45 @@ pub(crate) const ARCHIVE: &str = "archive";
 pub(crate) const ARCHIVE_AGE_MS: i64 = 8 * 24 * 3_600_000;
 /// May have retention and unclean elections, and may be deleted and created again.
 pub(crate) const EVENTS: &str = "events";
+/// Transactions write to its two partitions. Keys are unique, so compaction keeps every committed record.
+pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const REPLICATION_FACTOR: usize = 3;
+
+pub(crate) fn partition(image: &Image, topic: &str, index: i32) -> Option<TopicPartition> {
+    Some(TopicPartition { topic: image.topic_id(topic)?, partition: PartitionIndex(index) })
+}
+
+/// Whether the topic or partition of this name holds the numbered records of the plain producers.
+pub(crate) fn has_plain_records(name: &str) -> bool {
+    ![OFFSETS_TOPIC, TRANSACTION_TOPIC, PAYMENTS].iter().any(|topic| name.starts_with(topic))
+}
 
 pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
     let events = name == EVENTS;
     let configs = [
         ("min.insync.replicas", &*cx.setup.config.min_insync_replicas.to_string()),
         ("cleanup.policy", if cx.setup.compacts() { "compact,delete" } else { "delete" }),
-        ("internal.segment.bytes", if name == OFFSETS_TOPIC { "4096" } else { cx.pick(&["1024", "4096"]) }),
+        (
+            "internal.segment.bytes",
+            if [OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&name) {
+                "4096"
+            } else {
+                cx.pick(&["1024", "4096"])
+            },
+        ),
         ("retention.ms", if events { cx.pick(&["-1", "1500", "4000"]) } else { "-1" }),
         ("unclean.leader.election.enable", if events && cx.chance(20) { "true" } else { "false" }),
     ]
-    .map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
+    .into_iter()
+    .chain((name == PAYMENTS).then_some(("delete.retention.ms", "2000")))
+    .map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
+    .collect();
     let topic = NewTopic {
         name: name.to_owned(),
-        partitions: Some(if events && cx.chance(20) { 2 } else { 1 }),
+        partitions: Some(if name == PAYMENTS || (events && cx.chance(20)) { 2 } else { 1 }),
         replication_factor: Some(REPLICATION_FACTOR as i32),
         assignments: Vec::new(),
-        configs: configs.into(),
+        configs,
     };
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
 }

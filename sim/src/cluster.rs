@@ -6,17 +6,17 @@ use std::hash::{DefaultHasher, Hash};
 use std::rc::Rc;
 
 use minikafka_control::Command;
-use minikafka_metadata::Image;
+use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ControllerId, Mono, TopicPartition};
 use minikafka_quorum::QuorumError;
 use minikafka_raft::RaftLog;
 use minikafka_storage::{DirectoryError, SimDisk, SimFault};
 
-use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS};
+use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS, PAYMENTS};
 use crate::broker::Broker;
 use crate::checker::Checker;
-use crate::client::{Client, Consumer, GroupClient, Producer};
+use crate::client::{Client, CommittedConsumer, Consumer, GroupClient, Producer, TransactionalProducer};
 use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
 use crate::controller::Controller;
 use crate::coverage::Event;
@@ -295,6 +295,8 @@ impl Cluster {
             Some((at, Client::Producer(producer))) => producer.step(&self.cx, *at, &self.broker_ids, &input),
             Some((at, Client::Consumer(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
             Some((at, Client::Group(client))) => client.step(&self.cx, *at, &self.broker_ids, image, input),
+            Some((_, Client::Transactional(producer))) => producer.step(&self.cx, image, &input),
+            Some((at, Client::Committed(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
             None => {}
         }
     }
@@ -369,6 +371,13 @@ impl Cluster {
         let first = self.clients.len() as u16;
         let clients = if self.image().topic_id(OFFSETS_TOPIC) == Some(at.topic) {
             GroupClient::workload().map(Client::Group).collect()
+        } else if self.image().topic_id(TRANSACTION_TOPIC) == Some(at.topic) {
+            Vec::new()
+        } else if self.image().topic_id(PAYMENTS) == Some(at.topic) {
+            vec![
+                Client::Transactional(TransactionalProducer::new(first, at.partition.0 == 1)),
+                Client::Committed(CommittedConsumer::new(first)),
+            ]
         } else {
             vec![
                 Client::Producer(Producer::new(&self.cx, first, true, age_ms)),

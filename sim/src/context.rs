@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fastrand::Rng;
-use minikafka_history::RecordId;
+use minikafka_history::{RecordId, TransactionHistory};
 use minikafka_log_manager::LogEvent;
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Now, Offset, TopicPartition, WallMs};
 use minikafka_replication::{ReplicaEvent, StreamId};
@@ -31,6 +31,9 @@ pub(crate) enum Timer {
     Sync,
     Feed,
     Coordinator,
+    TransactionCoordinator,
+    /// A leader gets round to a write that its coordinator has confirmed.
+    Verified(StreamId),
     LogManager,
     Cleaner,
     Replica(TopicPartition),
@@ -111,6 +114,7 @@ pub(crate) struct Context {
     pub(crate) clock: Cell<Mono>,
     pub(crate) outputs: RefCell<Vec<Output>>,
     pub(crate) observations: RefCell<Vec<Observation>>,
+    pub(crate) transactions: RefCell<TransactionHistory>,
     pub(crate) coverage: RefCell<Coverage>,
     pub(crate) trace: RefCell<VecDeque<String>>,
     rng: RefCell<Rng>,
@@ -129,6 +133,7 @@ impl Context {
             clock: Cell::default(),
             outputs: RefCell::default(),
             observations: RefCell::default(),
+            transactions: RefCell::default(),
             coverage: RefCell::default(),
             trace: RefCell::default(),
             // Forking decorrelates consecutive seeds.

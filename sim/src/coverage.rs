@@ -91,6 +91,13 @@ kinds! {
         OffsetCommitted,
         OffsetFetched,
         OwnershipConfirmed,
+        TransactionCommitted,
+        TransactionAborted,
+        TransactionFenced,
+        TransactionTimedOut,
+        LateWriteRejected,
+        TransactionalRecordConsumed,
+        TransactionalOffsetFetched,
     }
 }
 

@@ -20,6 +20,7 @@ mod broker;
 mod checker;
 mod client;
 mod cluster;
+mod committed;
 mod context;
 mod controller;
 mod coverage;

@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
-use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_storage::{Disk, EntryKind};
 
-use crate::admin::{ARCHIVE, EVENTS};
+use crate::admin::{ARCHIVE, EVENTS, has_plain_records};
 use crate::checker::topic_number;
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -106,6 +105,8 @@ impl Cluster {
                     let balanced = it.member.as_ref().is_none_or(|member| member.owned.len() == 1);
                     ensure!(it.settled && balanced, "group {} has not settled", it.group);
                 }
+                Client::Transactional(it) => ensure!(it.finished, "a transactional producer cannot commit"),
+                Client::Committed(_) => {}
                 Client::Consumer(it) => {
                     ensure!(Some(it.position) == end, "the consumer of {name} is stuck at {}", it.position);
                 }
@@ -131,8 +132,10 @@ impl Cluster {
 
     /// Compares everything that a converged cluster stores with the history.
     pub(crate) fn check_final_state(&mut self) -> Checked {
-        let offsets = self.image().topic_id(OFFSETS_TOPIC);
-        for (at, state) in self.image().clone().partitions().filter(|(at, _)| Some(at.topic) != offsets) {
+        let image = self.image().clone();
+        for (at, state) in
+            image.partitions().filter(|(at, _)| has_plain_records(&image.topics()[&at.topic].name))
+        {
             let mut logs = Vec::new();
             for broker in state.replicas.iter().filter_map(|id| self.broker(*id)) {
                 self.checker.quorum.check_image(&broker.image)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use minikafka_control::Command;
-use minikafka_history::RecordId;
+use minikafka_history::{RecordId, TransactionalRecord};
 use minikafka_metadata::Position;
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{
@@ -12,6 +12,7 @@ use minikafka_model::{
 };
 use minikafka_quorum::{FeedEntry, FeedSnapshot};
 use minikafka_replication::{Acks, FetchResponse, LeaderBounds, SessionRequest, StreamId};
+use minikafka_transaction::{MarkerWrite, Producer};
 
 use crate::records::Record;
 
@@ -42,6 +43,26 @@ pub(crate) enum ReadResult {
     OutOfRange { log_start: Offset },
     Failed,
 }
+
+/// A Produce request with one record or, on the offsets partition, a TxnOffsetCommit.
+#[derive(Debug, Clone)]
+pub(crate) struct TransactionalWrite {
+    pub(crate) transactional_id: Arc<str>,
+    pub(crate) at: TopicPartition,
+    pub(crate) stamp: ProducerStamp,
+    pub(crate) record: TransactionalRecord,
+    pub(crate) v2: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum TransactionRequest {
+    Coordinator(minikafka_transaction::Request),
+    Write(TransactionalWrite),
+    Marker(MarkerWrite),
+}
+
+/// InitProducerId and EndTxn return the producer of the next transaction.
+pub(crate) type TransactionResult = Result<Option<Producer>, ErrorCode>;
 
 /// One partition of a response to a follower.
 #[derive(Debug, Clone)]
@@ -149,9 +170,42 @@ pub(crate) enum Message {
         epoch: Option<LeaderEpoch>,
         result: Box<Result<minikafka_group::Response, ErrorCode>>,
     },
+    ConsumeCommitted {
+        at: TopicPartition,
+        position: Offset,
+    },
+    ConsumedCommitted {
+        position: Offset,
+        end: Offset,
+        records: Vec<(Offset, TransactionalRecord)>,
+    },
+
+    // Between a client or a broker and a broker.
+    TransactionRequest {
+        stream: StreamId,
+        expires: Mono,
+        request: Box<TransactionRequest>,
+    },
+    /// Requests in the same direction use another connection, and may overtake it.
+    TransactionResponse {
+        call: StreamId,
+        result: TransactionResult,
+    },
 }
 
 impl Message {
+    /// The call and the result, if this can be the response to a [`TransactionRequest`].
+    pub(crate) fn transaction_result(&self) -> Option<(StreamId, TransactionResult)> {
+        match self {
+            Message::TransactionResponse { call, result } => Some((*call, *result)),
+            Message::GroupResponse { stream, result, .. } => match **result {
+                Err(code) | Ok(minikafka_group::Response::Failed(code)) => Some((*stream, Err(code))),
+                Ok(_) => Some((*stream, Ok(None))),
+            },
+            _ => None,
+        }
+    }
+
     /// The stream that carries the message. A stream delivers in order, and fails when it loses a message.
     pub(crate) fn stream(&self) -> Option<StreamId> {
         match self {
@@ -163,6 +217,7 @@ impl Message {
             | Message::Fetched { stream, .. }
             | Message::GetBounds { stream, .. }
             | Message::Bounds { stream, .. }
+            | Message::TransactionRequest { stream, .. }
             | Message::GroupRequest { stream, .. }
             | Message::GroupResponse { stream, .. }
             | Message::Produce { stream, .. }

@@ -61,6 +61,13 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// The seeds from this one on also run transactions.
+    pub const FIRST_TRANSACTIONAL_SEED: u64 = 1_000_000;
+
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.seed >= Setup::FIRST_TRANSACTIONAL_SEED
+    }
+
     /// Whether the topics are compacted, as they are with every third seed.
     pub(crate) fn compacts(&self) -> bool {
         self.seed.is_multiple_of(3)
@@ -114,6 +121,8 @@ pub enum Bug {
     Quorum(minikafka_quorum::SeededBug),
     /// A log restores only the last batch of each producer from a snapshot.
     SnapshotKeepsLastBatchOnly,
-    /// In every group coordinator.
+    /// In every group and transaction coordinator.
     Coordinator(minikafka_coordinator::SeededBug),
+    /// In every replica's handling of transactions.
+    Transaction(minikafka_replication::TransactionBug),
 }

@@ -44,3 +44,24 @@ fn the_storage_bug_is_caught() {
 fn coordinator_bugs_are_caught() {
     assert_caught(minikafka_coordinator::SeededBug::ALL.iter().copied().map(Bug::Coordinator));
 }
+
+#[test]
+fn each_transaction_anomaly_is_caught() {
+    use minikafka_coordinator::SeededBug::{AbortPreparedOnLoad, AbortRemainingPartitions};
+    use minikafka_replication::TransactionBug::{GuardNotChecked, ReadAboveLastStableOffset};
+
+    for (bug, anomaly) in [
+        (Bug::Transaction(ReadAboveLastStableOffset), "aborted read"),
+        (Bug::Coordinator(AbortRemainingPartitions), "partial transaction"),
+        (Bug::Coordinator(AbortPreparedOnLoad), "lost commit"),
+        (Bug::Transaction(GuardNotChecked), "hanging transaction"),
+    ] {
+        let mut setups = (0..MAX_SEEDS).map(|n| Setup::of_seed(Setup::FIRST_TRANSACTIONAL_SEED + n));
+        let shows = |setup: &Setup| {
+            World::new(setup).with_bug(bug).simulate().0.broken.is_some_and(|it| it.contains(anomaly))
+        };
+        let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} caused no {anomaly}"));
+        println!("{bug:?}: seed {}", setup.seed);
+        assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
+    }
+}

@@ -3,6 +3,7 @@
 use minikafka_sim::{Coverage, Event, Fault, Outcome, Power, Setup, World};
 
 const SEEDS: u64 = 200;
+const TRANSACTIONAL_SEEDS: usize = 30;
 
 fn run(setup: &Setup) -> (Outcome, Coverage) {
     let (outcome, coverage) = World::new(setup).simulate();
@@ -19,7 +20,7 @@ fn loses_records(setup: &Setup) -> bool {
 #[test]
 fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
     let (mut total, mut void) = (Coverage::default(), 0);
-    for seed in 1..=SEEDS {
+    for seed in (1..=SEEDS).chain((Setup::FIRST_TRANSACTIONAL_SEED..).take(TRANSACTIONAL_SEEDS)) {
         let (outcome, coverage) = run(&Setup::of_seed(seed));
         total.add(&coverage);
         void += u64::from(outcome.void());
@@ -39,7 +40,7 @@ fn a_run_depends_only_on_its_seed() {
         let (outcome, coverage) = run(&Setup { trace, ..Setup::of_seed(seed) });
         (outcome.hash, outcome.steps, coverage)
     };
-    for seed in 1..=6 {
+    for seed in (1..=6).chain([Setup::FIRST_TRANSACTIONAL_SEED]) {
         assert_eq!(summary(seed, false), summary(seed, true), "seed {seed}");
     }
     assert_ne!(summary(1, false).0, summary(3, false).0);

@@ -21,7 +21,7 @@ use crate::message::{Message, Node};
 use crate::setup::{Bug, NODE_CONFIG, ms};
 
 pub(super) struct Coordinator {
-    shard: Shard<Groups, (Node, StreamId)>,
+    pub(super) shard: Shard<Groups, (Node, StreamId)>,
     /// The log as the shard last saw it.
     seen: Option<LeaderLog>,
 }
@@ -38,9 +38,9 @@ impl Coordinator {
     }
 }
 
-struct SimLog<'a> {
-    rt: &'a SimRuntime,
-    handle: Option<Handle>,
+pub(super) struct SimLog<'a> {
+    pub(super) rt: &'a SimRuntime,
+    pub(super) handle: Option<Handle>,
 }
 
 impl PartitionLog for SimLog<'_> {

@@ -5,6 +5,7 @@ mod coordinator;
 mod replication;
 mod requests;
 mod runtime;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,7 +18,7 @@ use minikafka_storage::{DirectoryError, SimDisk};
 
 use crate::context::{Context, Input, Observation, Timer};
 use crate::coverage::Event;
-use crate::message::Node;
+use crate::message::{Message, Node};
 use crate::setup::{SESSION, cluster_id, ms};
 pub(crate) use runtime::Hosted;
 use runtime::{Deferred, SimRuntime};
@@ -35,6 +36,7 @@ pub(crate) struct Broker {
     link: controller_link::Link,
     streams: replication::Streams,
     coordinator: Option<coordinator::Coordinator>,
+    pub(crate) transactions: transactions::TransactionService,
     parked: BTreeMap<Ticket, requests::Parked>,
 }
 
@@ -68,12 +70,19 @@ impl Broker {
             link: controller_link::Link::new(cx, voters),
             streams: replication::Streams::default(),
             coordinator: cx.setup.has_groups().then(|| coordinator::Coordinator::new(cx, id)),
+            transactions: transactions::TransactionService::new(cx),
             parked: BTreeMap::new(),
         })
     }
 
     pub(crate) fn step(&mut self, input: Input) {
         match input {
+            Input::Message(
+                from,
+                message @ (Message::TransactionRequest { .. }
+                | Message::TransactionResponse { .. }
+                | Message::GroupResponse { .. }),
+            ) => self.receive_transactional(from, message),
             Input::Message(Node::Broker(peer), message) => self.receive_from_broker(peer, message),
             Input::Message(Node::Controller(_), message) => self.receive_from_controller(message),
             Input::Message(client, message) => self.receive_from_client(client, &message),
@@ -88,6 +97,7 @@ impl Broker {
             }
         }
         self.drive_coordinator(false);
+        self.drive_transactions(false);
     }
 
     fn timer(&mut self, timer: Timer) {
@@ -95,6 +105,8 @@ impl Broker {
         match timer {
             Timer::Tick => self.update_lifecycle(BrokerLifecycle::tick),
             Timer::Coordinator => self.drive_coordinator(true),
+            Timer::TransactionCoordinator => self.drive_transactions(true),
+            Timer::Verified(call) => self.append_verified(call),
             Timer::Feed => self.check_feed(),
             Timer::CallTimeout(call) => self.complete_call(call, Err(None)),
             Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.tick(&self.rt), timer),

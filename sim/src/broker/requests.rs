@@ -17,7 +17,18 @@ use crate::setup::ms;
 /// A request that waits for the high watermark.
 pub(super) enum Parked {
     Write { client: Node, stream: StreamId, id: RecordId },
+    Transactional { caller: Node, call: StreamId },
     Read { client: Node, at: TopicPartition, position: Offset },
+}
+
+pub(super) fn refusal_code(refusal: ProduceRefusal) -> ErrorCode {
+    match refusal {
+        ProduceRefusal::NotServed(reason) => reason.code(),
+        ProduceRefusal::NotEnoughReplicas(_) => ErrorCode::NotEnoughReplicas,
+        ProduceRefusal::NotWritten { .. } => ErrorCode::KafkaStorageError,
+        ProduceRefusal::Producer { refusal, .. } => refusal.code(),
+        other => unreachable!("a valid batch was rejected: {other:?}"),
+    }
 }
 
 impl Broker {
@@ -29,6 +40,7 @@ impl Broker {
                 }
             }
             Message::Produce { stream, write } => self.produce(client, stream, write),
+            Message::ConsumeCommitted { at, position } => self.consume_committed(client, at, position),
             Message::Consume { at, position } => self.consume(client, at, position),
             Message::GroupRequest { stream, expires, ref request } if self.cx.now() < expires => {
                 self.submit_to_coordinator(client, stream, (**request).clone());
@@ -58,25 +70,21 @@ impl Broker {
                 self.parked.insert(ticket, Parked::Write { client, stream, id });
             }
             Produced::Refused(refusal) => {
-                let code = match refusal {
-                    ProduceRefusal::NotServed(reason) => reason.code(),
-                    ProduceRefusal::NotEnoughReplicas(_) => ErrorCode::NotEnoughReplicas,
-                    ProduceRefusal::NotWritten { .. } => ErrorCode::KafkaStorageError,
-                    ProduceRefusal::Producer { refusal, .. } => refusal.code(),
-                    other => unreachable!("a valid batch was rejected: {other:?}"),
-                };
+                let code = refusal_code(refusal);
                 respond(Err((code, replica.leader().map(|(_, epoch)| epoch))));
             }
         }
     }
 
     pub(super) fn complete_write(&mut self, ticket: Ticket, done: &ProduceDone) {
-        if let Some(Parked::Write { client, stream, id }) = self.parked.remove(&ticket) {
-            let result = match done.code() {
-                ErrorCode::None => Ok(done.written().base_offset),
-                code => Err((code, None)),
-            };
-            self.cx.send(client, Message::Produced { stream, id, result });
+        let code = done.code();
+        let result = if code == ErrorCode::None { Ok(done.written().base_offset) } else { Err((code, None)) };
+        match self.parked.remove(&ticket) {
+            Some(Parked::Write { client, stream, id }) => {
+                self.cx.send(client, Message::Produced { stream, id, result });
+            }
+            Some(Parked::Transactional { caller, call }) => self.respond((caller, call), code),
+            _ => {}
         }
     }
 

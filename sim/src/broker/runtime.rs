@@ -138,6 +138,10 @@ impl Runtime for SimRuntime {
         let add = |NewReplica { replica, settings, .. }| {
             let (instance, at) = (self.cx.next_id(), replica.partition());
             let handle = Rc::new(Hosted { instance, at, replica: replica.into(), settings: settings.into() });
+            #[cfg(feature = "seeded-bugs")]
+            if let Some(Bug::Transaction(bug)) = self.cx.bug {
+                handle.replica.borrow_mut().seed_transaction_bug(bug);
+            }
             self.replicas.borrow_mut().insert(at, Rc::clone(&handle));
             handle
         };

@@ -12,11 +12,11 @@ use std::rc::Rc;
 use minikafka_history::{Anomaly, History, Report};
 use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
-use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use minikafka_raft::Entry;
 use minikafka_replication::{Replica, ReplicaEvent};
 
+use crate::admin::has_plain_records;
 use crate::broker::Broker;
 use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observation};
 use crate::coverage::Event;
@@ -38,9 +38,9 @@ struct Partition {
 
 impl Partition {
     fn check(&mut self, check: impl FnOnce(&mut Durability) -> Checked) -> Checked {
-        // The offsets partition holds no numbered records. `GroupChecker` covers it.
+        // The checks of groups and transactions cover the other partitions.
         if !self.has_lost
-            && !self.name.starts_with(OFFSETS_TOPIC)
+            && has_plain_records(&self.name)
             && let Err(violation) = check(&mut self.durability)
         {
             ensure!(self.may_lose, "{}: {violation}", self.name);

@@ -1,16 +1,22 @@
-//! The workload. Each client uses one partition.
+//! The workload. Each client belongs to one partition.
 
+mod committed_consumer;
 mod consumer;
 mod group;
 mod member;
 mod producer;
+mod transactional;
 
+pub(crate) use committed_consumer::CommittedConsumer;
 pub(crate) use consumer::Consumer;
 pub(crate) use group::GroupClient;
 pub(crate) use producer::Producer;
+pub(crate) use transactional::TransactionalProducer;
 
 pub(crate) enum Client {
     Producer(Producer),
     Consumer(Consumer),
     Group(GroupClient),
+    Transactional(TransactionalProducer),
+    Committed(CommittedConsumer),
 }

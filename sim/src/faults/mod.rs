@@ -8,16 +8,18 @@
 
 mod damage;
 mod scenarios;
+mod transactions;
 mod transient;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use minikafka_metadata::TRANSACTION_TOPIC;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, Mono};
 
-use crate::admin::{self, ARCHIVE, EVENTS, REPLICATION_FACTOR};
+use crate::admin::{self, ARCHIVE, EVENTS, PAYMENTS, REPLICATION_FACTOR};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::context::{Checked, Context};
@@ -88,10 +90,13 @@ impl Injector {
                 Client::Producer(producer) => producer.remaining = 1,
                 Client::Consumer(consumer) => consumer.finishing = true,
                 Client::Group(client) => client.finishing = true,
+                Client::Transactional(producer) => producer.finishing = true,
+                Client::Committed(_) => {}
             }
         }
         self.eventually(|it| it.cluster.has_converged())?;
-        self.cluster.check_final_state()
+        self.cluster.check_final_state()?;
+        self.check_transactions()
     }
 
     /// The faults of this run, each repeated by its weight. Those that overlap with others weigh more.
@@ -225,7 +230,13 @@ impl Injector {
     /// Creates missing topics, and renews the budget once the cluster is healthy.
     fn maintain(&mut self) -> Checked {
         let groups = self.cx.setup.has_groups() && self.cluster.image().topic_id(ARCHIVE).is_some();
-        for name in [ARCHIVE, EVENTS].into_iter().chain(groups.then_some(OFFSETS_TOPIC)) {
+        let transactional =
+            [TRANSACTION_TOPIC, PAYMENTS].map(|it| self.cx.setup.has_transactions().then_some(it));
+        for name in [ARCHIVE, EVENTS]
+            .into_iter()
+            .chain(groups.then_some(OFFSETS_TOPIC))
+            .chain(transactional.into_iter().flatten())
+        {
             let image = self.cluster.image();
             let active = image.brokers().values().filter(|it| it.is_active()).count();
             if image.topic_id(name).is_none() && active >= REPLICATION_FACTOR {
