@@ -13,6 +13,7 @@ import test_config_topics
 import test_fast_failover
 import test_follower_reads
 import test_throttles
+import test_transactions
 from cluster import ROOT
 
 SCRUB = "test_repair.py::test_the_scrub_finds_damage_that_nobody_reads"
@@ -43,6 +44,7 @@ def test_every_working_key_has_a_test():
     members |= vars(test_fast_failover)
     members |= vars(test_follower_reads)
     members |= vars(test_throttles)
+    members |= vars(test_transactions)
     tests = [test for name, test in members.items() if name.startswith("test_")]
     covered = {key for test in tests for key in getattr(test, "config_keys", ())}
     assert set(working_keys()) == covered | set(ELSEWHERE)

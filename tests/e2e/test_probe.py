@@ -59,8 +59,8 @@ def normal(answer):
     return json.loads(json.dumps(answer))
 
 
-# Features that stand for something we have; the others belong to groups, transactions, share groups, streams and Kafka's own quorum.
-FEATURES = {"metadata.version", "eligible.leader.replicas.version"}
+# Features that stand for something we have; the others belong to groups, share groups, streams and Kafka's own quorum.
+FEATURES = {"metadata.version", "eligible.leader.replicas.version", "transaction.version"}
 
 
 def recorded(name, ours):

@@ -144,9 +144,9 @@ impl Transaction {
         Ok(Step::Ended(cause, Some(Response::Producer(self.owner()))))
     }
 
-    /// Aborts the transaction. Only a KIP-890 producer can continue afterwards, by aborting it too.
+    /// Aborts the transaction. Its producer can get the new epoch from InitProducerId or a KIP-890 abort.
     pub(crate) fn time_out(&mut self, config: &TransactionConfig) {
-        if !self.v2 || self.prepare_with_new_epoch(config, false).is_err() {
+        if self.prepare_with_new_epoch(config, false).is_err() {
             self.fence();
         }
     }

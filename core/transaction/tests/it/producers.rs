@@ -90,6 +90,6 @@ fn kafka_20090_an_id_is_usable_after_a_timeout_in_the_last_epoch() {
         f.advance(60);
         let reserved = Producer::new(1, i16::MAX);
         assert_eq!((f.mark(), f.add(reserved, &[0])), ((reserved, false), Err(ProducerFenced)));
-        assert_eq!(f.init(v2.then_some(last)), Ok(Producer::new(2, 0)));
+        assert_eq!(f.init(Some(last)), Ok(Producer::new(2, 0)));
     }
 }
