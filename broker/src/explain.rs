@@ -5,27 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    BrokerFacts, CoordinatorFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node, PartitionFacts,
-    Query, Question, Recent, ReplicaFacts, Role,
+    BrokerFacts, CoordinatedTransaction, CoordinatorFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits,
+    LoggedTransaction, Node, PartitionFacts, Query, Question, Recent, ReplicaFacts, Role, StableOffsetFacts,
+    TransactionFacts,
 };
-use minikafka_metadata::Image;
+use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
 use minikafka_model::{
-    BrokerId, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, TraceId,
+    BrokerId, ErrorCode, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition,
+    TraceId,
 };
 use minikafka_node::{Clock, DiagnosticQuery};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
     Peer, check_caller, collect_trace, facts_answer, partition_facts, read_group, read_question, read_trace,
-    steps_answer,
+    read_transaction_question, steps_answer,
 };
 use minikafka_replication::{ReplicaStatus, RoleName};
 use minikafka_storage::ProducerVerdict;
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::Event;
 use crate::fetcher::ReplicaFetcherManager;
@@ -37,6 +39,8 @@ use crate::settings::BrokerSettings;
 const RECENT: usize = 3;
 /// Maximum age of those events.
 const RECENT_MS: i64 = 60_000;
+/// Maximum number of transactions that a coordinator reports for one partition, oldest first.
+const MAX_TRANSACTIONS: usize = 100;
 /// How long a query waits for a replica's lock, which an append to a slow disk holds.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
@@ -52,6 +56,7 @@ pub(crate) struct Explainer {
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) groups: Arc<GroupCoordinator>,
+    pub(crate) transactions: Arc<TransactionCoordinator>,
 }
 
 fn ms(span: Duration) -> u64 {
@@ -136,6 +141,53 @@ impl Explainer {
             now: self.clock.wall(),
             write_timeout_ms: ms(self.settings.config.millis("offsets.commit.timeout.ms")),
         }
+    }
+
+    pub(crate) fn transaction_facts(&self, question: &Question) -> TransactionFacts {
+        let (image, now) = (self.metadata.load(), self.clock.wall());
+        let partition = (question.topic.as_str().into(), PartitionIndex(question.partition));
+        let (mut oldest, mut complete) = (BTreeMap::new(), true);
+        let shards = self.transactions.read_all(|shard| {
+            for (id, it) in shard.list().filter(|(_, it)| it.partitions.contains(&partition)) {
+                let left = i64::from(it.timeout_ms) - (now.0 - it.started.unwrap_or(now).0);
+                let transaction = CoordinatedTransaction {
+                    transactional_id: id.to_owned(),
+                    producer_id: it.producer.id,
+                    times_out_in_ms: (!it.state.is_prepared()).then(|| u64::try_from(left).unwrap_or(0)),
+                };
+                oldest.insert((it.started, it.producer.id), transaction);
+                if oldest.len() > MAX_TRANSACTIONS {
+                    oldest.pop_last();
+                    complete = false;
+                }
+            }
+        });
+        TransactionFacts {
+            broker: self.id,
+            leader: find(&image, question).and_then(|at| self.stable_offset(at)),
+            coordinated: oldest.into_values().collect(),
+            listed_shards: shards.iter().filter(|code| complete && **code == ErrorCode::None).count(),
+            total_shards: image.topic_by_name(TRANSACTION_TOPIC).map_or(0, |it| it.partitions.len()),
+        }
+    }
+
+    fn stable_offset(&self, at: TopicPartition) -> Option<StableOffsetFacts> {
+        let hosted = self.partitions.get(at)?;
+        let replica = &hosted.try_lock_for(LOCK_TIMEOUT)?.replica;
+        let (_, leader_epoch) = replica.leader().filter(|(id, _)| *id == self.id)?;
+        let (log, high_watermark) = (replica.log()?, replica.bounds()?.high_watermark);
+        let oldest = log.oldest_unstable_transaction(high_watermark).map(|it| LoggedTransaction {
+            producer_id: it.producer,
+            first_offset: it.first_offset,
+            marker_offset: it.marker,
+            idle_ms: log
+                .producers()
+                .last_write(it.producer)
+                .map_or(0, |at| self.clock.wall().0.saturating_sub(at.0).max(0)),
+        });
+        let last_stable_offset = replica.last_stable_offset()?;
+        let oldest = oldest.filter(|_| last_stable_offset < high_watermark);
+        Some(StableOffsetFacts { leader_epoch, high_watermark, last_stable_offset, oldest })
     }
 
     /// Returns `None` if the replica stays locked.
@@ -286,6 +338,13 @@ impl Witness for Explainer {
         let explainer = self.clone();
         if let Some(group) = read_group(it) {
             let facts = self.diagnostics.disk.isolate(async move { explainer.coordinator(&group) }).await;
+            return Ok(Response::new(FactsResponse {
+                facts: serde_json::to_string(&facts).unwrap_or_default(),
+            }));
+        }
+        if let Some(question) = read_transaction_question(it) {
+            let facts =
+                self.diagnostics.disk.isolate(async move { explainer.transaction_facts(&question) }).await;
             return Ok(Response::new(FactsResponse {
                 facts: serde_json::to_string(&facts).unwrap_or_default(),
             }));

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use futures::future::{join_all, select_ok};
+use futures::future::{join, join_all, select_ok};
 use minikafka_explain::{
-    CoordinatorFacts, Facts, Node, NodeReport, PartitionFacts, Problem, Query, Question, Step, Trace,
-    diagnose, diagnose_cluster, diagnose_group, offsets_question, problems,
+    CoordinatorFacts, Facts, Node, NodeReport, PartitionFacts, Problem, Query, Question, Stability, Step,
+    Trace, diagnose, diagnose_cluster, diagnose_group, diagnose_stability, offsets_question, problems,
 };
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
@@ -38,6 +38,14 @@ struct ExplainResponse<T> {
     #[serde(flatten)]
     diagnosis: T,
     problems: Vec<Problem>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read_committed: Option<Stability>,
+}
+
+/// Asks a broker for its transaction facts, in place of a [`Question`].
+#[derive(Serialize, Deserialize)]
+struct TransactionQuestion {
+    transactions: Question,
 }
 
 /// Asks a broker for its [`CoordinatorFacts`], in place of a [`Question`].
@@ -48,26 +56,34 @@ struct GroupQuestion {
 
 /// Queries all nodes and returns the body of `/v1/explain`.
 pub async fn explain(peers: Vec<Peer>, image: &Image, query: &Query) -> Value {
-    let mut coordinators = Vec::new();
+    let mut coordinators: Vec<CoordinatorFacts> = Vec::new();
     let question = match query {
         Query::Write(question) => question.clone(),
         Query::Cluster => Question::without_partition(),
         Query::Group(group) => {
-            coordinators = collect_coordinators(&peers, image.cluster(), group).await;
+            coordinators =
+                ask_brokers(&peers, facts_request(image.cluster(), &GroupQuestion { group: group.clone() }))
+                    .await;
             offsets_question(&coordinators)
         }
     };
-    let reports = collect_reports(peers, image.cluster(), &question).await;
+    let request = facts_request(image.cluster(), &TransactionQuestion { transactions: question.clone() });
+    let asked = if question.topic.is_empty() { &[][..] } else { &peers };
+    let (reports, transactions) =
+        join(collect_reports(peers.clone(), image.cluster(), &question), ask_brokers(asked, request)).await;
+    let read_committed = diagnose_stability(&question.topic, question.partition, &transactions)
+        .filter(|it| matches!(query, Query::Write(_)) || it.transaction.is_some());
     let problems = problems(&question, &reports);
     let diagnosis = match query {
         Query::Write(_) => {
             let diagnosis = diagnose(&question, &reports);
-            return serde_json::to_value(ExplainResponse { diagnosis, problems }).unwrap_or_default();
+            return serde_json::to_value(ExplainResponse { diagnosis, problems, read_committed })
+                .unwrap_or_default();
         }
         Query::Cluster => diagnose_cluster(&reports, &leaderless(image)),
         Query::Group(group) => diagnose_group(group, &coordinators, &reports),
     };
-    serde_json::to_value(ExplainResponse { diagnosis, problems }).unwrap_or_default()
+    serde_json::to_value(ExplainResponse { diagnosis, problems, read_committed }).unwrap_or_default()
 }
 
 fn leaderless(image: &Image) -> Vec<String> {
@@ -77,8 +93,8 @@ fn leaderless(image: &Image) -> Vec<String> {
         .collect()
 }
 
-async fn collect_coordinators(peers: &[Peer], cluster: &ClusterId, group: &str) -> Vec<CoordinatorFacts> {
-    let request = facts_request(cluster, &GroupQuestion { group: group.to_owned() });
+/// Returns the facts of the brokers that respond.
+async fn ask_brokers<T: DeserializeOwned>(peers: &[Peer], request: FactsRequest) -> Vec<T> {
     let brokers = peers.iter().filter(|peer| matches!(peer.node, Node::Broker(_)));
     let responses =
         join_all(brokers.map(|peer| request_facts(peer.addresses.clone(), request.clone()))).await;
@@ -226,6 +242,11 @@ pub fn read_question(request: &FactsRequest) -> Result<Question, Status> {
 /// The group id, if the request asks for a broker's [`CoordinatorFacts`].
 pub fn read_group(request: &FactsRequest) -> Option<String> {
     serde_json::from_str::<GroupQuestion>(&request.question).ok().map(|question| question.group)
+}
+
+/// The partition, if the request asks for a broker's transaction facts.
+pub fn read_transaction_question(request: &FactsRequest) -> Option<Question> {
+    serde_json::from_str::<TransactionQuestion>(&request.question).ok().map(|question| question.transactions)
 }
 
 /// The trace in a request.

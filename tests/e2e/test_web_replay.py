@@ -273,6 +273,7 @@ def test_both_languages_cover_every_message_and_server_code(page):
         ("core/lab/src/view.rs", "Severity", ["health"]),
         ("core/lab/src/view.rs", "State", ["state"]),
         ("core/lab/src/view.rs", "LagCause", ["lag"]),
+        ("core/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
     ]:
         codes = variants(path, name)
         missing = [code for code in codes if not any(f"{group}.{code}" in en for group in groups)]

@@ -173,6 +173,15 @@ export const TABLES = {
     proposed_isr: optional(list(number)),
     replicas: list(replica),
     verdict: optional(verdict),
+    last_stable_offset: optional(number),
+    transaction: optional(
+      object({
+        status: string,
+        producer_id: number,
+        transactional_id: optional(string),
+        times_out_at_ms: optional(time),
+      }),
+    ),
   }),
   groups: object({
     group: string,

@@ -43,6 +43,7 @@ struct ReplicaState {
     log_start_offset: Option<i64>,
     log_end_offset: Option<i64>,
     high_watermark: Option<i64>,
+    last_stable_offset: Option<i64>,
     leader_epoch: Option<i32>,
     partition_epoch: Option<i32>,
     isr: Vec<i32>,
@@ -89,8 +90,14 @@ impl StateReader {
             .all()
             .iter()
             .map(|it| {
-                let status = it.lock().replica.status();
-                self.replica(&it.topic, it.at, status)
+                let (status, stable) = {
+                    let replica = &it.lock().replica;
+                    (replica.status(), replica.last_stable_offset())
+                };
+                ReplicaState {
+                    last_stable_offset: stable.map(|it| it.0),
+                    ..self.replica(&it.topic, it.at, status)
+                }
             })
             .collect();
         if replicas.is_empty() {
@@ -152,6 +159,7 @@ impl StateReader {
             log_start_offset: status.bounds.map(|bounds| bounds.log_start.0),
             log_end_offset: status.bounds.map(|bounds| bounds.log_end.0),
             high_watermark: status.bounds.map(|bounds| bounds.high_watermark.0),
+            last_stable_offset: None,
             leader_epoch: status.leader_epoch.map(|epoch| epoch.0),
             partition_epoch: status.partition_epoch.map(|epoch| epoch.0),
             isr,

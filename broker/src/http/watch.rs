@@ -38,6 +38,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         led: request.led.then(|| broker.partitions.all().iter().filter_map(|it| led(it, now)).collect()),
         facts: request.answers(|it| Some(Facts { broker: Some(broker.facts(it)), controller: None })),
         logs: request.answers(|question| log(&*hosted(question)?, now)),
+        transactions: request.answers(|question| Some(broker.transaction_facts(question))),
         fetchers: fetchers.collect(),
         steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
         ..BrokerReport::default()

@@ -50,6 +50,7 @@ fn to_text(response: &Value) -> String {
     let summary = word(&response["text"]);
     let problems = list("problems").into_iter().map(|problem| word(&problem["text"]));
     section("Problems", problems.filter(|text| !summary.contains(text)).collect());
+    section("Transactions", response["read_committed"].get("text").map(word).into_iter().collect());
     section("Details", list("details").iter().map(word).collect());
     section("Related commands", list("commands").iter().map(word).collect());
     let source = |it: &Value| match (it["age_ms"].as_u64(), it["silent_because"].as_str()) {

@@ -16,6 +16,7 @@ mod lagging;
 mod problems;
 mod question;
 mod risks;
+mod stability;
 mod trace;
 mod view;
 
@@ -29,6 +30,10 @@ pub use group::{CoordinatorFacts, diagnose_group, offsets_question};
 pub use problems::{diagnose_cluster, problems};
 pub use question::{Acks, ProducerParams, Query, Question};
 pub use risks::{quorum_risk, setting_risk};
+pub use stability::{
+    BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetFacts,
+    TransactionFacts, TransactionStatus, diagnose_stability,
+};
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::SLOW_APPEND_MS;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::Explanation;
+use minikafka_explain::{Explanation, TransactionStatus};
 use minikafka_watch::{Partition, Raft};
 use serde::{Deserialize, Serialize};
 
@@ -193,6 +193,17 @@ pub struct Detail {
     pub proposed_isr: Option<Vec<i32>>,
     pub replicas: Vec<Replica>,
     pub verdict: Option<Explanation>,
+    pub last_stable_offset: Option<i64>,
+    pub transaction: Option<Transaction>,
+}
+
+/// The transaction that keeps the last stable offset below the high watermark.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Transaction {
+    pub status: TransactionStatus,
+    pub producer_id: i64,
+    pub transactional_id: Option<String>,
+    pub times_out_at_ms: Option<u64>,
 }
 
 /// A replica as its own broker last reported it.

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::{Facts, Question, Step};
+use minikafka_explain::{Facts, Question, Step, TransactionFacts};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -87,6 +87,8 @@ pub struct BrokerReport {
     pub led: Option<BTreeMap<String, Led>>,
     pub facts: BTreeMap<String, Facts>,
     pub logs: BTreeMap<String, Log>,
+    #[serde(default)]
+    pub transactions: BTreeMap<String, TransactionFacts>,
     pub fetchers: Vec<Fetcher>,
     pub steps: Vec<Step>,
 }

@@ -60,6 +60,7 @@ function helpDialog() {
     min_isr: t("fact.min_isr"),
     leo: "LEO",
     watermark: t("column.high_watermark"),
+    stable: t("fact.stable"),
     epoch: t("fact.epoch"),
     fenced: t("state.fenced"),
     elr: "ELR",

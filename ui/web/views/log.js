@@ -88,9 +88,10 @@ function struckTail(axis, { from, to }) {
 /**
  * @param {Axis} axis
  * @param {Replica} replica
- * @param {{watermark?: number | null, committed: number, behind: number, truncation?: Truncation}} marks
+ * @param {{watermark?: number | null, committed: number, behind: number, truncation?: Truncation,
+ *   stable?: number | null}} marks
  */
-export function logView(axis, replica, { watermark, committed, behind, truncation }) {
+export function logView(axis, replica, { watermark, committed, behind, truncation, stable }) {
   const { log_end: end, leader_sees: seen } = replica;
   const epochs = (replica.epochs ?? []).slice(-6).map(([epoch, offset]) => t("log.epoch", { epoch, offset }));
   return h(
@@ -99,6 +100,9 @@ export function logView(axis, replica, { watermark, committed, behind, truncatio
     h("rect.track", box(axis, axis.first, axis.first + axis.cells * axis.step, 0)),
     end != null && behind > 0 && h("rect.missing", box(axis, end, end + behind)),
     h("g", {}, recordCells(axis, replica, committed)),
+    stable != null &&
+      stable < committed &&
+      h("rect.unstable", { ...box(axis, stable, committed), y: "83%", height: "9%", rx: 2 }),
     truncation && struckTail(axis, truncation),
     watermark != null && vertical("watermark", axis, watermark, "0", "100%"),
     end != null && vertical("log-end", axis, end, "20%", "80%"),

@@ -10,6 +10,7 @@ import { settings } from "../settings.js";
 import { keyOf, recording, shownPartitions, ui, update } from "../store.js";
 import { watch } from "../stream.js";
 import { axisView, fitAxis, logView } from "./log.js";
+import { transactionView } from "./transaction.js";
 import { badge, button, empty, icon, iconButton, labButton, meter } from "./widgets.js";
 
 const MAX_PINNED = 7;
@@ -136,6 +137,8 @@ function lanes(state, earlier, partition, replicas) {
   const key = keyOf(partition);
   const tails = recentTruncations(state, partition);
   const watermark = replicas.find((it) => it.broker === partition.leader)?.high_watermark;
+  const details = state.details.get(key);
+  const stable = details?.transaction && details.last_stable_offset;
   // Including the last second of writes keeps the scale steady at high rates.
   const recent = state.time - earlier.time < 2000 ? earlier.partitions.get(key)?.log_end : null;
   const offsets = [
@@ -163,7 +166,13 @@ function lanes(state, earlier, partition, replicas) {
       h(
         "div.drawing",
         { role: "cell" },
-        logView(axis, replica, { watermark, committed, behind, truncation }),
+        logView(axis, replica, {
+          watermark,
+          committed,
+          behind,
+          truncation,
+          stable: broker === partition.leader ? stable : null,
+        }),
       ),
       h(
         "div.leo",
@@ -205,6 +214,7 @@ function lanes(state, earlier, partition, replicas) {
   );
   return [
     h("div.lanes", { role: "table", "aria-label": t("column.replicas") }, head, rows),
+    transactionView(state, key),
     h(
       "ul.legend",
       {},

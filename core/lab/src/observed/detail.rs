@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::{self as explain, Explanation, NodeReport, Question, ReplicaFacts, diagnose};
+use minikafka_explain::{
+    self as explain, Explanation, NodeReport, Question, ReplicaFacts, diagnose, diagnose_stability,
+};
 use minikafka_model::BrokerId;
 use minikafka_watch::{Log, partition_key};
 
 use super::node::ObservedNode;
-use crate::view::{Countdown, Detail, LagCause, Node, PartitionRow, Replica, Role, View, Window};
+use crate::view::{
+    Countdown, Detail, LagCause, Node, PartitionRow, Replica, Role, Transaction, View, Window,
+};
 
 /// An append that takes longer than this indicates a slow disk.
 const SLOW_APPEND_MS: u64 = 250;
@@ -52,13 +56,30 @@ pub(super) fn of(nodes: &Nodes, view: &View, question: &Question, now: u64) -> O
         }
     };
     let proposal = leader_facts.and_then(|it| it.isr_change.as_ref());
+    let (last_stable_offset, transaction) = stability(nodes, question, &key, now).unzip();
     let detail = Detail {
+        last_stable_offset,
+        transaction: transaction.flatten(),
         waiting_writes: leader.and_then(|node| log(node, &key)).map_or(0, |it| it.waiting_writes),
         proposed_isr: proposal.map(|it| it.wanted.iter().map(|id| id.0).collect()),
         replicas: row.state.replicas.iter().map(replica).collect(),
         verdict: verdict(nodes, question, &key, now),
     };
     Some((key, detail))
+}
+
+/// The last stable offset and what holds it back. `None` until a leader and all responding brokers report it.
+fn stability(nodes: &Nodes, question: &Question, key: &str, now: u64) -> Option<(i64, Option<Transaction>)> {
+    let brokers = nodes.values().filter(|node| node.responds(now)).filter_map(ObservedNode::broker);
+    let facts: Vec<_> = brokers.map(|it| it.transactions.get(key).cloned()).collect::<Option<_>>()?;
+    let stability = diagnose_stability(&question.topic, question.partition, &facts)?;
+    let transaction = stability.transaction.map(|it| Transaction {
+        status: it.status,
+        producer_id: it.logged.producer_id.0,
+        times_out_at_ms: it.coordinator.and_then(|id| Some(nodes.get(&id.0)?.seen_at? + it.times_out_in_ms?)),
+        transactional_id: it.transactional_id,
+    });
+    Some((stability.last_stable_offset.0, transaction))
 }
 
 /// The leader's first ISR check after the follower exceeds the lag limit. A complete follower never lags.

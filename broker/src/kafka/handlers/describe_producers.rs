@@ -1,0 +1,52 @@
+//! DescribeProducers: lists the producers of a partition and their open transactions (KIP-664). Any replica
+//! responds.
+
+use std::collections::BTreeSet;
+
+use minikafka_model::{ErrorCode, TopicPartition};
+use minikafka_wire::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse, PartitionResult, ProducerState, TopicResult,
+};
+
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::partition::Partitions;
+
+pub(crate) fn handle(
+    request: DescribeProducersRequest,
+    view: &ClusterView<'_>,
+    partitions: &Partitions,
+) -> DescribeProducersResponse {
+    let (mut response, mut seen) = (DescribeProducersResponse::default(), BTreeSet::new());
+    for topic in request.topics {
+        let (key, mut results) = (TopicKey::Name(topic.name.as_str().into()), Vec::new());
+        for partition_index in topic.partition_indexes {
+            let result = PartitionResult { partition_index, ..PartitionResult::default() };
+            let at = view.partition(&key, partition_index);
+            // A repeated partition gets one response, or a small request could cause a huge one.
+            if at.is_ok_and(|at| !seen.insert(at)) {
+                continue;
+            }
+            results.push(match at.and_then(|at| producers(at, partitions)) {
+                Ok(active_producers) => PartitionResult { active_producers, ..result },
+                Err(code) => PartitionResult { error_code: code.code(), ..result },
+            });
+        }
+        response.topics.push(TopicResult { name: topic.name, partitions: results });
+    }
+    response
+}
+
+fn producers(at: TopicPartition, partitions: &Partitions) -> Result<Vec<ProducerState>, ErrorCode> {
+    let hosted = partitions.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let replica = &hosted.lock().replica;
+    let entries = replica.log().ok_or(ErrorCode::KafkaStorageError)?.producers().entries();
+    let states = entries.iter().map(|(id, entry)| ProducerState {
+        producer_id: id.0,
+        producer_epoch: entry.epoch.0.into(),
+        last_sequence: entry.last_sequence().map_or(-1, |sequence| sequence.0),
+        last_timestamp: entry.last_timestamp,
+        coordinator_epoch: entry.coordinator_epoch.unwrap_or(-1),
+        current_txn_start_offset: entry.transaction_start.map_or(-1, |offset| offset.0),
+    });
+    Ok(states.collect())
+}

@@ -1,0 +1,227 @@
+//! Explains where `read_committed` consumers of a partition stop, and for how long.
+//!
+//! The leader knows which producer holds back the last stable offset. Only that producer's coordinator knows
+//! the transactional id and the timeout, and any broker may be that coordinator.
+
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use serde::{Deserialize, Serialize};
+
+/// The brokers report at different moments, so a transaction that wrote this recently may just have ended.
+const MIN_HANGING_MS: i64 = 5000;
+
+/// What one broker knows about the transactions of a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionFacts {
+    /// The broker id.
+    pub broker: BrokerId,
+    /// Set if it leads the partition.
+    pub leader: Option<StableOffsetFacts>,
+    /// The unfinished transactions that it coordinates and that include the partition.
+    pub coordinated: Vec<CoordinatedTransaction>,
+    /// The number of partitions of `__transaction_state` for which that list is complete.
+    pub listed_shards: usize,
+    /// The number of partitions of `__transaction_state`.
+    pub total_shards: usize,
+}
+
+/// A partition's last stable offset, as its leader sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StableOffsetFacts {
+    /// The leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The last stable offset.
+    pub last_stable_offset: Offset,
+    /// The transaction that keeps it below the high watermark.
+    pub oldest: Option<LoggedTransaction>,
+}
+
+/// A transaction in a leader's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoggedTransaction {
+    /// Its producer.
+    pub producer_id: ProducerId,
+    /// The offset of its first record.
+    pub first_offset: Offset,
+    /// The offset of its marker, if that waits for replication.
+    pub marker_offset: Option<Offset>,
+    /// The time since the producer last wrote to the partition.
+    pub idle_ms: i64,
+}
+
+/// A transaction as its coordinator sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CoordinatedTransaction {
+    /// The transactional id.
+    pub transactional_id: String,
+    /// Its producer.
+    pub producer_id: ProducerId,
+    /// The time until the coordinator aborts it, or `None` once its outcome is decided.
+    pub times_out_in_ms: Option<u64>,
+}
+
+/// What a transaction that holds back the last stable offset waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TransactionStatus {
+    /// Its producer or its timeout.
+    Open,
+    /// Its marker.
+    Ending,
+    /// The replication of its marker.
+    Replicating,
+    /// A coordinator that is down or loading.
+    CoordinatorUnavailable,
+    /// An operator, because no coordinator knows it.
+    Hanging,
+}
+
+/// The transaction that holds back a last stable offset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct BlockingTransaction {
+    /// What it waits for.
+    pub status: TransactionStatus,
+    /// Its position in the log.
+    #[serde(flatten)]
+    pub logged: LoggedTransaction,
+    /// Its transactional id, if its coordinator responded.
+    pub transactional_id: Option<String>,
+    /// That coordinator.
+    pub coordinator: Option<BrokerId>,
+    /// The time until an open transaction is aborted.
+    pub times_out_in_ms: Option<u64>,
+}
+
+/// How far `read_committed` consumers can read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Stability {
+    /// The last stable offset.
+    pub last_stable_offset: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// Set if the two differ.
+    pub transaction: Option<BlockingTransaction>,
+    /// The explanation for the user.
+    pub text: String,
+}
+
+/// Combines the facts of the brokers that responded. Returns `None` if no leader is among them.
+pub fn diagnose_stability(topic: &str, partition: i32, facts: &[TransactionFacts]) -> Option<Stability> {
+    let leader = facts.iter().filter_map(|it| it.leader).max_by_key(|it| it.leader_epoch)?;
+    let StableOffsetFacts { high_watermark, last_stable_offset, oldest, .. } = leader;
+    let transaction = oldest.map(|logged| find_coordinator(logged, facts));
+    let reason = match &transaction {
+        None => "the high watermark: no transaction holds back read_committed consumers.".to_owned(),
+        Some(it) => format!(
+            "below the high watermark {high_watermark}. read_committed consumers wait there for {}",
+            describe(it, topic, partition)
+        ),
+    };
+    let text = format!("The last stable offset of {topic}-{partition} is {last_stable_offset}, {reason}");
+    Some(Stability { last_stable_offset, high_watermark, transaction, text })
+}
+
+fn find_coordinator(logged: LoggedTransaction, facts: &[TransactionFacts]) -> BlockingTransaction {
+    let (coordinator, known) = facts
+        .iter()
+        .find_map(|of| {
+            Some((of.broker, of.coordinated.iter().find(|it| it.producer_id == logged.producer_id)?))
+        })
+        .unzip();
+    let listed: usize = facts.iter().map(|it| it.listed_shards).sum();
+    let status = match known {
+        _ if logged.marker_offset.is_some() => TransactionStatus::Replicating,
+        Some(it) if it.times_out_in_ms.is_some() => TransactionStatus::Open,
+        None if facts.iter().any(|it| it.total_shards != listed) => TransactionStatus::CoordinatorUnavailable,
+        None if logged.idle_ms >= MIN_HANGING_MS => TransactionStatus::Hanging,
+        _ => TransactionStatus::Ending,
+    };
+    BlockingTransaction {
+        status,
+        logged,
+        transactional_id: known.map(|it| it.transactional_id.clone()),
+        coordinator,
+        times_out_in_ms: known
+            .and_then(|it| it.times_out_in_ms)
+            .filter(|_| status == TransactionStatus::Open),
+    }
+}
+
+fn describe(it: &BlockingTransaction, topic: &str, partition: i32) -> String {
+    let LoggedTransaction { producer_id, first_offset, idle_ms, .. } = it.logged;
+    // Clients choose the id, so control characters are escaped.
+    let owner = match it.transactional_id.as_ref().zip(it.coordinator) {
+        Some((id, broker)) => format!("{id:?} (producer {producer_id}, coordinated by broker {broker})"),
+        None => format!("producer {producer_id}"),
+    };
+    let outlook = match it.status {
+        TransactionStatus::Open => format!(
+            "It is open, last wrote here {idle_ms} ms ago, and times out in {} ms.",
+            it.times_out_in_ms.unwrap_or(0)
+        ),
+        TransactionStatus::Ending => "It has ended, and its marker has not arrived yet.".to_owned(),
+        TransactionStatus::Replicating => "It has ended, and its marker is not replicated yet.".to_owned(),
+        TransactionStatus::CoordinatorUnavailable => {
+            "Its coordinator has not reported it, and may be down or loading.".to_owned()
+        }
+        TransactionStatus::Hanging => format!(
+            "No coordinator knows it, so it does not time out. If that persists, run `kafka-transactions.sh \
+             --bootstrap-server HOST:PORT abort --topic {topic} --partition {partition} --start-offset \
+             {first_offset}`."
+        ),
+    };
+    format!("the transaction of {owner}, which began at offset {first_offset}. {outlook}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TransactionStatus::*;
+    use super::*;
+
+    #[test]
+    fn the_status_depends_on_the_marker_and_on_what_the_coordinators_know() {
+        for (marker, idle_ms, (producer, timeout), listed_shards, status, text) in [
+            (None, 9000, (7, Some(40)), 1, Open, "times out in 40 ms"),
+            (None, 9000, (7, None), 1, Ending, r#""a\nb" (producer 7, coordinated by broker 2)"#),
+            (Some(Offset(9)), 0, (7, None), 1, Replicating, "not replicated"),
+            (None, 9000, (8, None), 0, CoordinatorUnavailable, "of producer 7"),
+            (None, 9000, (8, None), 1, Hanging, "--topic t --partition 1 --start-offset 3"),
+            (None, 10, (8, None), 1, Ending, "has not arrived"),
+        ] {
+            let oldest = Some(LoggedTransaction {
+                producer_id: ProducerId(7),
+                first_offset: Offset(3),
+                marker_offset: marker,
+                idle_ms,
+            });
+            let current = StableOffsetFacts {
+                leader_epoch: LeaderEpoch(1),
+                high_watermark: Offset(9),
+                last_stable_offset: Offset(3),
+                oldest,
+            };
+            let deposed = StableOffsetFacts { leader_epoch: LeaderEpoch(0), oldest: None, ..current };
+            let known = CoordinatedTransaction {
+                transactional_id: "a\nb".into(),
+                producer_id: ProducerId(producer),
+                times_out_in_ms: timeout,
+            };
+            let facts = [(1, current, vec![]), (2, deposed, vec![known])].map(|(id, leader, coordinated)| {
+                TransactionFacts {
+                    broker: BrokerId(id),
+                    leader: Some(leader),
+                    coordinated,
+                    listed_shards,
+                    total_shards: 2,
+                }
+            });
+            let result = diagnose_stability("t", 1, &facts).unwrap();
+            assert_eq!(result.transaction.unwrap().status, status);
+            assert!(result.text.contains(text), "{}", result.text);
+        }
+    }
+}
