@@ -96,6 +96,14 @@ def test_no_anomaly_in_transactions(tmp_path):
     assert [findings["count"] for findings in transactions["anomalies"].values()] == [0] * 5
 
 
+def test_no_anomaly_on_a_secured_cluster(tmp_path):
+    with chaos(tmp_path, "--secure --keep --seed 3 --faults 6 --writes 3000") as run:
+        verdict = run.verdict("passed", 0)
+    assert (
+        "listeners=SASL_SSL:" in pathlib.Path(verdict["directory"], "config/broker-1.properties").read_text()
+    )
+
+
 class ConfluentClients:
     """An idempotent producer and a consumer on the three partitions of the topic `external`."""
 

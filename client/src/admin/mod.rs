@@ -1,5 +1,6 @@
 //! Admin calls for topics, configs, offsets, groups and brokers. Batch calls return one result per item.
 
+mod acls;
 mod cluster;
 mod configs;
 mod features;
@@ -12,6 +13,7 @@ mod partitions;
 mod producers;
 mod quorum;
 mod reassignments;
+mod scram;
 mod topics;
 mod transactions;
 
@@ -30,5 +32,6 @@ pub use partitions::{ElectionType, EligibleLeaders, MorePartitions, TopicDescrip
 pub use producers::ActiveProducer;
 pub use quorum::{QuorumDescription, QuorumReplica, VoterEndpoint};
 pub use reassignments::Reassignment;
+pub use scram::ScramCredentialInfo;
 pub use topics::{CreatedTopic, NewTopic};
 pub use transactions::{TransactionDescription, TransactionFilter, TransactionListing};
