@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("history", &["model"]),
     ("coordinator", &["model", "storage", "metadata", "replication"]),
     ("group", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
+    ("transaction", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
     ("watch", &["model", "metadata", "explain"]),
     ("lab", &["model", "metadata", "explain", "watch"]),
     (
@@ -57,6 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "log-manager",
             "coordinator",
             "group",
+            "transaction",
         ],
     ),
     (
@@ -104,6 +106,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "wire",
             "coordinator",
             "group",
+            "transaction",
             "history",
         ],
     ),

@@ -15,8 +15,8 @@ mod listener;
 mod payload;
 mod reply;
 
-pub(crate) use authorization::Authorizer;
 pub(crate) use authentication::{ListenerSecurity, SecuredListeners};
+pub(crate) use authorization::Authorizer;
 pub(crate) use dispatch::KafkaApis;
 pub(crate) use fetch_sessions::FetchSessions;
 pub(crate) use handlers::fetch::FetchHandler;

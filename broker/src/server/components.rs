@@ -9,7 +9,7 @@ use minikafka_node::{Clock, Faults, NodeSecurity, Shutdown};
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
@@ -36,13 +36,20 @@ pub(super) struct Components {
     pub(super) logs: Arc<Logs>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: Arc<GroupCoordinator>,
+    pub(super) transactions: Arc<TransactionCoordinator>,
+    pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) epoch: Arc<BrokerEpochCell>,
     pub(super) fetchers: Arc<ReplicaFetcherManager>,
     pub(super) sessions: Arc<FetchSessions>,
 }
 
 impl Components {
-    pub(super) fn new(settings: Arc<BrokerSettings>, security: NodeSecurity, clock: Clock, logs: Arc<Logs>) -> Components {
+    pub(super) fn new(
+        settings: Arc<BrokerSettings>,
+        security: NodeSecurity,
+        clock: Clock,
+        logs: Arc<Logs>,
+    ) -> Components {
         let (id, identity) = (settings.id, logs.identity());
         let faults = Arc::clone(&settings.fault_table);
         let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
@@ -57,7 +64,7 @@ impl Components {
         let groups =
             Arc::new(GroupCoordinator::new(&settings, clock, Arc::clone(&metadata), Arc::clone(&replicas)));
         let epoch = Arc::new(BrokerEpochCell::default());
-        let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::new(FetcherContext {
+        let context = Arc::new(FetcherContext {
             id,
             cluster: identity.cluster.clone(),
             directory: identity.directory,
@@ -69,7 +76,11 @@ impl Components {
             replicas: Arc::clone(&replicas),
             diagnostics: Arc::clone(&diagnostics),
             faults: Arc::clone(&faults),
-        })));
+        });
+        let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
+        let producer_ids = Arc::new(ProducerIds::default());
+        let transactions =
+            Arc::new(TransactionCoordinator::new(context, Arc::clone(&groups), Arc::clone(&producer_ids)));
         let sessions = Arc::new(FetchSessions::new(settings.fetch_session_slots));
         Components {
             id,
@@ -82,6 +93,8 @@ impl Components {
             logs,
             replicas,
             groups,
+            transactions,
+            producer_ids,
             epoch,
             fetchers,
             sessions,
@@ -90,6 +103,7 @@ impl Components {
 
     pub(super) fn kafka_apis(&self, forwarder: Forwarder, producer_ids: Arc<ProducerIds>) -> KafkaApis {
         let produce = Arc::new(ProduceHandler {
+            transactions: Arc::clone(&self.transactions),
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),
             replicas: Arc::clone(&self.replicas),
@@ -112,10 +126,11 @@ impl Components {
             logs: Arc::clone(&self.logs),
             diagnostics: Arc::clone(&self.diagnostics),
             explainer: self.explainer(),
-authorizer: Authorizer::new(&self.settings.config, self.clock),
+            authorizer: Authorizer::new(&self.settings.config, self.clock),
             produce,
             fetch,
             groups: Arc::clone(&self.groups),
+            transactions: Arc::clone(&self.transactions),
             forwarder,
             producer_ids,
         }
@@ -130,7 +145,11 @@ authorizer: Authorizer::new(&self.settings.config, self.clock),
             faults: Arc::clone(&self.faults),
             max_outstanding: self.settings.replica_fetch_outstanding,
         });
-        ReplicaService { metadata: Arc::clone(&self.metadata), leader }
+        ReplicaService {
+            metadata: Arc::clone(&self.metadata),
+            leader,
+            transactions: Arc::clone(&self.transactions),
+        }
     }
 
     pub(super) fn controllers(&self) -> Controllers {
@@ -149,7 +168,7 @@ authorizer: Authorizer::new(&self.settings.config, self.clock),
 
     pub(super) fn metadata_publisher(&self) -> MetadataPublisher {
         MetadataPublisher {
-            applied: Arc::clone(&self.groups.metadata_applied),
+            applied: [&self.groups.metadata_applied, &self.transactions.metadata_applied].map(Arc::clone),
             settings: Arc::clone(&self.settings),
             metadata: Arc::clone(&self.metadata),
             logs: Arc::clone(&self.logs),
@@ -167,6 +186,7 @@ authorizer: Authorizer::new(&self.settings.config, self.clock),
 
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
+            transactions: Arc::clone(&self.transactions),
             security: self.security.clone(),
             groups: Arc::clone(&self.groups),
             id: self.id,
@@ -182,6 +202,8 @@ authorizer: Authorizer::new(&self.settings.config, self.clock),
 
     pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
         let gauges = Gauges {
+            max_transaction_ms: self.settings.config.int("transaction.max.timeout.ms"),
+            transactions: Arc::clone(&self.transactions),
             groups: Arc::clone(&self.groups),
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),

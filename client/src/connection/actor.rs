@@ -308,19 +308,23 @@ struct Writer<W> {
 }
 
 impl<W: AsyncWrite + Unpin> Writer<W> {
-    async fn write(&mut self, Outgoing { mut frame, correlation_id, response }: Outgoing) -> io::Result<()> {
-        // Register the request before its response can arrive.
-        let written = match response {
-            ResponseSlot::Awaited(response) => {
-                let registered = self.pending.send(Pending { correlation_id, response }).await;
-                registered.map_err(|_| io::ErrorKind::BrokenPipe)?;
-                None
+    /// Sends the requests with one vectored write.
+    async fn write(&mut self, burst: impl IntoIterator<Item = Outgoing>) -> io::Result<()> {
+        let (mut frames, mut unanswered) = (Frame::default(), Vec::new());
+        for Outgoing { frame, correlation_id, response } in burst {
+            // Register the request before its response can arrive.
+            match response {
+                ResponseSlot::Awaited(response) => {
+                    let registered = self.pending.send(Pending { correlation_id, response }).await;
+                    registered.map_err(|_| io::ErrorKind::BrokenPipe)?;
+                }
+                ResponseSlot::None(written) => unanswered.push(written),
             }
-            ResponseSlot::None(written) => Some(written),
-        };
-        self.socket.write_all_buf(&mut frame).await?;
+            frames.append(frame);
+        }
+        self.socket.write_all_buf(&mut frames).await?;
         self.socket.flush().await?;
-        if let Some(written) = written {
+        for written in unanswered {
             // The caller may have stopped waiting.
             let _ = written.send(());
         }
@@ -332,7 +336,7 @@ impl<W: AsyncWrite + Unpin> RoundTrip for Writer<W> {
     async fn round_trip(&mut self, frame: Frame) -> io::Result<Bytes> {
         let (sender, receiver) = oneshot::channel();
         let response = ResponseSlot::Awaited(sender);
-        self.write(Outgoing { frame, correlation_id: sasl::CORRELATION_ID, response }).await?;
+        self.write([Outgoing { frame, correlation_id: sasl::CORRELATION_ID, response }]).await?;
         receiver.await.map_err(io::Error::other)
     }
 }
@@ -348,13 +352,11 @@ async fn write_all(
         let mut burst = Vec::with_capacity(WRITE_BURST);
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
             shared.throttle.over_for(Duration::ZERO).await;
-            for outgoing in burst.drain(..) {
-                if let Some((_, login)) = renewal.take_if(|(due, _)| *due <= Instant::now()) {
-                    let due = sasl::log_in(&mut writer, &login).await.map_err(io::Error::other)?;
-                    renewal = due.map(|due| (due, login));
-                }
-                writer.write(outgoing).await?;
+            if let Some((_, login)) = renewal.take_if(|(due, _)| *due <= Instant::now()) {
+                let due = sasl::log_in(&mut writer, &login).await.map_err(io::Error::other)?;
+                renewal = due.map(|due| (due, login));
             }
+            writer.write(burst.drain(..)).await?;
         }
         io::Result::Ok(())
     };

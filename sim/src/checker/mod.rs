@@ -12,11 +12,12 @@ use std::rc::Rc;
 use minikafka_history::{Anomaly, History, Report};
 use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
-use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use minikafka_raft::Entry;
 use minikafka_replication::{Replica, ReplicaEvent};
+use minikafka_storage::PARTITION_METADATA;
 
+use crate::admin::has_plain_records;
 use crate::broker::Broker;
 use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observation};
 use crate::coverage::Event;
@@ -38,9 +39,9 @@ struct Partition {
 
 impl Partition {
     fn check(&mut self, check: impl FnOnce(&mut Durability) -> Checked) -> Checked {
-        // The offsets partition holds no numbered records. `GroupChecker` covers it.
+        // The checks of groups and transactions cover the other partitions.
         if !self.has_lost
-            && !self.name.starts_with(OFFSETS_TOPIC)
+            && has_plain_records(&self.name)
             && let Err(violation) = check(&mut self.durability)
         {
             ensure!(self.may_lose, "{}: {violation}", self.name);
@@ -185,12 +186,17 @@ impl Checker {
         match observation {
             Observation::Follower(_, event) => self.partition(at).fencing.follower_event(*event, &replica),
             Observation::Replica(_, event) => self.replica_event(broker, &replica, event),
-            Observation::Log(_, event @ LogEvent::ReplicaDamaged { .. }) => {
+            Observation::Log(_, event @ LogEvent::ReplicaDamaged { reason, .. }) => {
                 self.cx.count(Event::DamageFound);
                 // A wiped broker reports the logs that it would have to lead as missing.
                 let wiped = self.wiped == Some(broker.id) && self.impaired == self.wiped;
+                // Without its topic id, a deleted topic's directory passes to a new topic of the same name.
+                let mut namesakes =
+                    self.partitions.values().filter(|it| it.name == self.partitions[&at].name);
+                let inherited = reason.starts_with(PARTITION_METADATA)
+                    && namesakes.any(|it| it.durability.damaged.contains(&broker.id));
                 ensure!(
-                    wiped || self.partition(at).durability.damaged.contains(&broker.id),
+                    wiped || inherited || self.partition(at).durability.damaged.contains(&broker.id),
                     "no damage was injected: {event}"
                 );
                 Ok(())

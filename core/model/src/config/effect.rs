@@ -142,6 +142,13 @@ const IMPLEMENTED: &[&str] = &[
     "ssl.truststore.password",
     "ssl.truststore.type",
     "super.users",
+    "transaction.max.timeout.ms",
+    "transaction.partition.verification.enable",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.num.partitions",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.segment.bytes",
+    "transactional.id.expiration.ms",
     "unclean.leader.election.enable",
     "unclean.leader.election.interval.ms",
 ];
@@ -160,7 +167,6 @@ const JAVA_PROVIDERS: &str = "TLS uses rustls instead of Java's security provide
 const QUOTAS: &str = "client quotas are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
-const TRANSACTIONS: &str = "transactions are not implemented";
 const ONE_DIRECTORY: &str = "a broker has one log directory";
 const METADATA_LOG: &str = "the metadata log is trimmed by snapshots and has no other settings";
 const OTHERWISE: &str = "this Kafka feature is not implemented";
@@ -189,8 +195,10 @@ const REASONS: &[(&str, &str)] = &[
     ("group.", "the group coordinator runs on the network threads and batches writes without a delay"),
     ("offsets.load", "offsets are loaded in small steps between requests"),
     ("offsets.topic.compression", "the group coordinator does not compress its records"),
-    ("transaction", TRANSACTIONS),
-    ("add.partitions.to.txn", TRANSACTIONS),
+    ("transaction.cleanup.interval", "each transactional id has its own timer, so there is no periodic scan"),
+    ("transaction.state.log.load", "transactions are loaded in small steps between requests"),
+    ("transaction.two.phase", "two-phase commit is not implemented"),
+    ("add.partitions.to.txn", "the coordinator holds a request until the previous transaction completes"),
     ("alter.log.dirs", ONE_DIRECTORY),
     ("replication.quota", "replication throttles use a token bucket instead of sample windows"),
     ("quota", QUOTAS),
