@@ -92,6 +92,11 @@ impl Fetcher {
         let positions = self.handler.positions.clone();
         let mut table = positions.table();
         let mut refresh = false;
+        // A fetch without a partition whose buffer is full could wait for `fetch.max.wait.ms` and hold it up.
+        let draining: BTreeSet<BrokerId> = (table.partitions.iter())
+            .filter(|(_, position)| position.buffered >= MAX_BUFFERED && !position.paused)
+            .filter_map(|(place, it)| Some(source(it, view.leader(&place.0, place.1)?.id, &view, now)))
+            .collect();
         for (place, position) in &mut table.partitions {
             self.shared.metadata_cache.track(&place.0, Interest::Read);
             let leader_epoch = view.partition(&place.0, place.1).and_then(|known| known.leader_epoch);
@@ -125,11 +130,8 @@ impl Fetcher {
                 });
                 continue;
             }
-            let broker = match position.near {
-                Some((near, until)) if until > now && view.brokers.contains_key(&near) => near,
-                _ => leader.id,
-            };
-            if self.asked.contains(&broker) {
+            let broker = source(position, leader.id, &view, now);
+            if self.asked.contains(&broker) || draining.contains(&broker) {
                 continue;
             }
             fetches.entry(broker).or_default().push(FetchTarget {
@@ -195,6 +197,14 @@ impl Fetcher {
             }
             Ended::Check(checked) => self.handler.checked(checked),
         }
+    }
+}
+
+/// The broker to fetch from: the preferred read replica, or else the leader.
+fn source(position: &Position, leader: BrokerId, view: &ClusterView, now: Instant) -> BrokerId {
+    match position.near {
+        Some((near, until)) if until > now && view.brokers.contains_key(&near) => near,
+        _ => leader,
     }
 }
 

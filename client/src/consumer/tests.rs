@@ -229,3 +229,21 @@ async fn truncation_discards_buffered_records() {
     // No consumed record was truncated, so there is no error.
     assert_eq!(next(&mut consumer).await, (1, "B".to_owned()));
 }
+
+#[tokio::test]
+async fn an_idle_partition_is_not_polled_while_a_busy_one_is_drained() {
+    let broker = Scripted::start(2).await;
+    let builder = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest);
+    let mut consumer = builder.assign(TOPIC, 1, Start::Earliest).start();
+    let positions = consumer.positions();
+    let busy = (TOPIC.into(), minikafka_model::PartitionIndex(0));
+    for count in 1..=2 {
+        broker.append(0, &["busy"]);
+        eventually("it is buffered", || positions.table().partitions[&busy].buffered == count).await;
+    }
+    eventually("no fetch", || positions.table().partitions.values().all(|it| it.asked.is_none())).await;
+    broker.append(1, &["idle"]);
+    for expected in ["busy", "busy", "idle"] {
+        assert_eq!(next(&mut consumer).await.1, expected);
+    }
+}

@@ -182,9 +182,10 @@ impl Accumulator {
         (delivery, wake_sender)
     }
 
-    pub(crate) fn backlog(&self, topic: &Arc<str>, partition: PartitionIndex) -> Backlog {
+    /// Describes a partition for a record of `size` bytes.
+    pub(crate) fn backlog(&self, topic: &Arc<str>, partition: PartitionIndex, size: usize) -> Backlog {
         self.queues.get(&(partition, topic.clone())).map_or_else(Backlog::default, |queue| Backlog {
-            open: queue.open.is_some(),
+            open: queue.open.as_ref().is_some_and(|open| open.size() + size <= self.rules.batch_size),
             closed: queue.full.len() + queue.again.len(),
         })
     }

@@ -433,7 +433,7 @@ impl Producer {
             return Ok(partition_of_key(key, i32::try_from(count).unwrap_or(i32::MAX)));
         }
         let mut sticky = self.sticky.lock().unwrap_or_else(PoisonError::into_inner);
-        let backlog = |partition| self.core.accumulator().backlog(&record.topic, partition);
+        let backlog = |partition| self.core.accumulator().backlog(&record.topic, partition, size);
         Ok(sticky.choose(topic, size, config.batch_size, backlog, |below| fastrand::usize(0..below)))
     }
 }

@@ -54,9 +54,9 @@ struct Chosen {
 /// The unsent batches of a partition.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Backlog {
-    /// Whether a batch accepts more records.
+    /// Whether an open batch has space for the record.
     pub(crate) open: bool,
-    /// The number of other batches.
+    /// The number of closed batches.
     pub(crate) closed: usize,
 }
 
