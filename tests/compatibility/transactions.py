@@ -103,7 +103,8 @@ class Transactions:
             self.start()
             self.commit_and_read(f"successor-{number}")
             error = next((line for line in map(old.ask, commands) if line.startswith("error")), "none")
-            assert re.search("(?i)fenced|epoch", error), f"the error of {commands} is {error}"
+            # Sarama has no text for PRODUCER_FENCED.
+            assert re.search("(?i)fenced|epoch|code = 90", error), f"the error of {commands} is {error}"
             old.process.kill()
         assert "late" not in self.stored("read_uncommitted"), "a fenced producer has written"
         self.commit_and_read("after-fence")

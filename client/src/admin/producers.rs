@@ -11,6 +11,8 @@ use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Connection, Lane};
 use crate::error::{BrokerError, Error};
 
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// A producer for which a partition keeps state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -109,7 +111,14 @@ impl Admin {
     ) -> Result<Arc<Connection>, Error> {
         let id = match replica {
             Some(id) => id,
-            None => self.shared.leader(topic, PartitionIndex(partition), wait).await?.0.id,
+            None => {
+                match self.shared.leader(topic, PartitionIndex(partition), wait.min(LEADER_TIMEOUT)).await {
+                    Ok((leader, _)) => leader.id,
+                    // The cause, such as a missing topic, decides whether the call is retried.
+                    Err(Error::TimedOut { last: Some(cause), .. }) => return Err(*cause),
+                    Err(error) => return Err(error),
+                }
+            }
         };
         self.shared.find_broker(id, Lane::Control).await.inspect_err(|_| self.shared.metadata_cache.refresh())
     }
