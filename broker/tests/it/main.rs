@@ -6,3 +6,4 @@ mod controller;
 mod listener;
 mod panics;
 mod replication;
+mod transactions;

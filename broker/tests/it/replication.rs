@@ -59,7 +59,7 @@ async fn fetch(client: &mut Client, topic: TopicId, offset: i64, max_wait_ms: i3
     client.call(17, &request).await.responses[0].partitions[0].clone()
 }
 
-async fn topic(cluster: &Cluster, name: &str, replicas: &[i32]) -> TopicId {
+pub(crate) async fn topic(cluster: &Cluster, name: &str, replicas: &[i32]) -> TopicId {
     let id = cluster.controller.create(name, &[replicas]);
     until("every replica has taken its role", async || {
         let taken = |it: serde_json::Value| it["takes_writes"] == true || it["role"] == "follower";
@@ -70,7 +70,7 @@ async fn topic(cluster: &Cluster, name: &str, replicas: &[i32]) -> TopicId {
     id
 }
 
-fn first(topic: TopicId) -> TopicPartition {
+pub(crate) fn first(topic: TopicId) -> TopicPartition {
     TopicPartition { topic, partition: PartitionIndex(0) }
 }
 

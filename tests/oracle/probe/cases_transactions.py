@@ -70,6 +70,8 @@ class Producer:
         return {"ErrorCode": results[0]["PartitionErrorCode"], "others": results[1:]}
 
     def batch(self, **fields):
+        # With an old timestamp, a marker would roll the segment, and retention could delete it.
+        fields["ts"] = int(time.time() * 1000)
         return batch(**{"attrs": TRANSACTIONAL, "pid": self.pid, "pepoch": self.epoch, "seq": 0} | fields)
 
     @retried

@@ -117,6 +117,7 @@ fn deleting_a_group_or_a_topic_deletes_pending_offsets() {
         } else {
             assert_eq!(f.call(Body::Delete), Ok(()));
         }
+        assert_eq!(f.fetched(fetch(true)), Ok(-1));
         f.end(1, true);
         assert_eq!(f.groups().offset_count(), 0);
         f.fail_over();
