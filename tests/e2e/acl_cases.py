@@ -370,7 +370,8 @@ def run_table(port, settle=lambda: None):
         for label, at, user in senders + [(label, port, user) for label, user, _ in columns(row)]:
             with Connection(at, user) as connection:
                 yield f"{row.name}: {label}", normalized(connection.call(row.api, row.version, **row.fields))
-        settle()
+        if row.api.startswith(("Create", "Delete", "Alter")):
+            settle()
 
 
 def admin_requests():
@@ -417,9 +418,10 @@ def admin_requests():
 
 def run_admin_requests(port, settle=lambda: None):
     for name, api, version, fields in admin_requests():
+        if api.startswith("Describe"):
+            settle()
         with Connection(port, "admin") as admin:
             yield f"{api} {name}", normalized(admin.call(api, version, **fields))
-        settle()
 
 
 TOOL_CALLS = """

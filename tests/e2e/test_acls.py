@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 import subprocess
+from urllib.request import urlopen
 
 import acl_cases as cases
 import pytest
@@ -138,6 +139,9 @@ def test_the_logged_commands_allow_the_denied_operation(node, admin, alice):
     for command in eventually("the denial", lambda: re.search(pattern, node.log()), 30)[1].split("; "):
         assert run(node, *shlex.split(command), "--force").returncode == 0
     alice.retry("FindCoordinator", 3, Key=group)
+    alice.call("FindCoordinator", 3, Key="*")
+    line = eventually("the denial", lambda: re.search(r"on Group '\*'.*\n", node.log()), 30)[0]
+    assert "--add" not in line, "that command would allow every group"
 
 
 def test_a_revocation_reaches_waiting_fetches_and_sessions(admin, alice):
@@ -181,7 +185,7 @@ def test_a_regex_follows_the_subscribers_acls(node, admin):
     assert eventually("an assignment", assigned, 30) == {ids["a"]}
     grant(admin, acl("alice", "Describe Topic", name="b"), acl("alice", "Describe Topic", DENY))
     eventually("the assignment follows the ACLs", lambda: assigned() == {ids["b"]}, 30)
-    node.kill()
+    node.stop()
     node.start()
     node.ready()
     with Connection(node.cluster.base, "admin") as again:
@@ -192,16 +196,16 @@ def test_a_regex_follows_the_subscribers_acls(node, admin):
 
 
 def test_explain_needs_describe_on_the_cluster(node, admin):
-    denied = run(node, "explain", user="alice")
+    denied = run(node, "explain", "--cluster", user="alice")
     assert denied.returncode and "Describe on the cluster" in denied.stderr, denied
     grant(admin, acl("alice", "Describe Cluster"))
-    assert run(node, "explain", user="alice").stdout
+    assert run(node, "explain", "--cluster", user="alice").stdout
 
 
 def test_the_producer_and_consumer_roles_suffice(node, admin):
     create(admin, "a", "secret")
     roles = "kafka-acls.sh --add --allow-principal User:alice --producer --consumer --topic a --group g"
-    assert run(node, *roles.split()).returncode == 0
+    assert run(node, *roles.split(), "--transactional-id", "x").returncode == 0
     settle(admin)
     errors = {}
     producer = Producer(login(node, "alice") | {"enable.idempotence": True})
@@ -215,6 +219,14 @@ def test_the_producer_and_consumer_roles_suffice(node, admin):
         consumer.subscribe(["a"])
         assert consumer.poll(30).value() == b"v"
         assert consumer.commit(asynchronous=False)[0].offset == 1
+        producer = Producer(login(node, "alice") | {"transactional.id": "x"})
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        producer.produce("a", b"w")
+        positions = consumer.position(consumer.assignment())
+        producer.send_offsets_to_transaction(positions, consumer.consumer_group_metadata(), 30)
+        producer.commit_transaction(30)
+        assert consumer.poll(30).value() == b"w"
     finally:
         consumer.close()
 
@@ -236,7 +248,7 @@ def test_a_broker_serves_nobody_before_it_has_the_acls(cluster):
     broker.stop()
     controller.kill()
     broker.start()
-    eventually("the broker runs", lambda: broker.get("/v1/config"), 30)
+    eventually("the broker runs", lambda: urlopen(f"http://{broker.http}/health/live", timeout=10).read(), 30)
     with pytest.raises(ConnectionRefusedError):
         errors()
     controller.start()
@@ -249,7 +261,7 @@ def test_users_and_acls_survive_a_snapshot_and_a_restart(cluster):
     config = cases.config(cluster.base) | {
         "listener.name.sasl.sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512",
         "listener.name.sasl.scram-sha-512.sasl.jaas.config": module,
-        "minikafka.initial.scram.credentials": "SCRAM-SHA-512=[name=root,password=hunter1]",
+        "minikafka.initial.scram.credentials": "SCRAM-SHA-512=[name=root,password=hunter1, iterations=4097]",
         "metadata.log.max.record.bytes.between.snapshots": 1,
     }
     node = cluster.add("node", config)
@@ -301,3 +313,16 @@ def test_the_acl_apis_need_an_authorizer(cluster):
             anonymous.call("DeleteAcls", 3, Filters=[EVERY_ACL]),
         ]
     assert values(responses, "ErrorCode") == [SECURITY_DISABLED] * 3
+
+
+def test_describing_a_topic_needs_no_cluster_permission(node, admin):
+    create(admin, "a")
+    grant(admin, acl("alice", "Describe Topic"), acl("alice", "DescribeConfigs Topic"))
+    assert "PartitionCount: 1" in run(node, "kafka-topics.sh", "--describe", user="alice").stdout
+
+
+def test_a_producer_that_gets_no_id_fails_before_its_timeout(node, admin):
+    create(admin, "a")
+    grant(admin, acl("alice", "Read Topic"))
+    denied = run(node, "produce", "a", user="alice", answer="value\n")
+    assert denied.returncode and "CLUSTER_AUTHORIZATION_FAILED" in denied.stderr, denied

@@ -66,6 +66,18 @@ impl<R: Authorize> Call<'_, R> {
         })
     }
 
+    /// Runs a handler in two steps. The connection starts no other request until the first has completed.
+    pub(super) fn deferred<F, G>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, CloseReason>
+    where
+        F: Future<Output = G> + Send + 'static,
+        G: Future<Output = R::Response> + Send + 'static,
+    {
+        self.run(|request, responder, amendment| {
+            let respond = move |response: G| Ok(responder.later(amended_later(response, amendment)));
+            Ok(Reply::Deferred(Box::pin(handler(request).map(respond))))
+        })
+    }
+
     /// Runs a handler that encodes its own reply.
     pub(super) fn reply(
         self,

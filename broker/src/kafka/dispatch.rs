@@ -15,14 +15,15 @@ use super::cluster_view::ClusterView;
 use super::connection::{Client, RequestHandler};
 use super::handlers::{
     acls, alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
-    describe_cluster, describe_configs, describe_log_dirs, describe_quorum, describe_topic_partitions,
-    diagnostics, elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets,
-    init_producer_id, list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce,
-    reassignments, sasl, scram_credentials, unregister_broker, update_features,
+    describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
+    describe_topic_partitions, diagnostics, elect_leaders, fetch, find_coordinator, group_admin,
+    group_membership, group_offsets, init_producer_id, list_config_resources, list_offsets, metadata,
+    offset_for_leader_epoch, produce, reassignments, sasl, scram_credentials, transaction, transaction_admin,
+    txn_offset_commit, unregister_broker, update_features,
 };
 use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::explain::Explainer;
@@ -45,6 +46,7 @@ pub(crate) struct KafkaApis {
     pub(crate) produce: Arc<produce::ProduceHandler>,
     pub(crate) fetch: Arc<fetch::FetchHandler>,
     pub(crate) groups: Arc<GroupCoordinator>,
+    pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) forwarder: Forwarder,
     pub(crate) producer_ids: Arc<ProducerIds>,
 }
@@ -99,7 +101,7 @@ impl KafkaApis {
         let image = self.metadata.image();
         let listener = Arc::clone(&client.listener);
         let view = ClusterView { image: &image, listener: &listener };
-        let KafkaApis { settings, replicas, groups, forwarder, .. } = self;
+        let KafkaApis { settings, replicas, groups, transactions, forwarder, .. } = self;
         let (version, access) = (call.responder.version, call.access);
         match key {
             ApiKey::ApiVersions => {
@@ -109,12 +111,14 @@ impl KafkaApis {
             ApiKey::SaslAuthenticate => call.read()?.now(sasl::authenticate),
             ApiKey::Metadata => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
-                call.read()?
-                    .now(|it| metadata::handle(&it, version, &view, access, settings, groups, forwarder))
+                call.read()?.now(|it| {
+                    metadata::handle(&it, version, &view, access, settings, (groups, transactions), forwarder)
+                })
             }
             ApiKey::FindCoordinator => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
-                call.read_limited()?.now(|it| find_coordinator::handle(it, version, &view, groups, forwarder))
+                call.read_limited()?
+                    .now(|it| find_coordinator::handle(it, version, &view, groups, transactions, forwarder))
             }
             ApiKey::ListOffsets => call.read()?.now(|it| list_offsets::handle(it, version, &view, replicas)),
             ApiKey::DeleteRecords => call.read()?.later(|it| delete_records::handle(it, &view, replicas)),
@@ -137,12 +141,29 @@ impl KafkaApis {
             ApiKey::DescribeUserScramCredentials => {
                 call.read_limited()?.now(|it| scram_credentials::describe(it, &image))
             }
-            ApiKey::InitProducerId => {
-                call.read()?.reply(|it, responder| match init_producer_id::refusal(&it) {
-                    Some(refused) => responder.now(&refused),
-                    None => Ok(responder.later(init_producer_id::handle(Arc::clone(&self.producer_ids)))),
-                })
+            ApiKey::InitProducerId => call
+                .read()?
+                .when_ready(|it| init_producer_id::handle(it, version, &self.producer_ids, transactions)),
+            ApiKey::AddPartitionsToTxn => call
+                .read_limited()?
+                .when_ready(|it| transaction::add_partitions(it, version, &view, transactions)),
+            ApiKey::AddOffsetsToTxn => call.read()?.when_ready(|it| {
+                groups.ensure_topic(&image, forwarder);
+                transaction::add_offsets(it, version, groups, transactions)
+            }),
+            ApiKey::EndTxn => call.read()?.when_ready(|it| transaction::end(it, version, transactions)),
+            ApiKey::WriteTxnMarkers => call
+                .read_limited()?
+                .when_ready(|it| transaction_admin::write_markers(it, &view, transactions)),
+            ApiKey::DescribeProducers => {
+                call.read_limited()?.now(|it| describe_producers::handle(it, &view, &replicas.partitions))
             }
+            ApiKey::DescribeTransactions => {
+                call.read_limited()?.now(|it| transaction_admin::describe(it, transactions))
+            }
+            ApiKey::ListTransactions => call
+                .read()?
+                .now(|it| transaction_admin::list(it, self.produce.clock.now().wall, transactions)),
             _ => self.begin_group(key, call, client, image),
         }
     }
@@ -174,6 +195,12 @@ impl KafkaApis {
             ApiKey::OffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };
                 call.read()?.later(|it| group_offsets::commit(it, caller, &view, groups))
+            }
+            ApiKey::TxnOffsetCommit => {
+                let view = ClusterView { image: &image, listener: &client.listener };
+                call.read()?.deferred(|it| {
+                    txn_offset_commit::handle(it, caller, &view, &self.groups, &self.transactions)
+                })
             }
             ApiKey::OffsetFetch => {
                 call.read_limited()?.when_ready(|it| group_offsets::fetch(it, &caller, groups))

@@ -43,6 +43,7 @@ impl Draft<'_> {
             Some(it) if it.salt.len().max(user.len()) > MAX_FIELD_BYTES => {
                 unacceptable(&format!("The username and salt may each have at most {MAX_FIELD_BYTES} bytes"))
             }
+            Some(it) if it.salt.is_empty() => unacceptable("Salt must not be empty"),
             Some(credential) => Ok(Record::ScramCredential { user, mechanism, credential }),
             None if self.image.scram_credential(&user, mechanism).is_some() => {
                 Ok(Record::RemoveScramCredential { user, mechanism })

@@ -91,7 +91,7 @@ pub enum Body {
 impl Request {
     /// Creates the request that writes a transaction marker.
     pub fn marker(marker: Marker, v2: bool) -> Request {
-        let caller = Caller { client_id: String::new(), address: [0; 4].into(), version: 0 };
+        let caller = Caller { client_id: String::new(), address: [0; 4].into(), version: 0, requester: None };
         Request { group_id: String::new(), caller, body: Body::Marker { marker, v2 } }
     }
 

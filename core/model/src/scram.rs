@@ -70,9 +70,11 @@ impl<'a> PasswordSpec<'a> {
     pub fn parse(mut text: &'a str) -> Result<PasswordSpec<'a>, InvalidPasswordSpec> {
         let mut spec = PasswordSpec { name: "", password: "", iterations: *ITERATIONS.start() };
         while !text.is_empty() {
-            let fields = [",name=", ",iterations=", ",password=", ",salt=", ",saltedpassword="];
-            let end = fields.iter().filter_map(|field| text.find(field)).min().unwrap_or(text.len());
-            match text[..end].split_once('=') {
+            let fields = ["name=", "iterations=", "password=", "salt=", "saltedpassword="];
+            let ends_value =
+                |at: &usize| fields.iter().any(|field| text[at + 1..].trim_start().starts_with(field));
+            let end = text.match_indices(',').map(|(at, _)| at).find(ends_value).unwrap_or(text.len());
+            match text[..end].trim_start().split_once('=') {
                 Some(("name", name)) => spec.name = name,
                 Some(("password", password)) => spec.password = password,
                 Some(("iterations", count)) => {

@@ -282,7 +282,12 @@ fn offset_commit(write: &TransactionalWrite) -> group::Request {
     let topics = vec![CommitTopic { name: ARCHIVE.into(), partitions, ..Default::default() }];
     group::Request {
         group_id: committed::group_of(transaction.producer),
-        caller: group::Caller { client_id: "sim".into(), address: [127, 0, 0, 1].into(), version: 4 },
+        caller: group::Caller {
+            client_id: "sim".into(),
+            address: [127, 0, 0, 1].into(),
+            version: 4,
+            requester: None,
+        },
         body: group::Body::TransactionalCommit(
             write.stamp,
             OffsetCommitRequest { topics, ..Default::default() },

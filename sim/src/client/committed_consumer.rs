@@ -62,7 +62,12 @@ impl CommittedConsumer {
     fn fetch_offset(&self, cx: &Context, broker: BrokerId) {
         let request = Box::new(Request {
             group_id: group_of(self.producer),
-            caller: Caller { client_id: "sim".into(), address: [127, 0, 0, 1].into(), version: 8 },
+            caller: Caller {
+                client_id: "sim".into(),
+                address: [127, 0, 0, 1].into(),
+                version: 8,
+                requester: None,
+            },
             body: Body::Fetch { request: RequestGroup::default(), require_stable: true },
         });
         cx.send(

@@ -76,6 +76,9 @@ impl fmt::Display for Denied<'_> {
         let Denied { requester, api, operation, kind, name, denial } = *self;
         let (principal, address) = (quoted(&requester.principal), requester.address.to_canonical());
         write!(f, "Denied {operation} on {kind} {} to {principal} from {address} ({api}). ", quoted(name))?;
+        if name == WILDCARD || &*requester.principal == "User:*" {
+            return f.write_str("No ACL can allow only this, because * is a wildcard.");
+        }
         f.write_str("To allow it: ")?;
         if let Denial::DeniedBy(acl) = denial {
             write_command(f, "remove", acl)?;

@@ -8,11 +8,15 @@ use minikafka_wire::{create_partitions, create_topics, delete_topics, describe_t
 use super::access::Access;
 use super::verdict::{Authorize, Verdict, message};
 
+/// The first version of Metadata that can request topics by id.
+const METADATA_BY_ID: i16 = 12;
+
 /// The handler also requires `Create` before it creates a missing topic.
 impl Authorize for metadata::MetadataRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
         let all = self.topics.as_ref().is_none_or(Vec::is_empty);
-        let by_id = self.topics.iter().flatten().any(|topic| topic.topic_id != Uuid::ZERO);
+        let by_id = access.version >= METADATA_BY_ID
+            && self.topics.iter().flatten().any(|topic| topic.topic_id != Uuid::ZERO);
         Verdict::Allow.filter(access, move |response: &mut Self::Response, access| {
             access.narrow(&mut response.cluster_authorized_operations, ResourceType::Cluster, CLUSTER_NAME);
             if all {

@@ -32,8 +32,7 @@ pub(crate) fn handle(
     view: &ClusterView<'_>,
     access: Option<&Access>,
     settings: &BrokerSettings,
-    groups: &GroupCoordinator,
-    transactions: &TransactionCoordinator,
+    (groups, transactions): (&GroupCoordinator, &TransactionCoordinator),
     forwarder: &Forwarder,
 ) -> MetadataResponse {
     let create = settings.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);

@@ -96,7 +96,9 @@ const fn reason(code: ErrorCode) -> &'static str {
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
         ErrorCode::InvalidRecord => "the payload is not exactly one v2 record batch",
         ErrorCode::UnsupportedCompressionType => "zstd needs version 7 of Produce",
-        ErrorCode::TransactionalIdAuthorizationFailed => "a transactional batch needs a transactional id",
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            "a transactional batch needs a transactional id on which the client has Write"
+        }
         ErrorCode::InvalidProducerIdMapping => "the producer id does not belong to the transactional id",
         ErrorCode::InvalidProducerEpoch => "the producer was fenced, or its transaction has ended",
         ErrorCode::TransactionAbortable => "the partition is not part of an ongoing transaction",

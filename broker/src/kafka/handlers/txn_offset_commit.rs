@@ -3,6 +3,8 @@
 use std::mem::take;
 use std::sync::Arc;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use minikafka_group::{Body, Caller, Request};
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{ErrorCode, Sequence};
@@ -15,7 +17,6 @@ use minikafka_wire::txn_offset_commit::{
 use super::group_offsets::{resolve, set_codes};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator, TransactionalWrite};
 use crate::kafka::cluster_view::ClusterView;
-use crate::kafka::reply::{Reply, Responder};
 
 /// The first versions whose clients handle COORDINATOR_LOAD_IN_PROGRESS and TRANSACTION_ABORTABLE.
 const KNOWS_LOADING: i16 = 2;
@@ -24,23 +25,21 @@ const KNOWS_ABORTABLE: i16 = 4;
 const V2: i16 = 5;
 const BY_ID: i16 = 6;
 
+/// The outer future submits the write, and the inner one waits for its result.
 pub(crate) fn handle(
     mut request: TxnOffsetCommitRequest,
     caller: Caller,
-    responder: Responder,
     view: &ClusterView<'_>,
     groups: &Arc<GroupCoordinator>,
     transactions: &Arc<TransactionCoordinator>,
-) -> Reply {
+) -> impl Future<Output = BoxFuture<'static, TxnOffsetCommitResponse>> + use<> {
     let (version, groups, transactions) = (caller.version, Arc::clone(groups), Arc::clone(transactions));
     let (transactional_id, group_id) = (take(&mut request.transactional_id), take(&mut request.group_id));
     let producer = Producer::new(request.producer_id, request.producer_epoch);
     let mut commit = plain_request(request);
     let mut topics: Vec<_> =
         commit.topics.iter_mut().map(|topic| resolve(topic, version >= BY_ID, view)).collect();
-    if commit.topics.iter().all(|topic| topic.partitions.is_empty()) {
-        return responder.later(std::future::ready(response(topics)));
-    }
+    let is_empty = commit.topics.iter().all(|topic| topic.partitions.is_empty());
     let stamp = ProducerStamp { id: producer.id, epoch: producer.epoch, sequence: Sequence(0) };
     let request = Request { group_id, caller, body: Body::TransactionalCommit(stamp, commit) };
     let submit = async move {
@@ -56,14 +55,18 @@ pub(crate) fn handle(
         let guard = transactions.verify(write).await[0]?;
         Ok::<_, ErrorCode>(groups.submit_checked(at, request, &|replica| replica.check_guard(guard)))
     };
-    Reply::Deferred(Box::pin(async move {
+    async move {
+        if is_empty {
+            return std::future::ready(response(topics)).boxed();
+        }
         let submitted = submit.await;
-        Ok(responder.later(async move {
+        async move {
             let result = async { submitted?.await }.await;
             set_codes(&mut topics, &result.map_err(|code| client_code(code, version)));
             response(topics)
-        }))
-    }))
+        }
+        .boxed()
+    }
 }
 
 /// Translates the errors of a partition into those that clients expect from a coordinator.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_client::{
-    Admin, ConfigEntry, ConfigResource, ConfigSource, EligibleLeaders, Error, PartitionView, Reassignment,
-    TopicDescription,
+    Admin, ConfigEntry, ConfigResource, ConfigSource, EligibleLeaders, Error, ErrorCode, PartitionView,
+    Reassignment, TopicDescription,
 };
 use minikafka_model::{BrokerId, PartitionIndex, TopicId, Uuid};
 
@@ -87,6 +87,9 @@ impl Printer {
         let reassigning = match admin.list_reassignments(None).await {
             Ok(reassigning) => reassigning,
             Err(Error::Unsupported { .. }) => BTreeMap::new(),
+            Err(error) if error.kafka_code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                BTreeMap::new()
+            }
             Err(error) => {
                 let cause = Exception::of_call("listPartitionReassignments", &error).in_a_future();
                 return Err(Exception::new("java.lang.RuntimeException", cause.to_string()));
