@@ -69,6 +69,14 @@ def test_groups_are_measured_and_reported(tmp_path):
     assert "| loading 100 offsets, ms |" in page
 
 
+def test_transactions_are_measured_and_reported(tmp_path):
+    found = bench("transactions", *"--systems minikafka --repeat 1 --duration 100ms --producers 2".split())
+    assert [metric["minikafka"][0] > 0 for metric in found["metrics"]] == [True] * 3
+    (tmp_path / "found.json").write_text(json.dumps(found))
+    page = subprocess.check_output([BINARY, "bench", "report", tmp_path / "found.json"], text=True)
+    assert "| transactions per second: 2 producers, 1 record |" in page
+
+
 def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     saved = tmp_path / "compare.json"
     small = "--systems minikafka --repeat 2 --duration 100ms --segment-mib 4 --volume 1"
@@ -81,6 +89,13 @@ def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     top = ours["rows"]["1 KiB records, batches of 64 KiB"]["records_per_s"]["median"]
     assert abs(ours["rows"]["half of the top rate, linger 1 ms"]["records"]["median"] - top / 2 * 0.4) < 2
     assert "| consuming a backlog, MB/s |" in subprocess.check_output([BINARY, "bench", "report", saved], text=True)
+
+
+def test_the_comparison_runs_over_tls(tmp_path):
+    small = "--tls --systems minikafka --workloads 64k --repeat 1 --duration 100ms --segment-mib 1"
+    found = bench("compare", *small.split(), "--save", tmp_path / "tls.json")
+    assert found["systems"]["minikafka"]["rows"]["1 KiB records, batches of 64 KiB"]["records"]["median"] > 0
+    assert ", with TLS" in subprocess.check_output([BINARY, "bench", "report", tmp_path / "tls.json"], text=True)
 
 
 def test_an_unknown_workload_is_refused_with_the_choices():

@@ -24,6 +24,8 @@ pub enum Bench {
     Failover(Failover),
     /// Measure offset commits, rebalances and coordinator loading beside Apache Kafka
     Groups(Groups),
+    /// Measure small transactions per second beside Apache Kafka
+    Transactions(Transactions),
     /// Generate a Markdown report from JSON results
     Report(Report),
 }
@@ -38,6 +40,7 @@ impl Bench {
             Bench::Fetchers(args) => args.json,
             Bench::Failover(args) => args.json,
             Bench::Groups(args) => args.json,
+            Bench::Transactions(args) => args.json,
             Bench::Report(_) => false,
         };
         if json { Output::Json } else { Output::Table }
@@ -501,6 +504,9 @@ pub struct Compare {
     /// Set a config on all nodes of both systems
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) node_config: Vec<(String, String)>,
+    /// Encrypt the traffic of clients, replication and controllers
+    #[arg(long, conflicts_with = "costs")]
+    pub(crate) tls: bool,
     /// Write the JSON results so far to this file after each workload
     #[arg(long, value_name = "FILE")]
     pub(crate) save: Option<PathBuf>,
@@ -553,7 +559,39 @@ pub struct Groups {
     pub(crate) json: bool,
 }
 
-/// Generate a Markdown report from the --json output of `compare`, `failover`, `fetchers` and `groups`.
+/// Measure small transactions per second on each system, in alternating runs.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka bench transactions --json > transactions.json
+  minikafka bench transactions --systems minikafka --repeat 3")]
+pub struct Transactions {
+    /// Systems to measure
+    #[arg(
+        long,
+        value_name = "SYSTEM,..",
+        value_enum,
+        value_delimiter = ',',
+        default_value = "kafka,minikafka"
+    )]
+    pub(crate) systems: Vec<System>,
+    /// Number of runs per system and workload
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) repeat: u16,
+    /// Duration of each run of commits
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// Duration of the commits that warm up Kafka's JVMs
+    #[arg(long, value_name = "TIME", default_value = "80s", value_parser = duration)]
+    pub(crate) warmup: Duration,
+    /// Number of producers that commit concurrently
+    #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) producers: u16,
+    /// Print results as one JSON object; progress goes to standard error
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Generate a Markdown report from the --json output of the benchmarks that start their own clusters.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   minikafka bench report --plots docs/performance docs/performance/*.json > docs/performance.md")]

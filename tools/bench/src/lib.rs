@@ -18,9 +18,11 @@ mod page_reserve;
 mod paired;
 mod produce;
 mod report;
+mod side_by_side;
 mod system;
 mod table;
 mod topic;
+mod transactions;
 mod warmup;
 
 use minikafka_command::Outcome;
@@ -31,13 +33,13 @@ pub use args::Bench;
 pub fn run(args: &Bench) -> Outcome {
     match args {
         Bench::Produce(args) => produce::produce(args),
-        Bench::Consume(args) => consume::consume(args).map_err(|failure| {
-            failure.about_read(args.topic(), &[]).explained_by(&args.target.connection().servers())
-        }),
+        Bench::Consume(args) => consume::consume(args)
+            .map_err(|failure| args.target.connection().explain(failure.about_read(args.topic(), &[]))),
         Bench::Compare(args) => compare::compare(args),
         Bench::Fetchers(args) => fetchers::fetchers(args),
         Bench::Failover(args) => failover::failover(args),
         Bench::Groups(args) => groups::groups(args),
+        Bench::Transactions(args) => transactions::transactions(args),
         Bench::Report(args) => report::report(args),
     }
 }

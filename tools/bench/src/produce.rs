@@ -43,7 +43,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         Ok(())
     });
     // The cause must be found while the topic exists.
-    let explain = |failure: Failure| failure.explained_by(&args.target.connection().servers());
+    let explain = |failure: Failure| args.target.connection().explain(failure);
     let measured = measured.map_err(explain);
     if !created.get() || args.shape.keep {
         return measured;

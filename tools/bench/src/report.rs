@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::args::Report;
 use crate::metrics::format_metric;
 use crate::table::{Table, optional};
-use crate::{chart, compare, fetchers, groups};
+use crate::{chart, compare, fetchers, groups, transactions};
 
 const HEAD: &str = "# Performance
 
@@ -24,7 +24,8 @@ results in [performance/](performance/).
 ";
 
 /// The kinds of results, in the order of their sections.
-const KINDS: [&str; 6] = ["compare", "stock-client", "fetchers", "costs", "groups", "failover"];
+const KINDS: [&str; 8] =
+    ["compare", "compare-tls", "stock-client", "fetchers", "costs", "groups", "transactions", "failover"];
 
 #[derive(Default)]
 struct Page {
@@ -49,7 +50,8 @@ pub(crate) fn report(args: &Report) -> Outcome {
     });
     let mut page = Page::default();
     for (path, results) in &files {
-        let expected = "expected the --json output of bench compare, failover, fetchers or groups";
+        let expected =
+            "expected the --json output of bench compare, failover, fetchers, groups or transactions";
         page.add(results).ok_or_else(|| Failure::usage(format!("{}: {expected}", path.display())))?;
     }
     if let Some(directory) = &args.plots {
@@ -71,8 +73,12 @@ impl Page {
                 let plot = self.plot(kind, "Ratios by workload", results.plot());
                 self.sections.push(results.markdown(&plot));
             }
+            "compare-tls" => self.sections.push(compare::Results::deserialize(results).ok()?.tls_markdown()),
             "costs" => self.sections.push(compare::costs::Results::deserialize(results).ok()?.markdown()),
-            "groups" => self.sections.push(groups::Results::deserialize(results).ok()?.markdown()),
+            "groups" => self.sections.push(groups::markdown(&Deserialize::deserialize(results).ok()?)),
+            "transactions" => {
+                self.sections.push(transactions::markdown(&Deserialize::deserialize(results).ok()?));
+            }
             "stock-client" => self.sections.push(stock_client(results)),
             "fetchers" => self.add_fetchers(results)?,
             "failover" => self.add_failover(results)?,

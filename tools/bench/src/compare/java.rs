@@ -7,6 +7,7 @@ use minikafka_client::{Client, OffsetSpec};
 use minikafka_command::{Failure, Outcome};
 use tokio::time::Instant;
 
+use super::tls::Tls;
 use super::workload::Workload;
 use crate::brokers::BrokerProcesses;
 use crate::metrics::{CpuClock, Metrics};
@@ -16,6 +17,7 @@ use crate::{cluster, kafka, topic};
 pub(super) async fn produce(
     client: &Client,
     bootstrap: &str,
+    tls: &Tls,
     topic: &str,
     workload: &Workload,
     time: Duration,
@@ -30,7 +32,10 @@ pub(super) async fn produce(
     command.args(["--bootstrap-server", bootstrap, "--topic", topic, "--throughput", "-1"]);
     command.args(["--num-records", "2000000000", "--payload-file"]).arg(payload);
     command.args(["--command-property", "acks=all"]);
-    command.args(workload.client.iter().map(|(key, value)| format!("{key}={value}")));
+    let config = directory.path().join("client.properties");
+    let lines = tls.client(workload.client).into_iter().map(|(key, value)| format!("{key}={value}\n"));
+    std::fs::write(&config, lines.collect::<String>()).map_err(Failure::error)?;
+    command.arg("--command-config").arg(config);
     let initial = committed().await?;
     let mut tool =
         command.stdout(Stdio::null()).spawn().map_err(|error| Failure::error(format!("java: {error}")))?;

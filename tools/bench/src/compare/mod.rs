@@ -4,6 +4,7 @@ pub(crate) mod costs;
 mod java;
 mod results;
 mod subject;
+mod tls;
 mod workload;
 
 use std::time::{Duration, Instant};
@@ -54,7 +55,7 @@ async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
     let (baseline, started) = (machine::CpuBaseline::begin(), Instant::now());
     let mut results = Results {
         schema: 1,
-        bench: "compare".to_owned(),
+        bench: if args.tls { "compare-tls" } else { "compare" }.to_owned(),
         command: Some(machine::command_line()),
         repeat: args.repeat,
         seconds: args.duration.as_secs_f64(),

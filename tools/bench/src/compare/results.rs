@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::tls::CIPHER_SUITE;
 use super::workload::{Mode, WORKLOADS};
 use crate::args::System;
 use crate::chart;
@@ -147,6 +148,16 @@ impl Results {
     pub(crate) fn plot(&self) -> String {
         let bars: Vec<_> = self.workload_rows().filter_map(|row| Some((row.name, row.ratio?))).collect();
         chart::ratio_bars("times better than Apache Kafka", &bars)
+    }
+
+    pub(crate) fn tls_markdown(&self) -> String {
+        let Results { repeat, seconds, kafka_version, .. } = self;
+        format!(
+            "## Compared with Apache Kafka {kafka_version}, with TLS\n\n{}\n\
+             Clients, replication and controllers use TLS 1.3 with {CIPHER_SUITE} on both systems.\n\
+             Each workload has {repeat} pairs of {seconds} s runs.\n",
+            self.table().markdown()
+        )
     }
 
     pub(crate) fn markdown(&self, plot: &str) -> String {

@@ -9,6 +9,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::java;
+use super::tls::Tls;
 use super::workload::{Mode, TOP_RATE, Workload};
 use crate::args::{Compare, System, TopicShape, borrow_keys};
 use crate::brokers::BrokerProcesses;
@@ -46,19 +47,21 @@ pub(super) struct Subject {
     pub(super) system: System,
     pub(super) startup: Startup,
     running: Running,
+    tls: Tls,
     backlog_records: u64,
 }
 
 impl Subject {
     pub(super) async fn start(system: System, args: &Compare) -> Outcome<Subject> {
-        let mut settings = borrow_keys(&args.node_config);
+        let tls = args.tls.then(Tls::generate).transpose().map_err(Failure::error)?.unwrap_or_default();
+        let mut settings = [tls.nodes.clone(), borrow_keys(&args.node_config)].concat();
         for (key, value) in NODE_SETTINGS {
             if !settings.iter().any(|(known, _)| *known == key) {
                 settings.push((key, value.to_owned()));
             }
         }
         let (running, started) = Running::start(system, &settings).await?;
-        let client = client(running.bootstrap(), TOP_RATE.client)?;
+        let client = client(running.bootstrap(), &tls.client(TOP_RATE.client))?;
         let prepare = async {
             let first_write_s = first_write(&client, started).await?.as_secs_f64();
             tokio::time::sleep(IDLE.min(args.duration)).await;
@@ -68,11 +71,11 @@ impl Subject {
         };
         let startup = explained(prepare.await, running.bootstrap()).await?;
         let backlog_records = args.volume * 1_000_000 / TOP_RATE.record_bytes as u64;
-        Ok(Subject { system, startup, running, backlog_records })
+        Ok(Subject { system, startup, running, tls, backlog_records })
     }
 
     fn client(&self, workload: &Workload) -> Outcome<Client> {
-        client(self.running.bootstrap(), workload.client)
+        client(self.running.bootstrap(), &self.tls.client(workload.client))
     }
 
     /// Writes the data that a workload reads.
@@ -104,7 +107,7 @@ impl Subject {
             Mode::FullSpeed | Mode::HalfRate => write(&client, &load).await,
             Mode::OneAtATime => write(&client, &Load { window: Some(1), ..load }).await,
             Mode::Paced(rate) => write(&client, &Load { rate: Some(rate), ..load }).await,
-            Mode::JavaProducer => java::produce(&client, bootstrap, TOPIC, workload, time).await,
+            Mode::JavaProducer => java::produce(&client, bootstrap, &self.tls, TOPIC, workload, time).await,
             Mode::Backlog => self.read_backlog(&client, time).await,
             Mode::EndToEnd => self.end_to_end(&client, workload, time).await,
         };

@@ -3,7 +3,6 @@
 mod commits;
 mod loading;
 mod rebalance;
-mod results;
 mod subject;
 
 use std::time::Duration;
@@ -11,10 +10,9 @@ use std::time::Duration;
 use minikafka_command::{Failure, Outcome, print_line};
 
 use crate::args::{Groups, System};
+use crate::side_by_side::{Metric, Results};
 use crate::{cluster, kafka, machine, paired};
-use results::Metric;
-pub(crate) use results::Results;
-use subject::Subject;
+use subject::{HEARTBEAT_MS, Subject};
 
 /// Unmeasured runs of the short workloads. Three leader moves warm up every broker.
 const WARMUP_RUNS: usize = 3;
@@ -41,6 +39,17 @@ pub(crate) fn groups(args: &Groups) -> Outcome {
     } else {
         results.table().text()
     })
+}
+
+pub(crate) fn markdown(results: &Results) -> String {
+    format!(
+        "## Consumer groups\n\n{}\n\
+         Memory is that of the largest broker, with the offsets topic. Each committer has its own group\n\
+         and connection, and commits one offset at a time. A rebalance lasts from the last join until\n\
+         all members are assigned, with heartbeats {HEARTBEAT_MS} ms apart. Loading lasts from a leader\n\
+         election until the new coordinator returns the offsets.\n",
+        results.table().markdown()
+    )
 }
 
 async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {

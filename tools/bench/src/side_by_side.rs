@@ -1,26 +1,25 @@
-//! The results of the group benchmark, as JSON, a table and Markdown.
+//! The results of the group and transaction benchmarks, with one row per metric.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::subject::HEARTBEAT_MS;
 use crate::args::System;
 use crate::paired::{Ratio, Summary};
 use crate::table::{Table, optional};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Results {
-    pub(super) schema: u8,
-    pub(super) bench: String,
-    pub(super) machine: Value,
-    pub(super) kafka_version: String,
-    pub(super) command: String,
-    pub(super) metrics: Vec<Metric>,
+    pub(crate) schema: u8,
+    pub(crate) bench: String,
+    pub(crate) machine: Value,
+    pub(crate) kafka_version: String,
+    pub(crate) command: String,
+    pub(crate) metrics: Vec<Metric>,
 }
 
 /// The runs of one measurement. Runs with the same index are a pair.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Metric {
+pub(crate) struct Metric {
     name: String,
     higher_is_better: bool,
     minikafka: Vec<f64>,
@@ -28,22 +27,22 @@ pub(super) struct Metric {
 }
 
 impl Metric {
-    pub(super) fn cost(name: impl Into<String>) -> Metric {
+    pub(crate) fn cost(name: impl Into<String>) -> Metric {
         Metric { name: name.into(), higher_is_better: false, minikafka: Vec::new(), kafka: Vec::new() }
     }
 
-    pub(super) fn rate(name: &str) -> Metric {
+    pub(crate) fn rate(name: &str) -> Metric {
         Metric { higher_is_better: true, ..Metric::cost(name) }
     }
 
-    pub(super) fn add(&mut self, system: System, value: f64) {
+    pub(crate) fn add(&mut self, system: System, value: f64) {
         match system {
             System::Minikafka => self.minikafka.push(value),
             System::Kafka => self.kafka.push(value),
         }
     }
 
-    pub(super) fn row(&self) -> Vec<String> {
+    pub(crate) fn row(&self) -> Vec<String> {
         let [ours, kafka] = [&self.minikafka, &self.kafka].map(|runs| optional(Summary::of(runs), 0));
         let ratio = Ratio::lead(&self.minikafka, &self.kafka, self.higher_is_better);
         vec![self.name.clone(), ours, kafka, optional(ratio, 2)]
@@ -51,21 +50,10 @@ impl Metric {
 }
 
 impl Results {
-    pub(super) fn table(&self) -> Table {
+    pub(crate) fn table(&self) -> Table {
         Table {
             header: vec!["metric", "minikafka", "Apache Kafka", "ratio"],
             rows: self.metrics.iter().map(Metric::row).collect(),
         }
-    }
-
-    pub(crate) fn markdown(&self) -> String {
-        format!(
-            "## Consumer groups\n\n{}\n\
-             Memory is that of the largest broker, with the offsets topic. Each committer has its own group\n\
-             and connection, and commits one offset at a time. A rebalance lasts from the last join until\n\
-             all members are assigned, with heartbeats {HEARTBEAT_MS} ms apart. Loading lasts from a leader\n\
-             election until the new coordinator returns the offsets.\n",
-            self.table().markdown()
-        )
     }
 }
