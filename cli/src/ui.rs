@@ -1,6 +1,5 @@
 //! `minikafka ui`: serves the web UI for containers, or for nodes under another supervisor.
 
-use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -61,20 +60,29 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     Ok(())
 }
 
-fn client_settings(file: Option<&Path>) -> Outcome<BTreeMap<String, String>> {
-    let Some(file) = file else { return Ok(BTreeMap::new()) };
+fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {
+    let Some(file) = file else { return Ok(Vec::new()) };
     let text =
         read_text(file).map_err(|it| Failure::usage(format!("cannot read {}: {it}", file.display())))?;
     Ok(properties::parse(&text).into_iter().map(|(_, key, value)| (key, value)).collect())
 }
 
-fn node_client(url: &str, settings: &BTreeMap<String, String>) -> Outcome<Http> {
+fn node_client(url: &str, settings: &[(String, String)]) -> Outcome<Http> {
     let address = bare_address(url);
     let http = Http::at(resolve(address)?);
     if !url.trim().to_ascii_lowercase().starts_with("https://") {
         return Ok(http);
     }
-    let config = TlsSettings::load(&|key| settings.get(key).cloned()).and_then(|it| it.client_config());
+    let lookup = |key: &str| {
+        // The server asks for no client certificate.
+        let librdkafka = match key {
+            "ssl.truststore.location" => "ssl.ca.location",
+            "ssl.truststore.certificates" => "ssl.ca.pem",
+            _ => key,
+        };
+        settings.iter().rfind(|(name, _)| name == key || name == librdkafka).map(|(_, value)| value.clone())
+    };
+    let config = TlsSettings::load(&lookup).and_then(|it| it.client_config());
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     Ok(http.with_tls(Arc::new(config.map_err(Failure::usage)?), host))
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
+use minikafka_model::config::{Given, Source, resolve};
 use minikafka_node::{
     Clock, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, NodeSecurity, OsDisk,
     PanicScope, ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
@@ -272,7 +273,15 @@ fn join(name: &str, thread: JoinHandle<()>) {
 }
 
 fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartError> {
-    let Some(config) = settings.control.rules.node_config() else { return Ok(NodeSecurity::default()) };
+    let Some(config) = settings.control.rules.node_config() else {
+        // The caller has replaced the rules, and `given` lacks the secrets.
+        let given = settings.given.clone().into_iter();
+        let config = resolve(given.map(|(key, value)| Given { key, value, source: Source::CommandLine }));
+        if minikafka_node::restricts_http(&config.resolved) {
+            return Err(StartError::Bind("a secured controller needs ConfigRules::node_config".to_owned()));
+        }
+        return Ok(NodeSecurity::default());
+    };
     // The broker of a combined node warns for both roles.
     if !config.roles().broker {
         minikafka_node::warn_if_exposed(config);

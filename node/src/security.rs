@@ -28,7 +28,7 @@ pub enum SecurityError {
     NoTruststore(String),
     #[error(
         "listener {0} connects nodes and is PLAINTEXT, so anyone who reaches it bypasses the authorizer; map \
-         it to SSL in listener.security.protocol.map, or accept that with super.users=User:ANONYMOUS"
+         it to SSL in listener.security.protocol.map, or bind it to loopback"
     )]
     BypassesAuthorizer(String),
     #[error(
@@ -81,10 +81,16 @@ fn controller_listener(config: &Resolved) -> String {
 fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityError> {
     let protocol = config.listener_protocol(listener);
     if protocol == SecurityProtocol::Plaintext {
-        let is_allowed = !config.has_authorizer()
-            || config.super_users().contains(&"User:ANONYMOUS")
-            || config.flag("allow.everyone.if.no.acl.found");
-        return is_allowed.then(Transport::default).ok_or(SecurityError::BypassesAuthorizer(listener.into()));
+        // A configuration that authenticates nobody, or that trusts anonymous clients, gets only a warning.
+        let bound = config.listeners().unwrap_or_default();
+        if config.has_authorizer()
+            && !config.super_users().contains(&"User:ANONYMOUS")
+            && bound.iter().any(|it| config.listener_protocol(&it.name) != SecurityProtocol::Plaintext)
+            && bound.iter().any(|it| it.name == listener && is_exposed(&host_port(&it.host, it.port)))
+        {
+            return Err(SecurityError::BypassesAuthorizer(listener.to_owned()));
+        }
+        return Ok(Transport::default());
     }
     let trust_keys = ["ssl.truststore.location", "ssl.truststore.certificates"];
     let roles = config.roles();
@@ -140,16 +146,20 @@ pub fn warn_if_exposed(config: &Resolved) {
     exposures(config).iter().for_each(|warning| tracing::warn!("{warning} (see docs/security.md)"));
 }
 
+fn is_exposed(address: &str) -> bool {
+    !address.to_socket_addrs().is_ok_and(|mut all| all.all(|it| it.ip().to_canonical().is_loopback()))
+}
+
 fn exposures(config: &Resolved) -> Vec<String> {
-    let is_exposed = |address: &str| {
-        !address.to_socket_addrs().is_ok_and(|mut all| all.all(|it| it.ip().to_canonical().is_loopback()))
-    };
     let mut warnings = Vec::new();
     for listener in config.listeners().unwrap_or_default() {
         let (name, address) = (&listener.name, host_port(&listener.host, listener.port));
         let is_plaintext = config.listener_protocol(name) == SecurityProtocol::Plaintext;
         let is_controller = config.controller_listeners().contains(name);
         let risk = if is_plaintext && (is_controller || *name == config.inter_broker_listener()) {
+            if config.has_authorizer() {
+                warnings.push(format!("ACLs do not apply to gRPC on the PLAINTEXT listener {name}"));
+            }
             "can act as a node of the cluster"
         } else if is_controller || config.listener_authenticates(name) {
             continue;
@@ -223,8 +233,17 @@ mod tests {
     fn incomplete_security_stops_the_start() {
         const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         let load = |protocol, settings: &str| NodeSecurity::load(&config("", [protocol; 3], settings));
-        assert!(matches!(load("PLAINTEXT", ACLS), Err(SecurityError::BypassesAuthorizer(_))));
-        assert!(load("PLAINTEXT", &format!("{ACLS} super.users=User:ANONYMOUS")).unwrap().http.restricted);
+        assert!(load("PLAINTEXT", ACLS).unwrap().http.restricted);
+        assert!(exposures(&config("127.0.0.1", ["PLAINTEXT"; 3], ACLS))[0].contains("ACLs do not apply"));
+        for (host, setting, starts) in [
+            ("", "", false),
+            ("", "allow.everyone.if.no.acl.found=true", false),
+            ("", "super.users=User:ANONYMOUS", true),
+            ("127.0.0.1", "", true),
+        ] {
+            let mixed = config(host, ["PLAINTEXT", "PLAINTEXT", "SASL_SSL"], &format!("{ACLS} {setting}"));
+            assert_eq!(NodeSecurity::load(&mixed).is_ok(), starts, "{host} {setting}");
+        }
         assert!(matches!(load("PLAINTEXT", "minikafka.http.token=short"), Err(SecurityError::WeakToken)));
         assert!(matches!(load("PLAINTEXT", "minikafka.http.ssl.enable=true"), Err(SecurityError::Https(_))));
         let sasl = |voters| load("SASL_PLAINTEXT", &format!("controller.quorum.voters={voters}"));

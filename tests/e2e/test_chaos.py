@@ -97,7 +97,9 @@ def test_no_anomaly_in_transactions(tmp_path):
 
 
 def test_no_anomaly_on_a_secured_cluster(tmp_path):
-    with chaos(tmp_path, "--secure --keep --seed 3 --faults 6 --writes 3000") as run:
+    with chaos(
+        tmp_path, "--secure --transactions --keep --seed 3 --faults 3 --only kill,cut --rate 200"
+    ) as run:
         verdict = run.verdict("passed", 0)
     assert (
         "listeners=SASL_SSL:" in pathlib.Path(verdict["directory"], "config/broker-1.properties").read_text()

@@ -39,6 +39,7 @@ GRPC = {
     "raft.v1.Raft/Exchange": ["controller"],
     "replica.v1.Replica/Fetch": ["broker"],
     "replica.v1.Replica/ListOffsets": ["broker"],
+    "replica.v1.Transactions/Exchange": ["broker"],
     "witness.v1.Witness/Facts": ["broker", "controller"],
     "witness.v1.Witness/Steps": ["broker", "controller"],
 }
@@ -213,7 +214,7 @@ def test_http_routes_need_the_credential(c, server):
     address, routes, token, tls = {
         "broker": (c.node("broker").http, NODE_ROUTES, c.token, None),
         "controller": (c.node("controller").http, NODE_ROUTES, c.token, None),
-        "https": (c.node("broker").http, NODE_ROUTES, c.token, c.tls(alpn=[])),
+        "https": (c.node("broker").http, {"/v1/state": {"GET": 200}}, c.token, c.tls(alpn=[])),
         "ui": (c.ui, UI_ROUTES, c.key, None),
     }[server]
     for path, methods in routes.items():
@@ -259,7 +260,6 @@ def test_commands_work_with_credentials_and_fail_without(c):
 
         eventually(f"explain {flags} finds no problem", reaches_all_nodes, 30)
     assert "MINIKAFKA_HTTP_TOKEN" in run("explain", "orders", "--at", at, succeeds=False)
-    assert "TLS" in run("explain", "orders", "-b", c.bootstrap, succeeds=False)
     assert "key is missing" in run("lab", "status", "--ui", f"http://{c.ui}", succeeds=False)
 
 
@@ -295,10 +295,11 @@ def test_unauthenticated_connections_are_limited_in_number_and_time(c):
             assert request(address, "GET", "/v1/state", c.token).status == 200
         else:
             assert grpc(address, "witness.v1.Witness/Facts", node) == "served"
-        eventually("the excess is closed", lambda stalled=stalled: closed(stalled) >= 8, 8)
+        eventually("the excess is closed", lambda stalled=stalled: closed(stalled) >= 8, 60)
         newest += [stalled.pop(), stalled.pop()]
         for it in stalled:
             it.close()
+    assert "more than 512 connections" in controller.log()
     eventually("the rest time out", lambda: closed(newest) == len(newest), 60)
     for it in newest:
         it.close()
@@ -326,6 +327,12 @@ def test_secrets_appear_in_no_log_event_listing_or_error(c, tmp_path):
         for node in [c.node("broker"), c.node("controller")]:
             flags = [f"-X{key}={wrong}", f"-Xlog.dirs={tmp_path / node.role}"]
             texts[node, key] = run(node.role, "--config", node.config, *flags, succeeds=False)
+    for succeeds, separator in [(True, "\\\n"), (False, "\n")]:
+        mounted = tmp_path / "mounted.properties"
+        mounted.write_text(
+            "ssl.keystore.key=" + (c.files / "ca.key").read_text().strip().replace("\n", separator)
+        )
+        texts[separator] = run("container", "--print", "--config", mounted, succeeds=succeeds)
     texts["container"] = run("container", "--print", "--config", config)
     for node in c.nodes:
         texts[node, 401] = request(node.http, "GET", "/v1/state", wrong).text

@@ -105,7 +105,8 @@ impl Peers {
         let calls = UnboundedReceiverStream::new(queue).ready_chunks(CALLS_PER_MESSAGE);
         let messages =
             stream::iter([first]).chain(calls.map(|calls| TransactionCalls { calls, ..Default::default() }));
-        let channel = connect(&address, Arc::default()).await.map_err(Status::unavailable)?;
+        let channel =
+            connect(&address, &context.transport, Arc::default()).await.map_err(Status::unavailable)?;
         let mut results = TransactionsClient::new(channel).exchange(messages).await?.into_inner();
         while let Some(message) = results.message().await? {
             let mut links = self.links.lock();

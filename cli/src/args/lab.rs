@@ -108,7 +108,7 @@ pub(crate) struct Ui {
     #[arg(long, value_name = "NAME")]
     pub(crate) allow_host: Vec<String>,
     /// Client configuration for a secured cluster; its truststore also verifies https:// nodes
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", env = "MINIKAFKA_COMMAND_CONFIG")]
     pub(crate) command_config: Option<PathBuf>,
     /// Allow actions that break the cluster
     #[arg(long)]

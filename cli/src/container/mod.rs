@@ -15,7 +15,7 @@ use std::sync::Arc;
 use minikafka_cluster::{Http, Signal};
 use minikafka_command::{Failure, Outcome, read_text};
 use minikafka_lab::view;
-use minikafka_model::config::is_secret;
+use minikafka_model::config::{broker_key, check_pem_value, is_secret};
 use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
         let _ = writeln!(io::stderr(), "WARN {warning}");
     }
     if args.print {
-        let text = without_secrets(&settings.properties);
+        let text = without_secrets(&settings.properties)?;
         return io::stdout().write_all(text.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
     let lab = args.lab.as_ref().filter(|it| !it.is_empty()).and_then(|it| LabLink::new(it, &settings, env));
@@ -53,15 +53,24 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
 }
 
-fn without_secrets(text: &str) -> String {
-    let entries = properties::parse(text);
-    if !entries.iter().any(|(_, key, _)| is_secret(key)) {
-        return text.to_owned();
+/// Replaces each secret entry, with its continuation lines, and keeps the rest of the text.
+fn without_secrets(text: &str) -> Outcome<String> {
+    const SENSITIVE: [&str; 6] = ["ssl", "sasl", "password", "secret", "token", "credential"];
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
+    for (number, key, value) in properties::parse(&text) {
+        check_pem_value(&key, &value).map_err(Failure::usage)?;
+        if is_secret(&key) && (broker_key(&key).is_some() || SENSITIVE.iter().any(|word| key.contains(word)))
+        {
+            let mut replacement = format!("{key}=[hidden]\n");
+            for (_, line) in (1..).zip(&mut lines).skip_while(|(at, _)| *at != number) {
+                if !std::mem::replace(line, std::mem::take(&mut replacement)).ends_with("\\\n") {
+                    break;
+                }
+            }
+        }
     }
-    let line = |(_, key, value): (_, String, String)| {
-        format!("{key}={}\n", if is_secret(&key) { "[hidden]" } else { &value })
-    };
-    entries.into_iter().map(line).collect()
+    Ok(lines.concat())
 }
 
 fn mounted(path: Option<&Path>) -> Outcome<Option<String>> {
