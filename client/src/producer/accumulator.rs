@@ -234,6 +234,20 @@ impl Accumulator {
         }
     }
 
+    /// Fails the queued batches because no producer id can be had. Returns the bytes of memory freed.
+    pub(crate) fn fail_queued(&mut self, error: &Error, view: &ClusterView) -> usize {
+        let mut queued = Vec::new();
+        for queue in self.queues.values_mut() {
+            queued.extend(queue.again.drain(..).chain(queue.full.drain(..)).chain(queue.open.take()));
+        }
+        for batch in &queued {
+            let outcome = AttemptOutcome::NotSent(error.clone());
+            batch.outcome.note(Attempt { at: SystemTime::now(), broker: None, outcome });
+            self.fail(batch, GaveUp::Refused, view);
+        }
+        queued.iter().map(|batch| batch.reserved).sum()
+    }
+
     /// Plans at most one request per broker. Call it repeatedly until it returns no jobs.
     pub(crate) fn plan(&mut self, view: &ClusterView, now: Instant, short_of_memory: bool) -> Plan {
         let mut plan = Plan::default();

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use minikafka_model::{BrokerId, ProducerEpoch, ProducerId};
+use minikafka_model::{BrokerId, ErrorCode, ProducerEpoch, ProducerId};
 use minikafka_wire::init_producer_id::InitProducerIdRequest;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -148,6 +148,12 @@ impl Sender {
         self.identity_failures = if result.is_ok() { 0 } else { self.identity_failures.saturating_add(1) };
         if let Err(error) = &result {
             tracing::debug!("no producer id yet: {error}");
+            if !error.is_retriable() && error.kafka_code() != Some(ErrorCode::UnknownServerError) {
+                let view = self.core.shared.metadata_cache.view();
+                let released = self.core.accumulator().fail_queued(error, &view);
+                self.core.release(released);
+                self.core.resolved.notify_waiters();
+            }
         }
         self.core.accumulator().identify(result);
     }
