@@ -429,6 +429,8 @@ fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, proxy: 
         ("controller.quorum.voters", quorum.join(",")),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
         ("offsets.topic.replication.factor", replicas.to_string()),
+        ("transaction.state.log.replication.factor", replicas.to_string()),
+        ("transaction.state.log.min.isr", replicas.div_ceil(2).to_string()),
         ("default.replication.factor", replicas.to_string()),
         ("min.insync.replicas", replicas.div_ceil(2).to_string()),
     ] {

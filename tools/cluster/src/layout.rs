@@ -179,6 +179,7 @@ pub(crate) fn properties(
     let brokers = nodes.iter().filter(|node| node.kafka.is_some()).count();
     if brokers < 3 {
         lines.push(("offsets.topic.replication.factor".to_owned(), brokers.to_string()));
+        lines.push(("transaction.state.log.replication.factor".to_owned(), brokers.to_string()));
     }
     for (key, value) in security.iter().chain(set) {
         lines.retain(|(known, _)| known != key);
