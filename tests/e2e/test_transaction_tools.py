@@ -47,7 +47,7 @@ def write(c, topic, *endings):
     producer.init_transactions(60)
     for ending in endings:
         producer.begin_transaction()
-        producer.produce(topic, ending, timestamp=1000)
+        producer.produce(topic, ending)
         assert producer.flush(60) == 0
         if ending != "open":
             getattr(producer, f"{ending}_transaction")(60)
@@ -81,7 +81,7 @@ def test_describe_and_terminate_an_open_transaction(c, topic):
     assert rows(c, f"{listing} --duration-filter 3600000", "TransactionalId") == []
     assert rows(c, describe, "TransactionTimeoutMs TopicPartitions") == [f"600000 {topic}-0"]
     assert rows(c, producers, "LastSequence CurrentTransactionStartOffset") == ["1 2"]
-    assert rows(c, f"find-hanging --topic {topic}", "Topic") == []
+    assert rows(c, f"find-hanging --topic {topic} --max-transaction-timeout 0", "Topic") == []
 
     assert tool(c, f"forceTerminateTransaction --transactionalId {topic}") == ""
     assert rows(c, describe, "TransactionState") == ["Empty"]

@@ -578,7 +578,7 @@ pub struct Transactions {
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) repeat: u16,
     /// Duration of each run of commits
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
     pub(crate) duration: Duration,
     /// Duration of the commits that warm up Kafka's JVMs
     #[arg(long, value_name = "TIME", default_value = "80s", value_parser = duration)]
