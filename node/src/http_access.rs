@@ -74,10 +74,11 @@ impl HttpAccess {
         let server = Arc::new(Server { access: self, routes, pending: PendingHandshakes::default(), stop });
         let connections = TaskTracker::new();
         loop {
-            tokio::select! {
-                (socket, peer) = listener.accept() => connections.spawn(Arc::clone(&server).handle(socket, peer)),
+            let (socket, peer) = tokio::select! {
+                accepted = listener.accept() => accepted,
                 () = server.stop.wait() => break,
             };
+            connections.spawn(Arc::clone(&server).handle(socket, peer));
         }
         drop(listener);
         connections.close();

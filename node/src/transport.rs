@@ -53,7 +53,7 @@ enum PeerError {
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
     #[error(
-        "the certificate of {0:?} is not a node's; if it should be, add its subject to minikafka.node.subjects"
+        "the certificate of {0:?} is not a node's; to admit it, add its subject to minikafka.node.subjects"
     )]
     NotANode(String),
 }

@@ -59,7 +59,7 @@ impl Server {
         let routes = HttpRoutes {
             router: http::routes(Lab::new(Arc::clone(&hub)), guard, assets),
             is_public: http::is_public,
-            refusal: "the key is missing or wrong; open the complete address, which `minikafka lab status` prints",
+            refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints",
         };
         hub.spawn(access.serve(listener, routes, Shutdown::new()));
         hub.spawn(groups::poll(Arc::clone(&hub)));

@@ -171,7 +171,7 @@ impl DataDir {
         Ok(manifest.cluster_id)
     }
 
-    /// Records that the initialized cluster is secured from now on. Returns the directory for its credentials.
+    /// Records that the initialized cluster is secured. Returns the directory for its credentials.
     pub(crate) fn secure(&self) -> Result<PathBuf, Error> {
         let directory = self.path.join(SECURITY);
         if let Some(manifest) = read_manifest(&self.path)?.filter(|manifest| !manifest.secure) {
