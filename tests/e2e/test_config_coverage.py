@@ -6,6 +6,7 @@ docs/configuration.md is generated from the key tables, and a Rust test keeps it
 import re
 
 import pytest
+import test_acls
 import test_authentication
 import test_compaction
 import test_config_groups
@@ -42,6 +43,7 @@ def working_keys():
 
 def test_every_working_key_has_a_test():
     members = vars(test_config_groups) | vars(test_config_nodes) | vars(test_config_topics)
+    members |= vars(test_acls)
     members |= vars(test_authentication)
     members |= vars(test_compaction)
     members |= vars(test_fast_failover)

@@ -4,11 +4,12 @@ import subprocess
 
 import cluster as lab
 import pytest
-from clients import TOPIC, configure, produce_all, read_all
+from acl_cases import EVERY_ACL
+from clients import TOPIC, ask, configure, produce_all, read_all
 from group_support import Group
-from upgrade_fixture import COMPACTED, FIXTURES, PARTITIONS, in_sync, values
+from upgrade_fixture import AUTHORIZER, COMPACTED, FIXTURES, PARTITIONS, in_sync, transact, values
 
-FORMAT_VERSIONS = [1, 2, 3]
+FORMAT_VERSIONS = [1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
@@ -32,10 +33,28 @@ def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
             if version >= 3:
                 assert read_all(c.bootstrap, "compacted", count=len(COMPACTED)) == COMPACTED
                 assert Group(c, "stored").offsets() == [42]
+            if version >= 4:
+                check_transactions(c, commits=1 + len(added))
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
     assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"
     assert not list(tmp_path.rglob("*-stray"))
+
+
+def check_transactions(c, commits):
+    # The new record is readable only if the coordinator has loaded the open transaction and aborted it.
+    transact(c, "commit")
+    records = read_all(c.bootstrap, "transactional", count=commits)
+    assert [value for _, value in records] == [b"commit"] * commits
+
+
+def test_stored_acls_and_users_are_loaded(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "format-4-killed.tar.gz", "-C", tmp_path], check=True)
+    with lab.Cluster(data=tmp_path, config=AUTHORIZER) as c:
+        [resource] = ask(c.brokers[1], "DescribeAcls", 3, EVERY_ACL)["Resources"]
+        [user] = ask(c.brokers[1], "DescribeUserScramCredentials", 0, {"Users": None})["Results"]
+    assert (resource["ResourceName"], resource["Acls"][0]["Principal"]) == ("orders", "User:alice")
+    assert (user["User"], len(user["CredentialInfos"])) == ("alice", 1)
 
 
 def test_a_log_of_the_first_release_can_be_compacted(tmp_path):

@@ -8,7 +8,9 @@ import sys
 import tempfile
 
 import cluster as lab
-from clients import produce_all, read_all
+from acl_cases import acl, upsertion
+from clients import ask, produce_all, read_all
+from confluent_kafka import Producer
 from group_support import Group
 
 FIXTURES = lab.ROOT / "tests" / "upgrade"
@@ -18,6 +20,11 @@ ASSIGNMENTS = {"orders": [[1, 2, 3], [2, 3, 1], [3, 1, 2]], "keyed": [[2, 1]], "
 PARTITIONS = [(topic, index) for topic, replicas in ASSIGNMENTS.items() for index in range(len(replicas))]
 # From format version 3 on: what compaction leaves of the topic "compacted". The last is a tombstone.
 COMPACTED = [(9, b"a9"), (19, b"b9"), (30, None)]
+# From format version 4 on, the metadata has an ACL.
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
 
 
 def values(topic, partition):
@@ -59,6 +66,27 @@ def fill_compacted(c):
     lab.eventually("compaction", lambda: read_all(c.bootstrap, "compacted") == COMPACTED, 30)
 
 
+def transact(c, *endings):
+    """Runs one transaction for each ending ("commit", "abort" or "open"), which is also its only value."""
+    producer = Producer({"bootstrap.servers": c.bootstrap, "transactional.id": "stored"})
+    producer.list_topics("transactional", 60)
+    producer.init_transactions(60)
+    for ending in endings:
+        producer.begin_transaction()
+        producer.produce("transactional", ending.encode())
+        assert producer.flush(60) == 0
+        if ending != "open":
+            getattr(producer, f"{ending}_transaction")(60)
+
+
+def fill_security(c):
+    for api, version, request in [
+        ("CreateAcls", 3, {"Creations": [acl("alice", "Read Topic", name="orders")]}),
+        ("AlterUserScramCredentials", 0, {"Upsertions": [upsertion("alice")]}),
+    ]:
+        assert ask(c.brokers[1], api, version, request)["Results"][0]["ErrorCode"] == 0
+
+
 def in_sync(c):
     states = (c.partition(topic, partition) for topic, partition in PARTITIONS)
     return all(state["isr"] == sorted(state["replicas"]) for state in states)
@@ -67,12 +95,19 @@ def in_sync(c):
 def write(version, ending):
     config = {"metadata.log.max.record.bytes.between.snapshots": 1024, "log.cleaner.backoff.ms": 100}
     config["offsets.topic.num.partitions"] = 2
+    if int(version) >= 4:
+        config |= AUTHORIZER | {"transaction.state.log.num.partitions": 1}
     with tempfile.TemporaryDirectory() as data:
         with lab.Cluster(config=config, data=data) as c:
+            if int(version) >= 4:
+                fill_security(c)
             fill(c)
             if int(version) >= 3:
                 fill_compacted(c)
                 assert Group(c, "stored").commit("orders", 42, retention=10**15) == 0
+            if int(version) >= 4:
+                c.create("transactional", [[1, 2, 3]], retention_ms=-1, segment_index_bytes=1024)
+                transact(c, "commit", "abort", "open")
             for node in [*c.brokers.values(), *c.controllers.values()]:
                 if ending == "killed":
                     node.kill()
