@@ -106,7 +106,7 @@ impl ControllerSettings {
                 .unwrap_or(u64::MAX),
             snapshot_interval: config.millis("metadata.log.max.snapshot.interval.ms"),
             control: ControlConfig { rules, ..ControlConfig::of(id, config) },
-            given: config.given(),
+            given: config.given_redacted(),
         })
     }
 

@@ -79,6 +79,7 @@ def s(tmp_path_factory):
             "super.users": "User:ANONYMOUS;User:alice;User:CN=alice,O=test;User:CN=localhost,O=test",
             "minikafka.initial.scram.credentials": ";".join(SCRAM_USERS),
             "connection.failed.authentication.delay.ms": int(DELAY * 1000),
+            "max.connections": 400,
             "security.inter.broker.protocol": "SSL",
             "offsets.topic.num.partitions": 1,
             "offsets.topic.replication.factor": 1,
@@ -337,7 +338,7 @@ def test_a_session_expires_unless_it_is_renewed(s, topic):
 
 @pytest.mark.parametrize("credentials", [{"user": "bob"}, {"password": "wrong"}])
 def test_a_failed_renewal_ends_the_session(s, credentials):
-    connection = connect(s)
+    connection = connect(s, "SHORT")
     assert log_in(connection)["ErrorCode"] == 0
     assert log_in(connection, **credentials)["ErrorCode"] == 58
     assert not is_served(connection)
@@ -407,6 +408,8 @@ def test_incomplete_settings_are_named(s, tmp_path):
     for change, message in [
         ({"ssl.keystore.location": None}, "listener MTLS: ssl.keystore.location is missing"),
         ({"ssl.truststore.location": None}, "listener MTLS: ssl.truststore.location is missing"),
+        ({"sasl.server.max.receive.size": 0}, "reject every login"),
+        ({"listener.name.mtls.sasl.enabled.mechanisms": "PLAIN"}, "listener MTLS uses SSL"),
         ({"sasl.enabled.mechanisms": None}, '"GSSAPI" is not supported'),
         ({plain: jaas("PLAIN", password=PASSWORD)}, "user_NAME"),
     ]:
@@ -422,6 +425,15 @@ def test_incomplete_settings_are_named(s, tmp_path):
         assert message in fails(s, s.java("SASL_SSL", "PLAIN") | change)
 
 
+def test_authenticated_clients_count_towards_max_connections(s):
+    with contextlib.ExitStack() as stack, logs(s, "max.connections (400) is reached"):
+        for _ in range(401):
+            connection = connect(s)
+            stack.enter_context(connection.s)
+            assert log_in(connection)["ErrorCode"] == 0
+    wait("clients are admitted again", lambda: is_served(connect(s, "PLAINTEXT")))
+
+
 def test_only_unauthenticated_connections_time_out(s):
     assert [connection.read() for connection in s.silent] == ["closed"] * 3
     assert is_served(s.idle)
@@ -435,6 +447,6 @@ def test_secrets_are_hidden(s):
         "IncludeSynonyms": True,
     }
     described = str(ask(s.node, "DescribeConfigs", 4, request))
-    assert "localhost.p12" in described and "plain.sasl.jaas.config = [hidden]" in s.node.log()
+    assert "expired.p12" in described and "plain.sasl.jaas.config = [hidden]" in s.node.log()
     for secret in [PASSWORD, s.read("aes.key").splitlines()[1]]:
         assert secret not in f"{refusal}{described}{s.node.log()}"

@@ -66,8 +66,10 @@ impl HttpHandler for BrokerHttp {
     }
 
     fn config(&self) -> Value {
-        let entries = self.settings.config.entries().map(|(key, value)| ConfigEntry {
-            name: key.name,
+        let config = &self.settings.config;
+        let entries = config.entries().map(|(key, value)| (key.name, key, value));
+        let entries = entries.chain(config.listener_entries()).map(|(name, key, value)| ConfigEntry {
+            name,
             value: value.text().filter(|_| !key.is_secret()),
             source: value.source().to_string(),
         });

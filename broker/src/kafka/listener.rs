@@ -84,7 +84,8 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
             accepted = socket.accept() => accepted,
             () = stop.wait() => return,
         };
-        let permit = acceptor.quota.try_acquire();
+        // A secured listener bounds its handshakes itself, and counts only authenticated clients.
+        let permit = if acceptor.security.is_none() { acceptor.quota.try_acquire() } else { None };
         let (acceptor, stop) = (Arc::clone(&acceptor), stop.clone());
         let client = Client::anonymous(address, Arc::clone(&name));
         tokio::spawn(disk.isolate(async move {
@@ -118,7 +119,7 @@ impl Acceptor {
         let is_grpc = tokio::select! {
             biased;
             is_grpc = transport.is_grpc(&stream, client.address) => is_grpc,
-            () = self.quota.grace_period(), if permit.is_none() => return self.log_rejection(&client),
+            () = self.quota.grace_period(), if permit.is_none() && self.security.is_none() => return self.log_rejection(&client),
             () = sleep(self.dispatch.settings.connection_idle) => return,
         };
         match is_grpc {
@@ -134,13 +135,15 @@ impl Acceptor {
     }
 
     async fn serve_kafka(&self, stream: TcpStream, mut client: Client, permit: Option<Permit>) {
-        let Some(_permit) = permit.or_else(|| self.quota.try_acquire()) else {
-            return self.log_rejection(&client);
-        };
         let settings = &self.dispatch.settings;
         let end = match &self.security {
-            Some(security) => Box::pin(serve_secured(security, stream, &mut client, &self.dispatch)).await,
+            Some(security) => {
+                Box::pin(serve_secured(security, &self.quota, stream, &mut client, &self.dispatch)).await
+            }
             None => {
+                let Some(_permit) = permit.or_else(|| self.quota.try_acquire()) else {
+                    return self.log_rejection(&client);
+                };
                 let stream = IdleTimeout::new(stream, settings.connection_idle);
                 serve(stream, &[], settings.request_max_bytes, &mut client, &*self.dispatch).await
             }

@@ -33,6 +33,9 @@ pub(crate) enum CloseReason {
     /// A TLS or SASL handshake failed, or the session has ended.
     #[error("authentication on listener {listener} failed: {reason}")]
     Unauthenticated { listener: String, reason: String },
+    /// The client has authenticated, but the broker is at its limit.
+    #[error("max.connections ({0}) is reached")]
+    TooManyConnections(usize),
     /// The response cannot be encoded.
     #[error("cannot encode a response: {0}")]
     Unwritable(String),

@@ -61,9 +61,6 @@ pub(crate) struct Settings {
     security: SecuritySettings,
 }
 
-/// Key prefixes that request an unsupported feature which would be unsafe to ignore.
-const UNSUPPORTED: [(&str, &str); 1] = [("transactional.id", "transactions")];
-
 impl Settings {
     /// Sets one key by its Kafka name.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
@@ -89,12 +86,6 @@ impl Settings {
         if let Some((_, reason)) = WITHOUT_EFFECT.iter().find(|(known, _)| *known == key) {
             tracing::warn!("{key} has no effect here: {reason}");
             return Ok(());
-        }
-        if let Some((_, what)) = UNSUPPORTED.iter().find(|(prefix, _)| key.starts_with(prefix)) {
-            if value.is_empty() {
-                return Ok(());
-            }
-            return Err(ConfigError::Conflict(format!("{key}: this client has no {what} yet")));
         }
         let known = KEYS.iter().map(|key| key.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
         let nearest = misspelled_key(key, known.chain(["security.protocol"]));

@@ -50,8 +50,11 @@ const ALIASES: &[(&str, &str)] = &[
 
 /// Keys that show that the user expects a secured connection.
 const NEED_PROTOCOL: &[&str] = &[
+    MECHANISM,
     JAAS,
     "sasl.username",
+    "ssl.key.location",
+    "ssl.keystore.key",
     "ssl.keystore.location",
     "ssl.truststore.certificates",
     "ssl.truststore.location",
@@ -115,6 +118,11 @@ impl SecuritySettings {
         self.values.get(key).map(Secret::expose).filter(|value| !value.is_empty())
     }
 
+    /// The given keys that ask for TLS or SASL. GSSAPI is the default mechanism of the Java client.
+    fn requests(&self) -> impl Iterator<Item = &'static str> {
+        NEED_PROTOCOL.iter().copied().filter(|key| self.text(key).is_some_and(|value| value != "GSSAPI"))
+    }
+
     /// Validates the settings and reads the stores.
     pub(super) fn load(&self) -> Result<Security, SetupError> {
         let protocol = self.protocol()?;
@@ -126,6 +134,11 @@ impl SecuritySettings {
                 format!("this security setting is not supported; {advice}"),
             ));
         }
+        let is_used =
+            |key: &str| if key.starts_with("ssl.") { protocol.uses_tls() } else { protocol.uses_sasl() };
+        for key in self.requests().filter(|key| !is_used(key)) {
+            tracing::warn!("{key} has no effect with {PROTOCOL}={protocol}");
+        }
         let lookup = |key: &str| self.values.get(key).map(|value| value.expose().to_owned());
         let tls = protocol.uses_tls().then(|| TlsSettings::load(&lookup)?.client_config()).transpose()?;
         let login = protocol.uses_sasl().then(|| self.login()).transpose()?;
@@ -134,8 +147,7 @@ impl SecuritySettings {
 
     fn protocol(&self) -> Result<SecurityProtocol, SetupError> {
         let expected = format!("expected one of {}", SecurityProtocol::NAMES);
-        let protocol = match (self.text(PROTOCOL), NEED_PROTOCOL.iter().find(|key| self.text(key).is_some()))
-        {
+        let protocol = match (self.text(PROTOCOL), self.requests().next()) {
             (Some(name), _) => SecurityProtocol::from_name(name)
                 .ok_or_else(|| SetupError::invalid(&format!("{PROTOCOL}={name}"), expected))?,
             (None, Some(key)) => {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::command::NamedResource;
 use minikafka_metadata::Record;
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{Dynamic, Kind, Resolved, Update, broker_key, check_topic, topic_key};
+use minikafka_model::config::{
+    Dynamic, Kind, Resolved, Update, broker_key, check_topic, is_security_key, topic_key,
+};
 
 use crate::config::{ConfigEntry, ConfigRefusal, ConfigRules};
 
@@ -46,6 +48,11 @@ impl ConfigRules for KeyRules {
 
     fn check_broker(&self, key: &str, value: Option<&str>, one_broker: bool) -> Result<(), ConfigRefusal> {
         let refused = |message: String| Err(ConfigRefusal { code: ErrorCode::InvalidRequest, message });
+        if value.is_some() && is_security_key(key) && self.config.is_secured() {
+            let message =
+                format!("{key} is read only at start; set it in the configuration file and restart");
+            return Err(ConfigRefusal { code: ErrorCode::InvalidConfig, message });
+        }
         // Kafka keeps keys that it does not know.
         let Some(definition) = broker_key(key) else { return Ok(()) };
         let Some(value) = value else { return Ok(()) };

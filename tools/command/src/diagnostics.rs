@@ -167,7 +167,7 @@ async fn exchange(
         .await
         .map_err(|_| io::Error::other("it closed the connection, and may require authentication"))?;
     if length > MAX_RESPONSE_BYTES {
-        return Err(io::Error::other("it is not a plaintext Kafka listener"));
+        return Err(io::Error::other("it is not a plaintext Kafka listener; for TLS, pass --command-config"));
     }
     let mut body = Vec::new();
     stream.take(length.into()).read_to_end(&mut body).await?;

@@ -17,6 +17,7 @@ use super::principal_mapping;
 use super::sasl_session::{SaslSession, SessionError, Step};
 use super::settings::ListenerSecurity;
 use crate::kafka::connection::{Client, ConnectionEnd, RequestHandler, serve};
+use crate::kafka::connection_quota::ConnectionQuota;
 use crate::kafka::dispatch::KafkaApis;
 use crate::kafka::frame_reader::{FrameEnd, FrameReader};
 use crate::kafka::reply::{CloseReason, Reply};
@@ -43,6 +44,7 @@ enum Failure {
 /// Serves one connection of a secured listener until it ends.
 pub(in crate::kafka) async fn serve_secured(
     security: &ListenerSecurity,
+    quota: &ConnectionQuota,
     tcp: TcpStream,
     client: &mut Client,
     apis: &KafkaApis,
@@ -57,6 +59,9 @@ pub(in crate::kafka) async fn serve_secured(
         Err(Failure::Tls(HandshakeError::Closed)) => return FrameEnd::Closed.into(),
         Err(Failure::Frame(end)) => return end.into(),
         Err(failure) => return unauthenticated(client, &failure).into(),
+    };
+    let Some(_permit) = quota.try_acquire() else {
+        return CloseReason::TooManyConnections(quota.limit()).into();
     };
     let stream = IdleTimeout::new(stream, apis.settings.connection_idle);
     let handler = Authenticated { apis, session: session.map(Mutex::new) };

@@ -77,8 +77,9 @@ impl<'a> SaslSession<'a> {
     }
 
     pub(super) fn receive(&mut self, frame: Bytes) -> Result<Step, SessionError> {
+        // As in Kafka, only a session that expires can be renewed.
         if let State::Authenticated { expires } = self.state
-            && !frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes())
+            && (expires.is_none() || !frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes()))
         {
             let is_valid = expires.is_none_or(|expires| Instant::now() < expires);
             return if is_valid { Ok(Step::Dispatch(frame)) } else { Err(SessionError::Expired) };

@@ -37,11 +37,17 @@ pub(super) struct SaslSettings {
 
 impl ListenerSecurity {
     pub(crate) fn load_all(settings: &BrokerSettings) -> Result<SecuredListeners, SettingsError> {
-        let mut secured = BTreeMap::new();
+        let mut secured = SecuredListeners::new();
         for name in settings.listeners.iter().map(|listener| &listener.name) {
             let security = ListenerSecurity::load(&settings.config, name)
                 .map_err(|error| SettingsError(format!("listener {name}: {error}")))?;
             secured.extend(security.map(|security| (name.clone(), security)));
+        }
+        if !settings.config.has_authorizer() && secured.values().any(|it| it.sasl.is_some()) {
+            tracing::warn!(
+                "SASL is enabled without authorizer.class.name, so every user may do everything, including \
+                 changing the SCRAM passwords of others"
+            );
         }
         Ok(secured)
     }
@@ -82,6 +88,7 @@ fn client_auth(config: &Resolved, listener: &str) -> ClientAuth {
 
 impl SaslSettings {
     fn load(config: &Resolved, listener: &str) -> Result<SaslSettings, SetupError> {
+        const SIZE: &str = "sasl.server.max.receive.size";
         const MECHANISMS: &str = "sasl.enabled.mechanisms";
         let (mut mechanisms, mut plain_users) = (Vec::new(), BTreeMap::new());
         for name in config.listener_text(listener, MECHANISMS).unwrap_or_default().split(',').map(str::trim) {
@@ -101,8 +108,10 @@ impl SaslSettings {
             let lifetime = get("connections.max.reauth.ms").and_then(|millis| millis.parse().ok());
             mechanisms.push((mechanism, lifetime.filter(|millis| *millis > 0).map(Duration::from_millis)));
         }
-        let size =
-            config.listener_text(listener, "sasl.server.max.receive.size").and_then(|it| it.parse().ok());
+        let size = config.listener_text(listener, SIZE).and_then(|it| it.parse().ok());
+        if size == Some(0) {
+            return Err(SetupError::invalid(SIZE, "0 would reject every login"));
+        }
         Ok(SaslSettings {
             mechanisms,
             plain_users,

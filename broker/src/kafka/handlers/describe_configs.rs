@@ -137,7 +137,11 @@ fn of_broker(
     let set = dynamic.broker.into_iter().flat_map(|values| values.iter());
     let unknown = set.filter(|(key, _)| broker_key(key).is_none());
     let unknown = unknown.map(|(key, value)| set_live(key, value, ConfigSource::DynamicBroker, extras));
-    Ok(known.chain(unknown).collect())
+    let per_listener = config.listener_entries().map(|(name, key, value)| ConfigEntry {
+        name: name.to_owned(),
+        ..entry(key, value.text().map(str::to_owned), ConfigSource::StaticBroker, extras)
+    });
+    Ok(known.chain(per_listener).chain(unknown).collect())
 }
 
 /// Describes one dynamic value. Kafka accepts unknown keys and treats them as sensitive.

@@ -174,8 +174,14 @@ impl Resolved {
         })
     }
 
-    /// The explicitly set values by key. Secrets are hidden.
+    /// The explicitly set values by key, including secrets.
     pub fn given(&self) -> BTreeMap<String, String> {
+        let given = self.values.iter().filter(|(_, value)| value.source != Source::Default);
+        given.filter_map(|(key, value)| Some(((*key).to_owned(), value.text.clone()?))).collect()
+    }
+
+    /// The explicitly set values by key, including those of listeners. Secrets are hidden.
+    pub fn given_redacted(&self) -> BTreeMap<String, String> {
         self.shown().map(|(name, text, _)| (name.to_owned(), text.to_owned())).collect()
     }
 

@@ -51,6 +51,11 @@ impl SecurityProtocol {
     pub const fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
+
+    /// False if the key asks for a kind of authentication that the protocol lacks.
+    fn can_apply(self, key: &str) -> bool {
+        if key == "ssl.client.auth" { self.uses_tls() } else { !key.starts_with("sasl.") || self.uses_sasl() }
+    }
 }
 
 impl fmt::Display for SecurityProtocol {
@@ -102,9 +107,14 @@ impl Resolved {
         self.has_authorizer() || self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
     }
 
-    fn uses_protocol(&self, wanted: fn(SecurityProtocol) -> bool) -> bool {
+    /// The listeners that this node binds or connects to.
+    fn used_listeners(&self) -> impl Iterator<Item = String> {
         let own = self.listeners().unwrap_or_default().into_iter().map(|listener| listener.name);
-        own.chain(self.controller_listeners()).any(|name| wanted(self.listener_protocol(&name)))
+        own.chain(self.controller_listeners())
+    }
+
+    fn uses_protocol(&self, wanted: impl Fn(SecurityProtocol) -> bool) -> bool {
+        self.used_listeners().any(|name| wanted(self.listener_protocol(&name)))
     }
 
     /// Returns why a security setting stops the start of a secured node, if it does.
@@ -123,6 +133,12 @@ impl Resolved {
                 "listener.security.protocol.map has no listener named {listener} (in the name of an \
                  environment variable, write _ as __)"
             ));
+        }
+        if let Some(ListenerKey { listener, .. }) = prefixed {
+            let protocol = self.listener_protocol(listener);
+            if !protocol.can_apply(name) {
+                return Some(format!("listener {} uses {protocol}", listener.to_ascii_uppercase()));
+            }
         }
         if key == "super.users" && !self.super_users().iter().all(|user| user.contains(':')) {
             return Some("expected principals such as User:alice;User:bob".to_owned());
@@ -146,9 +162,20 @@ impl Resolved {
             "super.users" | "allow.everyone.if.no.acl.found" => {
                 (!self.has_authorizer()).then_some("authorizer.class.name does not enable ACLs")
             }
-            _ => (!self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
-                && !self.flag("minikafka.http.ssl.enable"))
-            .then_some("no listener uses TLS or SASL"),
+            _ if !self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
+                && !self.flag("minikafka.http.ssl.enable") =>
+            {
+                Some("no listener uses TLS or SASL")
+            }
+            // A controller may share its settings with the brokers.
+            _ if !self.roles().broker => None,
+            _ => match ListenerKey::parse(key).map(|prefixed| prefixed.listener) {
+                Some("http") => None,
+                Some(listener) => (!self.used_listeners().any(|name| name.eq_ignore_ascii_case(listener)))
+                    .then_some("this node has no listener with that name"),
+                None => (!self.uses_protocol(|protocol| protocol.can_apply(key)))
+                    .then_some("no listener has a protocol that uses it"),
+            },
         }
     }
 }
@@ -178,6 +205,8 @@ mod tests {
             "security.inter.broker.protocol=SASL_PLAINTEXT",
             "listener.name.sasl_ssl.plain.sasl.server.callback.handler.class=com.example.Handler",
             "listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=x",
+            "listener.name.ssl.plain.sasl.jaas.config=x",
+            "listener.name.plaintext.ssl.client.auth=required",
             "listener.name.other.ssl.client.auth=required",
             "listener.name.ssl.client.auth=required",
             "listener.name.ssl.ssl.client.auth=yes",
@@ -198,6 +227,14 @@ mod tests {
     }
 
     #[test]
+    fn a_setting_that_no_listener_uses_is_noted() {
+        for line in ["sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_ssl.ssl.client.auth=required"] {
+            assert_eq!(load("listeners=PLAINTEXT://h:1,SSL://h:2\n", line).notes.len(), 1, "{line}");
+            assert_eq!(load(SECURED, line).notes, [], "{line}");
+        }
+    }
+
+    #[test]
     fn a_listener_overrides_the_node() {
         let lines = "ssl.client.auth=required\nlistener.name.SSL.ssl.client.auth=none\n\
             security.inter.broker.protocol=SSL";
@@ -214,7 +251,7 @@ mod tests {
             listener.name.ssl.vendor.secret=hunter2\n\
             ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----";
         let found = load(SECURED, lines);
-        let shown = format!("{found:?} {:?} {:?}", found.resolved.lines(), found.resolved.given());
+        let shown = format!("{found:?} {:?} {:?}", found.resolved.lines(), found.resolved.given_redacted());
         assert!(shown.contains("plain.sasl.jaas.config = [hidden]") && !shown.contains("hunter2"), "{shown}");
     }
 }
