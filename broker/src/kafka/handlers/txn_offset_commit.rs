@@ -26,6 +26,7 @@ const V2: i16 = 5;
 const BY_ID: i16 = 6;
 
 /// The outer future submits the write, and the inner one waits for its result.
+#[allow(clippy::async_yields_async, reason = "only the outer future delays the next request")]
 pub(crate) fn handle(
     mut request: TxnOffsetCommitRequest,
     caller: Caller,
