@@ -227,7 +227,8 @@ def rows(ids):
         resources = [{"ResourceType": kind, "ResourceName": name} for name in names]
         row(f"DescribeConfigs of type {kind}", [4], f"DescribeConfigs {resource}", Resources=resources)
         for api in ["IncrementalAlterConfigs"] + ["AlterConfigs"] * (kind != 8):
-            row(f"{api} of type {kind}", [1], f"AlterConfigs {resource}", Resources=resources, ValidateOnly=True)
+            row(f"{api} of type {kind}", [1], f"AlterConfigs {resource}", Resources=resources,
+                ValidateOnly=True)
 
     row("FindCoordinator", [3, 6], "Describe Group", Key="a", CoordinatorKeys=GROUPS)
     member = {"GroupId": "a", "MemberId": "m"}
@@ -386,16 +387,19 @@ def admin_requests():
         *({"Host": it} for it in ("", "name", "10.0.0.0/8", "10.0.0.1/8", "10.0.0.0/33", "x/8", "fd00::/8")),
     ]:
         yield change, "CreateAcls", 3, {"Creations": [acl("eve", "Read Topic", **change)]}
-    yield "one invalid", "CreateAcls", 3, {"Creations": [acl("eve", "All Group", name=it) for it in ("", "a")]}
+    creations = [acl("eve", "All Group", name=it) for it in ("", "a")]
+    yield "one invalid", "CreateAcls", 3, {"Creations": creations}
     eve = EVERY_ACL | {"PrincipalFilter": "User:eve"}
     for change in [
-        *({"ResourceNameFilter": "ab", "PatternTypeFilter": it} for it in range(5)), {"ResourceTypeFilter": 0},
-        {"ResourceTypeFilter": 3, "Operation": 3}, {"Operation": 2}, {"Operation": 99}, {"PermissionType": DENY},
+        *({"ResourceNameFilter": "ab", "PatternTypeFilter": it} for it in range(5)),
+        {"ResourceTypeFilter": 0}, {"ResourceTypeFilter": 3, "Operation": 3}, {"Operation": 2},
+        {"Operation": 99}, {"PermissionType": DENY},
         {"HostFilter": "10.0.0.1"}, {"HostFilter": "10.0.0.0/8"}, {"ResourceNameFilter": ""},
     ]:
         yield change, "DescribeAcls", 3, eve | change
     yield "unknown", "DeleteAcls", 3, {"Filters": [eve | {"Operation": 0}]}
-    yield "overlapping", "DeleteAcls", 3, {"Filters": [eve | {"Operation": 2}, eve | {"ResourceTypeFilter": 3}]}
+    filters = [eve | {"Operation": 2}, eve | {"ResourceTypeFilter": 3}]
+    yield "overlapping", "DeleteAcls", 3, {"Filters": filters}
     yield "the rest", "DeleteAcls", 3, {"Filters": [eve]}
     yield "the rest", "DescribeAcls", 3, eve
     alter = "AlterUserScramCredentials"

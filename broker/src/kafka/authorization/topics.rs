@@ -1,4 +1,4 @@
-//! The permissions of requests that describe or manage topics. A denial does not reveal whether a name exists.
+//! The permissions of requests about topics. A denial does not reveal whether a name exists.
 
 use minikafka_model::acl::Operation::{Alter, Delete, Describe, DescribeConfigs};
 use minikafka_model::acl::{CLUSTER_NAME, ResourceType};

@@ -11,6 +11,9 @@ use minikafka_wire::describe_producers::{
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
 use crate::partition::Partitions;
 
+/// Kafka sends this for an unknown topic, but not for an unknown partition.
+const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";
+
 pub(crate) fn handle(
     request: DescribeProducersRequest,
     view: &ClusterView<'_>,
@@ -28,7 +31,10 @@ pub(crate) fn handle(
             }
             results.push(match at.and_then(|at| producers(at, partitions)) {
                 Ok(active_producers) => PartitionResult { active_producers, ..result },
-                Err(code) => PartitionResult { error_code: code.code(), ..result },
+                Err(code) => {
+                    let error_message = view.topic(&key).is_err().then(|| UNKNOWN_TOPIC.to_owned());
+                    PartitionResult { error_code: code.code(), error_message, ..result }
+                }
             });
         }
         response.topics.push(TopicResult { name: topic.name, partitions: results });
