@@ -71,9 +71,8 @@ impl ClusterView<'_> {
         let left = leader.isr.iter().filter(|id| stuck.iter().all(|it| it.id != **id)).count();
         if !stuck.is_empty() && left < leader.needed {
             let text = format!(
-                "{text} It leaves the ISR in about {} ms, with {left} of {} required replicas remaining. \
-                 This write fails with REQUEST_TIMED_OUT after {timeout} ms, and later writes fail with \
-                 NOT_ENOUGH_REPLICAS.",
+                "{text} The ISR shrinks in about {} ms, with {left} of {} required replicas remaining. \
+                 This write fails with REQUEST_TIMED_OUT, and later writes fail with NOT_ENOUGH_REPLICAS.",
                 worst?.leaves_ms, leader.needed
             );
             return Some(Verdict::times_out(cause, text));
@@ -91,7 +90,7 @@ impl ClusterView<'_> {
         let how = match worst {
             None => "The write succeeds after those queued before it".to_owned(),
             Some(_) if stuck.is_empty() => "The write succeeds once the record is replicated".to_owned(),
-            Some(_) => format!("It leaves the ISR, and the write succeeds with the other {left}"),
+            Some(_) => format!("The ISR shrinks, and the write succeeds with the other {left}"),
         };
         Some(Verdict::accepted(cause, Some(waits), format!("{text} {how}, in about {waits} ms.")))
     }
