@@ -231,6 +231,6 @@ mod tests {
     #[test]
     fn most_client_apis_can_be_refused() {
         let known: Vec<ApiKey> = APIS.iter().map(|api| api.key).filter(|key| can_be_refused(*key)).collect();
-        assert_eq!(known.len(), 13, "{known:?}");
+        assert_eq!(known.len(), 14, "{known:?}");
     }
 }
