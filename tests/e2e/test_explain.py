@@ -99,7 +99,7 @@ def test_follower_slow(whole, topic):
     fault(c.brokers[3], kind="fetching", action="stop")
     answer = until("follower_slow", c.brokers[1], topic, within=LAG)
     assert answer["outcome"] == "accepted" and answer["after_ms"] <= LAG * 1500 + 100, answer
-    assert "roker 3" in answer["text"] and "leaves the ISR" in answer["text"], answer["text"]
+    assert "roker 3" in answer["text"] and "ISR shrinks" in answer["text"], answer["text"]
     assert clients.Raw(c.brokers[1]).produce(topic, b"x", timeout=20000)[0] == 0
     eventually("it waited until broker 3 was dropped", lambda: c.partition(topic, at=1)["isr"] == [1, 2], 20)
 
