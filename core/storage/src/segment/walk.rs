@@ -119,6 +119,8 @@ pub(crate) struct HeaderWalk<'a> {
     place: Place,
     window: Vec<u8>,
     window_at: u64,
+    /// The previous batch, if its offsets and its record count differ: it is compacted or damaged.
+    suspect: Option<Place>,
 }
 
 impl<'a> HeaderWalk<'a> {
@@ -130,7 +132,17 @@ impl<'a> HeaderWalk<'a> {
         size: u64,
         place: Place,
     ) -> HeaderWalk<'a> {
-        HeaderWalk { file, path, base, gaps_until, size, place, window: Vec::new(), window_at: 0 }
+        HeaderWalk {
+            file,
+            path,
+            base,
+            gaps_until,
+            size,
+            place,
+            window: Vec::new(),
+            window_at: 0,
+            suspect: None,
+        }
     }
 
     /// For a walk that starts where the exact offset is not known.
@@ -171,13 +183,20 @@ impl<'a> HeaderWalk<'a> {
         let start = (position - self.window_at) as usize;
         let header = BatchHeader::parse_prefix(&self.window[start..])
             .map_err(|error| self.damage(error.to_string()))?;
-        validate(&header, self.base, self.gaps_until, self.place, left).map_err(|why| self.damage(why))?;
+        if let Err(why) = validate(&header, self.base, self.gaps_until, self.place, left) {
+            // The expected offset is wrong if the previous header is the damaged one.
+            if let Some(previous) = self.suspect {
+                BatchScan::new(self.file, self.path, self.base, NEVER, self.size, previous).next()?;
+            }
+            return Err(self.damage(why));
+        }
         if self.gaps_until != NEVER
             && overlaps_next(self.file, self.path, self.place, &header, &self.window[start..])?
         {
             return Err(self.damage(format!("the batch at offset {} overlaps the next", header.base_offset)));
         }
         self.place = Place { position: position + header.size as u64, offset: header.next_offset() };
+        self.suspect = (header.last_offset_delta != header.count - 1).then(|| Place::of(position, &header));
         Ok(Some((position, header)))
     }
 }
