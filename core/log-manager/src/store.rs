@@ -116,18 +116,17 @@ impl Store {
         let store = Store { disk, directory, identity };
         // A deletion on a full disk leaves its checkpoint entries, which would pass for a lost directory.
         let deleted = inventory.deleted.iter().filter_map(|path| name_before_deletion(path));
-        for name in deleted.filter(|name| !inventory.partitions.contains_key(name)) {
-            store
-                .update_checkpoints(Some(&name))
-                .or_else(|error| if error.is_resource_exhaustion() { Ok(()) } else { Err(error) })?;
-        }
+        let deleted: Vec<_> = deleted.filter(|name| !inventory.partitions.contains_key(name)).collect();
+        store
+            .update_checkpoints(&deleted)
+            .or_else(|error| if error.is_resource_exhaustion() { Ok(()) } else { Err(error) })?;
         Ok((store, inventory))
     }
 
-    /// Drops a partition from the checkpoints, at least in memory, and writes those that are out of date.
-    pub(crate) fn update_checkpoints(&self, dropped: Option<&CheckpointName>) -> Result<(), LogError> {
+    /// Drops partitions from the checkpoints, at least in memory, and writes those that are out of date.
+    pub(crate) fn update_checkpoints(&self, dropped: &[CheckpointName]) -> Result<(), LogError> {
         [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark, Checkpoint::LogStart]
-            .map(|it| self.directory.save(it, dropped.map(|name| (name.clone(), None))))
+            .map(|it| self.directory.save(it, dropped.iter().map(|name| (name.clone(), None))))
             .into_iter()
             .collect()
     }
@@ -135,7 +134,7 @@ impl Store {
     /// Removes a directory that was set aside. While the checkpoints cannot be written it is only emptied:
     /// that frees its space, and its name tells the next start that the partition was deleted.
     pub(crate) fn remove_directory(&self, path: &Path) -> Result<(), LogError> {
-        let Err(error) = self.update_checkpoints(None) else { return self.directory.remove_directory(path) };
+        let Err(error) = self.update_checkpoints(&[]) else { return self.directory.remove_directory(path) };
         for entry in self.disk.list(path).map_err(io_error(DiskOp::List, path))? {
             let file = path.join(entry.name);
             self.disk.remove_file(&file).map_err(io_error(DiskOp::Remove, &file))?;

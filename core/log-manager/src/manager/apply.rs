@@ -1,12 +1,13 @@
 //! Applies metadata to the local replicas: deletions, settings, new logs, leaders, then followers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, Delta, local_plan};
-use minikafka_model::{Offset, TopicId, TopicPartition, Uuid};
+use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid};
 use minikafka_replication::{Effect, PartitionMetadata, Replica, brokers_of};
-use minikafka_storage::{Checkpoint, Log, LogConfig};
+use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
 use crate::event::{LogEvent, RepairStage};
@@ -187,24 +188,42 @@ impl<H: Clone> LogManager<H> {
             });
             renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
         });
+        let (mut deleted, mut delays, mut strays) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, departure) in &logs.leaving {
+            match *departure {
+                Departure::Delete(delay) => {
+                    deleted.push(name.clone());
+                    delays.push(delay);
+                }
+                Departure::Stray => strays.push(name.clone()),
+            }
+        }
         let directory = &self.store.directory;
-        logs.leaving.retain(|(topic, partition), departure| {
-            let id = Uuid(rt.random());
-            let renamed = match *departure {
-                Departure::Delete(delay) => directory.delete_partition(topic, *partition, id).map(|path| {
-                    lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
-                }),
-                Departure::Stray => self
-                    .store
-                    .update_checkpoints(Some(&(topic.clone(), *partition)))
-                    .and_then(|()| directory.set_stray(topic, *partition, id))
-                    .map(|path| {
-                        let path = path.display().to_string();
-                        rt.emit(LogEvent::StrayLog { topic: topic.clone(), partition: partition.0, path });
-                    }),
-            };
-            renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
-        });
+        for (index, path) in self.renamed(rt, directory.delete_partitions(&with_random_ids(rt, &deleted))) {
+            lock(&self.tasks).discard(rt.now().mono.after(delays[index]), Garbage::Directory(path));
+            logs.leaving.remove(&deleted[index]);
+        }
+        if strays.is_empty() {
+            return;
+        }
+        let dropped = self.store.update_checkpoints(&strays);
+        let results = dropped.and_then(|()| directory.set_strays(&with_random_ids(rt, &strays)));
+        for (index, path) in self.renamed(rt, results) {
+            let ((topic, partition), path) = (strays[index].clone(), path.display().to_string());
+            rt.emit(LogEvent::StrayLog { topic, partition: partition.0, path });
+            logs.leaving.remove(&strays[index]);
+        }
+    }
+
+    /// Reports the failures among a batch of renames. Returns the index and new path of each success.
+    fn renamed(
+        &self,
+        rt: &impl Runtime,
+        results: Result<Vec<Result<PathBuf, LogError>>, LogError>,
+    ) -> Vec<(usize, PathBuf)> {
+        let report = |error: &LogError| self.directory_error(rt, error);
+        let results = results.inspect_err(report).unwrap_or_default().into_iter().enumerate();
+        results.filter_map(|(index, path)| Some((index, path.inspect_err(report).ok()?))).collect()
     }
 
     /// Retries the renames and opens that lacked space or descriptors, for as long as they succeed.
@@ -346,6 +365,14 @@ impl<H: Clone> LogManager<H> {
         let resolve = || Arc::new(TopicSettings::resolve(&self.config, image, topic));
         Arc::clone(cache.entry(topic).or_insert_with(resolve))
     }
+}
+
+/// Adds the id that makes each directory's new name unique.
+fn with_random_ids<'a>(
+    rt: &impl Runtime,
+    names: &'a [CheckpointName],
+) -> Vec<(&'a str, PartitionIndex, Uuid)> {
+    names.iter().map(|(topic, partition)| (topic.as_str(), *partition, Uuid(rt.random()))).collect()
 }
 
 impl<H: Clone> Logs<H> {

@@ -282,7 +282,7 @@ impl LogDirectory {
         config: LogConfig,
         now: WallMs,
     ) -> Result<Log, LogError> {
-        self.forget(topic, partition)?;
+        self.forget(&[(topic, partition)])?;
         let path = self.path.join(names::dir_name(topic, partition));
         self.disk.create_dir(&path).at(DiskOp::CreateDir, &path)?;
         self.write_topic_id(&path, id)?;
@@ -331,12 +331,35 @@ impl LogDirectory {
         self.set_aside(topic, partition, id, "delete")
     }
 
+    /// Like [`LogDirectory::delete_partition`] for many partitions, with one sync of the directory and one
+    /// write of each checkpoint. Returns the result of each rename, in order.
+    ///
+    /// # Errors
+    /// The sync or a checkpoint write fails.
+    pub fn delete_partitions(
+        &self,
+        partitions: &[(&str, PartitionIndex, Uuid)],
+    ) -> Result<Vec<Result<PathBuf, LogError>>, LogError> {
+        self.set_all_aside(partitions, "delete")
+    }
+
     /// Renames the directory of a stray partition. It is kept for an operator to inspect.
     ///
     /// # Errors
     /// A disk operation fails.
     pub fn set_stray(&self, topic: &str, partition: PartitionIndex, id: Uuid) -> Result<PathBuf, LogError> {
         self.set_aside(topic, partition, id, "stray")
+    }
+
+    /// Like [`LogDirectory::set_stray`] for many partitions. Returns the result of each rename, in order.
+    ///
+    /// # Errors
+    /// The sync or a checkpoint write fails.
+    pub fn set_strays(
+        &self,
+        partitions: &[(&str, PartitionIndex, Uuid)],
+    ) -> Result<Vec<Result<PathBuf, LogError>>, LogError> {
+        self.set_all_aside(partitions, "stray")
     }
 
     /// Renames the directory of a damaged replica, so that a new copy can take its place.
@@ -363,6 +386,34 @@ impl LogDirectory {
         id: Uuid,
         suffix: &str,
     ) -> Result<PathBuf, LogError> {
+        let to = self.rename_aside(topic, partition, id, suffix)?;
+        self.commit_renames(&[(topic, partition)]).map(|()| to)
+    }
+
+    fn set_all_aside(
+        &self,
+        partitions: &[(&str, PartitionIndex, Uuid)],
+        suffix: &str,
+    ) -> Result<Vec<Result<PathBuf, LogError>>, LogError> {
+        let (mut results, mut renamed) = (Vec::new(), Vec::new());
+        for &(topic, partition, id) in partitions {
+            let result = self.rename_aside(topic, partition, id, suffix);
+            renamed.extend(result.is_ok().then_some((topic, partition)));
+            results.push(result);
+        }
+        if !renamed.is_empty() {
+            self.commit_renames(&renamed)?;
+        }
+        Ok(results)
+    }
+
+    fn rename_aside(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        id: Uuid,
+        suffix: &str,
+    ) -> Result<PathBuf, LogError> {
         let path = self.path.join(names::dir_name(topic, partition));
         let to = names::set_aside(&self.path, topic, partition, id, suffix);
         let dir = self.guards.lock().unwrap_or_else(PoisonError::into_inner).remove(&path);
@@ -372,11 +423,16 @@ impl LogDirectory {
         if self.disk.exists(&path).at(DiskOp::List, &path)? {
             self.disk.rename(&path, &to).at(DiskOp::Rename, &path)?;
         }
+        Ok(to)
+    }
+
+    /// Syncs the renames first, so that a crash cannot bring a log back without its checkpoint entries.
+    fn commit_renames(&self, renamed: &[(&str, PartitionIndex)]) -> Result<(), LogError> {
         let synced = self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path);
-        match synced.and(self.forget(topic, partition)) {
+        match synced.and(self.forget(renamed)) {
             // Deleting is how a full disk is freed. The next checkpoint write completes the rest.
             Err(error) if !error.is_resource_exhaustion() => Err(error),
-            _ => Ok(to),
+            _ => Ok(()),
         }
     }
 
@@ -429,10 +485,10 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Drops a partition from all checkpoints, at least in memory.
-    fn forget(&self, topic: &str, partition: PartitionIndex) -> Result<(), LogError> {
-        let results = Checkpoint::ALL.map(|it| self.save(it, [((topic.to_owned(), partition), None)]));
-        results.into_iter().collect()
+    /// Drops partitions from all checkpoints, at least in memory.
+    fn forget(&self, partitions: &[(&str, PartitionIndex)]) -> Result<(), LogError> {
+        let removals = || partitions.iter().map(|&(topic, partition)| ((topic.to_owned(), partition), None));
+        Checkpoint::ALL.map(|it| self.save(it, removals())).into_iter().collect()
     }
 
     /// Writes the clean shutdown marker. Call it last, once all logs are closed and all checkpoints written

@@ -207,3 +207,48 @@ fn work_on_a_deleted_log_leaves_its_successor_alone() {
         drop(log);
     }
 }
+
+/// A directory with `count` partitions of the topic `t`, which are in every checkpoint.
+fn with_partitions(count: i32) -> (SimDisk, LogDirectory, Vec<(&'static str, PartitionIndex, Uuid)>) {
+    let (sim, disk) = formatted();
+    let (directory, _) = open(&disk);
+    let partitions: Vec<_> = (0..count).map(|index| ("t", PartitionIndex(index), Uuid(1))).collect();
+    for &(topic, index, _) in &partitions {
+        directory.create_partition(topic, index, TopicId(Uuid(5)), LogConfig::default(), NOW).unwrap();
+    }
+    for checkpoint in Checkpoint::ALL {
+        let entries = partitions.iter().map(|it| ((it.0.to_owned(), it.1), Some(Offset::ZERO)));
+        directory.save(checkpoint, entries).unwrap();
+    }
+    (sim, directory, partitions)
+}
+
+#[test]
+fn syncs_and_checkpoint_writes_do_not_grow_with_the_partitions_set_aside() {
+    for suffix in ["delete", "stray"] {
+        let operations_besides_renames = |count| {
+            let (sim, directory, partitions) = with_partitions(count);
+            let start = sim.ops();
+            directory.rename_aside("t", PartitionIndex::ZERO, Uuid(1), suffix).unwrap();
+            let (rename, start) = (sim.ops() - start, sim.ops());
+            let renamed = directory.set_all_aside(&partitions[1..], suffix).unwrap();
+            assert!(renamed.iter().all(Result::is_ok));
+            sim.ops() - start - rename * renamed.len() as u64
+        };
+        assert_eq!(operations_besides_renames(10), operations_besides_renames(100));
+    }
+}
+
+#[test]
+fn a_partition_that_cannot_be_renamed_keeps_its_checkpoint_entries() {
+    let (sim, directory, partitions) = with_partitions(3);
+    sim.fail_next(crate::SimOp::Rename, crate::SimFault::NoSpace);
+    let renamed = directory.delete_partitions(&partitions).unwrap();
+    assert_eq!(renamed.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, true, true]);
+    let (directory, contents) = open(&(Arc::new(sim) as Arc<dyn Disk>));
+    assert_eq!((contents.partitions.len(), contents.deleted.len()), (1, 2));
+    for checkpoint in Checkpoint::ALL {
+        let kept = [0, 1, 2].map(|index| directory.checkpointed(checkpoint, "t", PartitionIndex(index)));
+        assert_eq!(kept, [Some(Offset::ZERO), None, None]);
+    }
+}
