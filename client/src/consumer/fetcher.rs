@@ -50,7 +50,7 @@ impl Fetcher {
         let (ended_to, ended) = mpsc::channel(MAX_ENDED);
         let backoff = Backoff::new(shared.config.retry_backoff, shared.config.retry_backoff_max);
         let lane = shared.pool.own_lane();
-        let handler = ResponseHandler { shared: shared.clone(), positions, backoff };
+        let handler = ResponseHandler { shared: shared.clone(), positions, backoff, responses: 0 };
         Fetcher { shared, out, ended, ended_to, asked: BTreeSet::new(), lane, handler }
     }
 
@@ -65,13 +65,17 @@ impl Fetcher {
                     None => std::future::pending().await,
                 }
             };
-            let events = tokio::select! {
+            let mut events = tokio::select! {
                 () = stop.cancelled() => return,
                 Some(ended) = self.ended.recv() => self.take(ended),
                 () = positions.shared.wake.notified() => Vec::new(),
                 _ = known.changed() => Vec::new(),
                 () = timer => Vec::new(),
             };
+            // Each round scans all partitions, so it handles every request that has completed.
+            while let Ok(ended) = self.ended.try_recv() {
+                events.extend(self.take(ended));
+            }
             for item in events {
                 // Wait for a slow application, and exit if it dropped the consumer.
                 tokio::select! {
@@ -97,13 +101,17 @@ impl Fetcher {
             .filter(|(_, position)| position.buffered >= MAX_BUFFERED && !position.paused)
             .filter_map(|(place, it)| Some(source(it, view.leader(&place.0, place.1)?.id, &view, now)))
             .collect();
+        let mut tracked = None;
         for (place, position) in &mut table.partitions {
-            self.shared.metadata_cache.track(&place.0, Interest::Read);
+            if tracked.replace(&place.0) != Some(&place.0) {
+                self.shared.metadata_cache.track(&place.0, Interest::Read);
+            }
+            let leader = view.leader(&place.0, place.1);
             let leader_epoch = view.partition(&place.0, place.1).and_then(|known| known.leader_epoch);
             // Validate even when fetching is paused, because buffered records may have been truncated.
             let unsure = position.start.is_some() || validate::is_due(position, leader_epoch);
             let full = position.paused || position.lost || position.buffered >= MAX_BUFFERED;
-            if position.is_request_stale(view.leader(&place.0, place.1).map(|leader| leader.id)) {
+            if position.is_request_stale(leader.map(|leader| leader.id)) {
                 position.asked = None;
             }
             if position.asked.is_some() || (full && !unsure) {
@@ -113,7 +121,7 @@ impl Fetcher {
                 wake_at = Some(wake_at.map_or(moment, |known| known.min(moment)));
                 continue;
             }
-            let Some(leader) = view.leader(&place.0, place.1) else {
+            let Some(leader) = leader else {
                 self.without_leader(place, position, &view, now);
                 wake_at = wake_at.into_iter().chain(position.not_before).min();
                 refresh = true;
@@ -142,13 +150,16 @@ impl Fetcher {
                 leader_epoch,
                 topic_id: view.topic(&place.0).and_then(|topic| topic.id),
                 near: broker != leader.id,
+                last_served: position.last_served,
             });
         }
         drop(table);
         if refresh {
             self.shared.metadata_cache.refresh();
         }
-        for (broker, wanted) in fetches {
+        for (broker, mut wanted) in fetches {
+            // The broker fills `fetch.max.bytes` in request order, so the longest wait goes first (KIP-74).
+            wanted.sort_by_key(|target| target.last_served);
             self.asked.insert(broker);
             let (shared, ended, lane) = (self.shared.clone(), self.ended_to.clone(), self.lane.clone());
             tokio::spawn(async move {
@@ -229,21 +240,18 @@ async fn fetch(
     let connection = shared.broker(broker, lane.lane()).await?;
     let by_id = wanted.iter().all(|wanted| wanted.topic_id.is_some());
     let version = connection.version_of::<FetchRequest>(if by_id { i16::MAX } else { FIRST_WITH_IDS - 1 })?;
-    let mut topics: BTreeMap<(&str, Uuid), Vec<FetchPartition>> = BTreeMap::new();
-    for wanted in wanted {
-        let id = wanted.topic_id.map_or(Uuid::ZERO, |TopicId(id)| id);
-        topics.entry((&wanted.place.0, id)).or_default().push(FetchPartition {
-            partition: wanted.place.1.0,
-            current_leader_epoch: wanted.leader_epoch.map_or(-1, |epoch| epoch.0),
-            fetch_offset: wanted.at.0,
-            partition_max_bytes: limited(config.max_partition_fetch_bytes),
-            ..FetchPartition::default()
-        });
-    }
-    let topics = topics.into_iter().map(|((topic, topic_id), partitions)| FetchTopic {
-        topic: topic.to_owned(),
-        topic_id,
-        partitions,
+    let partition = |target: &FetchTarget| FetchPartition {
+        partition: target.place.1.0,
+        current_leader_epoch: target.leader_epoch.map_or(-1, |epoch| epoch.0),
+        fetch_offset: target.at.0,
+        partition_max_bytes: limited(config.max_partition_fetch_bytes),
+        ..FetchPartition::default()
+    };
+    // To keep the order, a topic can appear more than once, as in the Java client's requests.
+    let topics = wanted.chunk_by(|a, b| a.place.0 == b.place.0).map(|run| FetchTopic {
+        topic: run[0].place.0.to_string(),
+        topic_id: run[0].topic_id.map_or(Uuid::ZERO, |TopicId(id)| id),
+        partitions: run.iter().map(partition).collect(),
     });
     let request = FetchRequest {
         max_wait_ms: i32::try_from(config.fetch_max_wait.as_millis()).unwrap_or(i32::MAX),

@@ -20,6 +20,8 @@ pub(super) struct ResponseHandler {
     pub(super) shared: Arc<Shared>,
     pub(super) positions: Positions,
     pub(super) backoff: Backoff,
+    /// The number of fetch responses so far.
+    pub(super) responses: u64,
 }
 
 impl ResponseHandler {

@@ -65,6 +65,8 @@ pub(super) struct Position {
     /// The id of that request. Responses to earlier requests are ignored.
     pub(super) request: u64,
     pub(super) buffered: usize,
+    /// The number of the last response that had records for this partition, or 0.
+    pub(super) last_served: u64,
     /// The end of the retry backoff.
     pub(super) not_before: Option<Instant>,
     /// When the partition was first found missing from the metadata.
@@ -92,6 +94,7 @@ impl Position {
             asked: None,
             request: 0,
             buffered: 0,
+            last_served: 0,
             not_before: None,
             missing_since: None,
             high_watermark: None,

@@ -25,6 +25,7 @@ pub(super) struct FetchTarget {
     pub(super) topic_id: Option<TopicId>,
     /// Whether the fetch went to a follower.
     pub(super) near: bool,
+    pub(super) last_served: u64,
 }
 
 /// One partition of a fetch response.
@@ -78,10 +79,11 @@ impl FetchResult {
             .filter_map(|node| broker_from_wire(node.node_id, &node.host, node.port, node.rack.as_deref()))
             .collect();
         let (mut parts, mut hints) = (BTreeMap::new(), Vec::new());
+        let names: BTreeMap<TopicId, &Arc<str>> =
+            wanted.iter().filter_map(|wanted| Some((wanted.topic_id?, &wanted.place.0))).collect();
         for topic in response.responses {
-            let by_id = wanted.iter().find(|wanted| wanted.topic_id == Some(TopicId(topic.topic_id)));
-            let name: Arc<str> =
-                by_id.map_or_else(|| topic.topic.as_str().into(), |wanted| wanted.place.0.clone());
+            let by_id = names.get(&TopicId(topic.topic_id)).copied().cloned();
+            let name = by_id.unwrap_or_else(|| topic.topic.as_str().into());
             for partition in topic.partitions {
                 let index = PartitionIndex(partition.partition_index);
                 let current = &partition.current_leader;
@@ -141,6 +143,7 @@ impl ResponseHandler {
                 return if reported { vec![FetchEvent::Error(error)] } else { Vec::new() };
             }
         };
+        self.responses += 1;
         let mut events = Vec::new();
         for wanted in wanted {
             let part = answered.remove(&wanted.place);
@@ -181,6 +184,7 @@ impl ResponseHandler {
                 position.fetch_at = reach.next;
                 position.fetch_epoch = reach.epoch;
                 position.buffered += 1;
+                position.last_served = self.responses;
                 Some(FetchEvent::Records(Box::new(fetched)))
             }
             Ok(None) => None,
