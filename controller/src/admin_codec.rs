@@ -16,10 +16,13 @@ use minikafka_proto::cluster::{admin_request, admin_response, config_resource};
 use crate::cluster_codec::{Bad, id_bytes, uuid};
 
 /// The command for the controller event queue, or `None` if the request does not need the queue.
-pub(crate) fn command(it: admin_request::Command) -> Result<Option<Command>, Bad> {
+pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Result<Option<Command>, Bad> {
     use admin_request::Command as Asked;
     let command = match it {
-        Asked::CreateTopics(it) => Command::CreateTopics(create_topics(it)),
+        Asked::CreateTopics(it) => match request_id {
+            Some(request_id) => Command::CreateTopicsOnce { request_id, command: create_topics(it) },
+            None => Command::CreateTopics(create_topics(it)),
+        },
         Asked::DeleteTopics(it) => Command::DeleteTopics(delete_topics(it)?),
         Asked::CreatePartitions(it) => Command::CreatePartitions(create_partitions(it)),
         Asked::ElectLeaders(it) => Command::ElectLeaders(ElectLeaders {

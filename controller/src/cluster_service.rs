@@ -10,7 +10,7 @@ use minikafka_node::{Direction, FaultKind, Shutdown};
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::admin_response;
 use minikafka_proto::cluster::cluster_server::Cluster;
-use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL};
+use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL, REQUEST_ID_HEADER};
 use minikafka_quorum::{CommandError, Cursor};
 use minikafka_raft::RoleName;
 use tokio::sync::{mpsc, oneshot};
@@ -201,10 +201,14 @@ impl ClusterService {
         }
     }
 
-    async fn carry_out(&self, it: wire::AdminRequest) -> Result<admin_response::Answer, Refused> {
+    async fn carry_out(
+        &self,
+        it: wire::AdminRequest,
+        request_id: Option<u64>,
+    ) -> Result<admin_response::Answer, Refused> {
         self.welcome(it.caller.as_ref())?;
         let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
-        let Some(command) = admin_codec::command(command).map_err(|bad| self.bad(&bad))? else {
+        let Some(command) = admin_codec::command(command, request_id).map_err(|bad| self.bad(&bad))? else {
             return self.quorum().map(admin_response::Answer::QuorumState);
         };
         let answer = self.ask(command, wait_of(it.timeout_ms)).await?;
@@ -332,7 +336,8 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::AdminRequest>,
     ) -> Result<Response<wire::AdminResponse>, Status> {
-        Ok(Response::new(match self.carry_out(request.into_inner()).await {
+        let request_id = header(&request, REQUEST_ID_HEADER);
+        Ok(Response::new(match self.carry_out(request.into_inner(), request_id).await {
             Ok(answer) => wire::AdminResponse { status: self.fine(), answer: Some(answer) },
             Err(refused) => wire::AdminResponse { status: Some(refused), answer: None },
         }))

@@ -47,6 +47,8 @@ pub const PROTOCOL_LEVEL: u32 = 4;
 pub const LAST_TERM_HEADER: &str = "last-term";
 /// A header of `FollowMetadata`: the CRC-32 of that entry's records, unless it came in a snapshot.
 pub const LAST_CHECKSUM_HEADER: &str = "last-checksum";
+/// A header of `Administer`: a random `u64` that is the same in every attempt of one request.
+pub const REQUEST_ID_HEADER: &str = "request-id";
 
 // Earlier names, kept for compatibility.
 #[doc(hidden)]

@@ -1,11 +1,15 @@
 //! Forwards admin requests to the active controller. Handlers queue them and the link thread sends them.
+//!
+//! A command is sent again when the connection or the active controller is lost, although it may have taken
+//! effect. All attempts carry one request id, by which controllers recognise the topics that it created.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
-use minikafka_proto::AdminCommand;
 use minikafka_proto::cluster::{AdminRequest, AdminResponse, admin_request};
+use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -38,8 +42,18 @@ pub(crate) enum ForwardError {
 pub(crate) struct Forward {
     name: &'static str,
     command: admin_request::Command,
+    /// Replaces `command` in the attempts after the first.
+    retry: Option<admin_request::Command>,
     within: Duration,
-    reply: oneshot::Sender<Result<AdminResponse, CallError>>,
+    reply: oneshot::Sender<Result<Forwarded<AdminResponse>, CallError>>,
+}
+
+/// The active controller's response to a command.
+#[derive(Debug)]
+pub(crate) struct Forwarded<T> {
+    pub(crate) response: T,
+    /// The command was sent more than once, so an earlier attempt may have taken effect.
+    pub(crate) resent: bool,
 }
 
 /// The sending side of the queue, used by request handlers.
@@ -65,9 +79,20 @@ impl Forwarder {
         command: C,
         timeout_ms: i32,
     ) -> Result<C::Answer, ForwardError> {
+        Ok(self.forward_with_retry(command, None, timeout_ms).await?.response)
+    }
+
+    /// Like [`Forwarder::forward`], for a command whose result depends on whether it was sent before. `retry`
+    /// replaces it in the attempts after the first.
+    pub(crate) async fn forward_with_retry<C: AdminCommand>(
+        &self,
+        command: C,
+        retry: Option<C>,
+        timeout_ms: i32,
+    ) -> Result<Forwarded<C::Answer>, ForwardError> {
         let requested =
             u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).ok_or(ForwardError::ZeroTimeout)?;
-        self.forward_within(command, Duration::from_millis(requested).min(self.max_timeout)).await
+        self.forward_within(command, retry, Duration::from_millis(requested).min(self.max_timeout)).await
     }
 
     /// Runs a command with the maximum timeout, for requests that specify none.
@@ -75,31 +100,39 @@ impl Forwarder {
         &self,
         command: C,
     ) -> Result<C::Answer, ForwardError> {
-        self.forward_within(command, self.max_timeout).await
+        Ok(self.forward_within(command, None, self.max_timeout).await?.response)
     }
 
     async fn forward_within<C: AdminCommand>(
         &self,
         command: C,
+        retry: Option<C>,
         within: Duration,
-    ) -> Result<C::Answer, ForwardError> {
+    ) -> Result<Forwarded<C::Answer>, ForwardError> {
         let (reply, receiver) = oneshot::channel();
-        self.send(Forward { name: C::NAME, command: command.wrap(), within, reply })?;
-        let response = receiver.await.map_err(|_| CallError::Stopping)??;
+        self.send(Forward {
+            name: C::NAME,
+            command: command.wrap(),
+            retry: retry.map(C::wrap),
+            within,
+            reply,
+        })?;
+        let Forwarded { response, resent } = receiver.await.map_err(|_| CallError::Stopping)??;
         if let Some((code, message)) = response_error(response.status.as_ref()) {
             return Err(ForwardError::Refused { code, message });
         }
-        response.answer.and_then(C::unwrap).ok_or_else(|| ForwardError::Refused {
+        let response = response.answer.and_then(C::unwrap).ok_or_else(|| ForwardError::Refused {
             code: ErrorCode::UnknownServerError,
             message: format!("the active controller sent the wrong response type for {}", C::NAME),
-        })
+        })?;
+        Ok(Forwarded { response, resent })
     }
 
     /// Sends a command without waiting for its result, as automatic topic creation does.
     pub(crate) fn forward_detached<C: AdminCommand>(&self, command: C, within: Duration) {
         let (reply, _receiver) = oneshot::channel();
         // If the queue is full, the client's next request triggers the command again.
-        let _full = self.send(Forward { name: C::NAME, command: command.wrap(), within, reply });
+        let _full = self.send(Forward { name: C::NAME, command: command.wrap(), retry: None, within, reply });
     }
 
     fn send(&self, forward: Forward) -> Result<(), CallError> {
@@ -120,15 +153,22 @@ pub(crate) async fn forward_all(
 }
 
 async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnostics) {
-    let Forward { name, command, within, reply } = it;
+    let Forward { name, command, retry, within, reply } = it;
     let timeout_ms = i64::try_from(within.as_millis()).unwrap_or(i64::MAX);
-    let message = AdminRequest { caller: controllers.caller(), timeout_ms, command: Some(command) };
-    let call = async |mut client: Client| client.administer(with_deadline(message.clone(), within)).await;
+    let (request_id, attempts) = (rand::random::<u64>(), Cell::new(0_u32));
+    let call = async |mut client: Client| {
+        let resent = attempts.replace(attempts.get() + 1) > 0;
+        let command = Some(retry.as_ref().filter(|_| resent).unwrap_or(&command).clone());
+        let message = AdminRequest { caller: controllers.caller(), timeout_ms, command };
+        let mut request = with_deadline(message, within);
+        request.metadata_mut().insert(REQUEST_ID_HEADER, request_id.into());
+        client.administer(request).await
+    };
     let outcome = controllers.call(None, Instant::now() + within, call).await;
     if let Err(CallError::TimedOut { last }) = &outcome {
         diagnostics.emit(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
     }
-    let _client_gone = reply.send(outcome);
+    let _client_gone = reply.send(outcome.map(|response| Forwarded { response, resent: attempts.get() > 1 }));
 }
 
 impl HasErrorCode for ForwardError {

@@ -10,7 +10,7 @@ mod metadata_loader;
 mod producer_ids;
 
 pub(crate) use controllers::{Controllers, Voter};
-pub(crate) use forwarder::{ForwardError, Forwarder};
+pub(crate) use forwarder::{ForwardError, Forwarded, Forwarder};
 pub(crate) use lifecycle::{LifecycleEnd, Registration};
 pub(crate) use link::{ControllerLink, LinkParts};
 pub(crate) use producer_ids::ProducerIds;

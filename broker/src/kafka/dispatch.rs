@@ -226,8 +226,10 @@ impl KafkaApis {
         let (version, has_authorizer) = (call.responder.version, self.authorizer.is_some());
         match key {
             ApiKey::CreateTopics => call.read()?.later(|it| create_topics::handle(it, forwarder)),
-            ApiKey::DeleteTopics => call.read()?.later(|it| delete_topics::handle(it, forwarder)),
-            ApiKey::CreatePartitions => call.read()?.later(|it| create_partitions::handle(it, forwarder)),
+            ApiKey::DeleteTopics => call.read()?.later(|it| delete_topics::handle(it, image, forwarder)),
+            ApiKey::CreatePartitions => {
+                call.read()?.later(|it| create_partitions::handle(it, image, forwarder))
+            }
             ApiKey::ElectLeaders => call.read()?.later(|it| elect_leaders::handle(it, image, forwarder)),
             ApiKey::AlterPartitionReassignments => {
                 call.read()?.later(|it| reassignments::alter(it, forwarder))

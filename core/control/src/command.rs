@@ -49,6 +49,14 @@ pub enum Command {
     DeleteAcls(Vec<RawAcl>),
     /// Set or delete SCRAM credentials.
     AlterScramCredentials(Vec<ScramChange>),
+    /// Like [`Command::CreateTopics`], but a topic that an earlier attempt of the same request created counts
+    /// as a success.
+    CreateTopicsOnce {
+        /// Random, and the same in every attempt.
+        request_id: u64,
+        /// The topics.
+        command: CreateTopics,
+    },
 }
 
 /// The broker id and epoch in a request.

@@ -17,12 +17,20 @@ use crate::topic_name::{METADATA_TOPIC, check_topic_name, collision_key};
 /// Partitions that one request may create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
+/// The bits of a topic id that come from the id of the request that created it. Through them any controller
+/// recognises a resent request. The other bits are random, so a topic that is created again gets a new id.
+const REQUEST_BITS: u128 = (1 << 56) - 1;
+
+fn with_request_bits(bits: u128, request_id: Option<u64>) -> u128 {
+    request_id.map_or(bits, |id| (bits & !REQUEST_BITS) | (u128::from(id) & REQUEST_BITS))
+}
+
 pub(crate) fn too_many_partitions() -> Refusal {
     Refusal::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")
 }
 
 impl Draft<'_> {
-    pub(crate) fn create_topics(&mut self, it: CreateTopics) -> Response {
+    pub(crate) fn create_topics(&mut self, it: CreateTopics, request_id: Option<u64>) -> Response {
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
         for topic in &it.topics {
             *count.entry(&topic.name).or_default() += 1;
@@ -51,10 +59,42 @@ impl Draft<'_> {
             once.iter().map(|topic| self.check_name(&topic.name)).collect();
         for (topic, verdict) in once.into_iter().zip(verdicts) {
             let name = topic.name.clone();
-            let outcome = verdict.and_then(|()| self.create_topic(topic, it.validate_only));
+            let outcome = match request_id.and_then(|id| self.created_by(id, &name)) {
+                Some(created) => Ok(created),
+                None => verdict.and_then(|()| self.create_topic(topic, it.validate_only, request_id)),
+            };
             results.push(CreatedTopic { name, outcome });
         }
         Response::CreatedTopics(results)
+    }
+
+    /// Describes the topic of this name, if an earlier attempt of the request created it.
+    fn created_by(&self, request_id: u64, name: &str) -> Option<NewTopicMetadata> {
+        let topic = self.image.topic_by_name(name)?;
+        let TopicId(Uuid(bits)) = topic.id;
+        if with_request_bits(bits, Some(request_id)) != bits {
+            return None;
+        }
+        let replication_factor = topic.partitions.get(&PartitionIndex::ZERO)?.replicas.len();
+        let configs = self.image.configs(ConfigResource::Topic(topic.id)).cloned().unwrap_or_default();
+        Some(self.describe_new_topic(topic.id, topic.partitions.len(), replication_factor, &configs))
+    }
+
+    fn describe_new_topic(
+        &self,
+        id: TopicId,
+        partitions: usize,
+        replication_factor: usize,
+        configs: &Overrides,
+    ) -> NewTopicMetadata {
+        let none = Arc::new(Overrides::new());
+        let cluster = self.image.configs(ConfigResource::ClusterDefault).unwrap_or(&none);
+        NewTopicMetadata {
+            id,
+            partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
+            replication_factor: i32::try_from(replication_factor).unwrap_or(i32::MAX),
+            configs: self.config.rules.topic_entries(configs, cluster),
+        }
     }
 
     fn partitions_asked(&self, topic: &NewTopic) -> usize {
@@ -89,20 +129,18 @@ impl Draft<'_> {
         }
     }
 
-    fn create_topic(&mut self, topic: NewTopic, validate_only: bool) -> Result<NewTopicMetadata, Refusal> {
+    fn create_topic(
+        &mut self,
+        topic: NewTopic,
+        validate_only: bool,
+        request_id: Option<u64>,
+    ) -> Result<NewTopicMetadata, Refusal> {
         let configs = self.check_topic_configs(&topic.configs)?;
         let partitions =
             if topic.assignments.is_empty() { self.placed(&topic)? } else { self.assigned(&topic)? };
         let replication_factor = partitions.first().map_or(0, |state| state.replicas.len());
-        let id = self.new_topic_id();
-        let none = Arc::new(Overrides::new());
-        let cluster = self.image.configs(ConfigResource::ClusterDefault).unwrap_or(&none);
-        let facts = NewTopicMetadata {
-            id,
-            partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
-            replication_factor: i32::try_from(replication_factor).unwrap_or(i32::MAX),
-            configs: self.config.rules.topic_entries(&configs, cluster),
-        };
+        let id = self.new_topic_id(request_id);
+        let facts = self.describe_new_topic(id, partitions.len(), replication_factor, &configs);
         if !validate_only {
             let name: Arc<str> = topic.name.as_str().into();
             self.tell(ControlEvent::TopicCreated {
@@ -146,9 +184,9 @@ impl Draft<'_> {
     }
 
     /// Kafka never hands out the reserved ids, nor one whose text starts with a dash.
-    fn new_topic_id(&mut self) -> TopicId {
+    fn new_topic_id(&mut self, request_id: Option<u64>) -> TopicId {
         loop {
-            if let Some(uuid) = Uuid::from_random(self.rng.wide())
+            if let Some(uuid) = Uuid::from_random(with_request_bits(self.rng.wide(), request_id))
                 && self.image.topic(TopicId(uuid)).is_none()
             {
                 return TopicId(uuid);

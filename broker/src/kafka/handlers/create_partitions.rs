@@ -1,29 +1,53 @@
 //! CreatePartitions: forwarded to the active controller.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::ErrorCode;
-use minikafka_proto::cluster::{CreatePartitions, NewPartitions, Replicas};
+use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_proto::cluster::{CreatePartitions, NewPartitions, Replicas, TopicOutcome};
 use minikafka_wire::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, PartitionsTopic, TopicResult,
 };
 
 use super::outcome::{ApiError, api_error, of_item};
-use crate::controller_link::Forwarder;
+use crate::controller_link::{Forwarded, Forwarder};
 
-/// The controller does all validation.
+/// The controller does all validation. `image` is the metadata from before the request.
 pub(crate) async fn handle(
     request: CreatePartitionsRequest,
+    image: Arc<Image>,
     forwarder: Forwarder,
 ) -> CreatePartitionsResponse {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+    let growing = request.topics.iter().filter(|topic| !request.validate_only && may_grow(topic, &image));
+    let growing: BTreeSet<String> = growing.map(|topic| topic.name.clone()).collect();
     let command = CreatePartitions {
         topics: request.topics.into_iter().map(to_grow).collect(),
         validate_only: request.validate_only,
     };
-    let results = match forwarder.forward(command, request.timeout_ms).await {
-        Ok(response) => response.topics.into_iter().map(|it| result(it.topic, of_item(it.outcome))).collect(),
+    let results = match forwarder.forward_with_retry(command, None, request.timeout_ms).await {
+        Ok(Forwarded { response, resent }) => {
+            let topic_result = |it: TopicOutcome| match of_item(it.outcome) {
+                // The topic had too few partitions before the first attempt, and has enough now.
+                (ErrorCode::InvalidPartitions, _) if resent && growing.contains(&it.topic) => {
+                    result(it.topic, (ErrorCode::None, None))
+                }
+                outcome => result(it.topic, outcome),
+            };
+            response.topics.into_iter().map(topic_result).collect()
+        }
         Err(error) => names.into_iter().map(|name| result(name, api_error(&error))).collect(),
     };
     CreatePartitionsResponse { results, ..CreatePartitionsResponse::default() }
+}
+
+/// Whether the controller would accept the new partition count, going by `image`.
+fn may_grow(topic: &PartitionsTopic, image: &Image) -> bool {
+    let count = usize::try_from(topic.count).unwrap_or(0);
+    ![OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&topic.name.as_str())
+        && image.topic_by_name(&topic.name).is_some_and(|known| known.partitions.len() < count)
 }
 
 fn to_grow(topic: PartitionsTopic) -> NewPartitions {

@@ -1,14 +1,22 @@
 //! DeleteTopics: forwarded to the active controller.
 
-use minikafka_model::Uuid;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minikafka_metadata::Image;
+use minikafka_model::{ErrorCode, TopicId, Uuid};
 use minikafka_proto::cluster::{DeleteTopic, DeleteTopics, DeletedTopic};
 use minikafka_wire::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse, TopicResult};
 
 use super::outcome::{api_error, code_of};
-use crate::controller_link::Forwarder;
+use crate::controller_link::{ForwardError, Forwarded, Forwarder};
 
 /// Accepts topic names, and from version 6 also topic ids.
-pub(crate) async fn handle(request: DeleteTopicsRequest, forwarder: Forwarder) -> DeleteTopicsResponse {
+pub(crate) async fn handle(
+    request: DeleteTopicsRequest,
+    image: Arc<Image>,
+    forwarder: Forwarder,
+) -> DeleteTopicsResponse {
     let by_name =
         request.topic_names.into_iter().map(|name| DeleteTopic { name: Some(name), topic_id: None });
     // The controller rejects an entry that has both a name and an id.
@@ -20,8 +28,8 @@ pub(crate) async fn handle(request: DeleteTopicsRequest, forwarder: Forwarder) -
     let responses = if topics.is_empty() {
         Vec::new()
     } else {
-        match forwarder.forward(DeleteTopics { topics: topics.clone() }, request.timeout_ms).await {
-            Ok(response) => response.topics.into_iter().map(deleted).collect(),
+        match forward(&topics, &image, &forwarder, request.timeout_ms).await {
+            Ok(results) => results,
             Err(error) => {
                 let (code, message) = api_error(&error);
                 let failed = |topic: DeleteTopic| TopicResult {
@@ -35,6 +43,42 @@ pub(crate) async fn handle(request: DeleteTopicsRequest, forwarder: Forwarder) -
         }
     };
     DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() }
+}
+
+/// Deletes the topics. `image` is the metadata from before the request.
+///
+/// Later attempts name each known topic by its id, which spares a topic that was created again after the
+/// first attempt took effect. To them, a known topic that is gone counts as deleted.
+async fn forward(
+    topics: &[DeleteTopic],
+    image: &Image,
+    forwarder: &Forwarder,
+    timeout_ms: i32,
+) -> Result<Vec<TopicResult>, ForwardError> {
+    let mut known = BTreeMap::new();
+    let by_id = topics.iter().map(|selector| {
+        let topic = match (&selector.name, &selector.topic_id) {
+            (Some(name), None) => image.topic_by_name(name),
+            (None, Some(id)) => image.topic(TopicId(uuid(id))),
+            (Some(_), Some(_)) | (None, None) => None,
+        };
+        let Some(topic) = topic else { return selector.clone() };
+        known.insert(topic.id.0, Arc::clone(&topic.name));
+        DeleteTopic { name: None, topic_id: Some(topic.id.0.to_bytes().to_vec().into()) }
+    });
+    let retry = DeleteTopics { topics: by_id.collect() };
+    let command = DeleteTopics { topics: topics.to_vec() };
+    let Forwarded { response, resent } =
+        forwarder.forward_with_retry(command, Some(retry), timeout_ms).await?;
+    let mut results: Vec<TopicResult> = response.topics.into_iter().map(deleted).collect();
+    for result in results.iter_mut().filter(|_| resent) {
+        let Some(name) = known.get(&result.topic_id) else { continue };
+        result.name.get_or_insert_with(|| name.to_string());
+        if result.error_code == ErrorCode::UnknownTopicId.code() {
+            (result.error_code, result.error_message) = (ErrorCode::None.code(), None);
+        }
+    }
+    Ok(results)
 }
 
 fn uuid(bytes: &[u8]) -> Uuid {
