@@ -20,19 +20,35 @@ pub struct IdleTimeout<S> {
     last_progress: Instant,
     timer: Pin<Box<Sleep>>,
     received: Option<Arc<Count>>,
+    reads_only: bool,
 }
 
 impl<S> IdleTimeout<S> {
     /// Wraps `stream`. Must be called inside a tokio runtime.
     pub fn new(stream: S, limit: Duration) -> IdleTimeout<S> {
         let timer = Box::pin(sleep(limit));
-        IdleTimeout { stream, limit, last_progress: Instant::now(), timer, received: None }
+        IdleTimeout { stream, limit, last_progress: Instant::now(), timer, received: None, reads_only: false }
     }
 
     /// Adds the number of bytes read to `received`.
     #[must_use]
     pub fn counting(self, received: Arc<Count>) -> IdleTimeout<S> {
         IdleTimeout { received: Some(received), ..self }
+    }
+
+    /// Counts only reads as progress. A paused peer's socket still accepts writes, so a side that sends
+    /// regularly would otherwise never time out.
+    #[must_use]
+    pub fn reads_only(self) -> IdleTimeout<S> {
+        IdleTimeout { reads_only: true, ..self }
+    }
+
+    fn check_write<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        poll: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if self.reads_only && poll.is_ready() { poll } else { self.check(context, poll) }
     }
 
     fn check<T>(&mut self, context: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
@@ -75,7 +91,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.check(context, poll)
+        self.check_write(context, poll)
     }
 
     fn poll_write_vectored(
@@ -84,7 +100,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.check(context, poll)
+        self.check_write(context, poll)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -117,6 +133,17 @@ mod tests {
         let mut stream = IdleTimeout::new(stream, LIMIT);
         assert_eq!(stream.read_u8().await.expect_err("silent").kind(), io::ErrorKind::TimedOut);
         assert_eq!(stream.write_all(b"ab").await.expect_err("full").kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
+    async fn writes_do_not_restart_a_timeout_on_reads() {
+        let (_peer, stream) = tokio::io::duplex(1);
+        let mut stream = IdleTimeout::new(stream, LIMIT).reads_only();
+        let start = stream.last_progress;
+        sleep(LIMIT).await;
+        stream.write_u8(1).await.expect("open");
+        assert_eq!(stream.last_progress, start);
+        assert_eq!(stream.read_u8().await.expect_err("silent").kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]

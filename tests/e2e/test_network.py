@@ -6,7 +6,7 @@ import threading
 import time
 
 import pytest
-from clients import BROKER, DELETE, SET, Raw, codec, produce_all, read_all
+from clients import BROKER, DELETE, SET, Raw, ask, codec, produce_all, read_all
 from cluster import eventually, probe
 from standalone import Standalone, has_ipv6
 
@@ -161,3 +161,18 @@ def test_a_follower_keeps_a_slow_link_and_drops_a_silent_one(tmp_path):
         assert "lost the stream" not in follower.log()
         leader.pause()
         eventually("the follower gives the connection up", lambda: "lost the stream" in follower.log(), 20)
+
+
+def test_a_broker_loads_a_large_metadata_entry_over_a_slow_link(tmp_path):
+    with Standalone(tmp_path) as c, slow_proxy(c.base + 101, ("127.0.0.1", c.base + 100), 30_000):
+        node = c.add("node")
+        # One entry of 240 KB takes eight seconds, longer than a silent stream is kept.
+        config = {"Name": "leader.replication.throttled.replicas", "Value": ",".join(["0:1"] * 7500)}
+        topics = [
+            {"Name": f"t{n}", "NumPartitions": 1, "ReplicationFactor": 1, "Configs": [config]}
+            for n in range(8)
+        ]
+        response = ask(node, "CreateTopics", 4, {"Topics": topics, "timeoutMs": 30000})
+        assert [topic["ErrorCode"] for topic in response["Topics"]] == [0] * 8
+        broker = c.add("broker", {"controller.quorum.voters": f"1@127.0.0.1:{c.base + 101}"})
+        assert len(c.metadata(at=broker.id)["Topics"]) == 8

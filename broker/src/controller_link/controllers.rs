@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode};
-use minikafka_node::{Direction, FaultKind, Faults, Transport};
+use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{
     AdminResponse, AllocateProducerIdsResponse, AlterPartitionResponse, Caller, ConfirmMetadataResponse,
@@ -18,12 +18,16 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response};
 
 use crate::error_code::HasErrorCode;
+use crate::grpc_limits::PEER_TIMEOUT;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Delay before trying the next controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// Ping interval and ping timeout. Pings are needed because a paused process keeps its TCP connections open.
-const KEEPALIVE: Duration = Duration::from_secs(1);
+/// A quiet controller is pinged after this, so that a healthy connection always carries bytes.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection that delivers nothing for this long is dead: a paused process leaves TCP open. The response
+/// to a ping may take longer, because it queues behind metadata on a slow link.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 windows wide enough for snapshots.
 const WINDOW: u32 = 8 << 20;
 /// Maximum size of a message from a controller.
@@ -89,7 +93,7 @@ pub(crate) struct Controllers {
 #[derive(Debug)]
 struct Current {
     voter: Voter,
-    client: Option<Client>,
+    client: Option<(Client, Arc<Count>)>,
     /// Position in `voters` of the next one to try.
     next: usize,
     /// Incremented on each change of controller, so that a late failure cannot discard a newer connection.
@@ -101,6 +105,8 @@ struct Current {
 pub(crate) struct Connection {
     pub(crate) client: Client,
     pub(crate) voter: Voter,
+    /// The bytes that have arrived on this connection.
+    pub(crate) received: Arc<Count>,
     generation: u64,
 }
 
@@ -136,19 +142,20 @@ impl Controllers {
     pub(crate) async fn connect(&self) -> Result<Connection, String> {
         let (voter, generation) = {
             let current = self.current.lock();
-            if let Some(client) = &current.client {
+            if let Some((client, received)) = current.client.clone() {
                 let (voter, generation) = (current.voter.clone(), current.generation);
-                return Ok(Connection { client: client.clone(), voter, generation });
+                return Ok(Connection { client, voter, received, generation });
             }
             (current.voter.clone(), current.generation)
         };
-        match connect(&voter.address, &self.transport).await {
+        let received = Arc::new(Count::default());
+        match connect(&voter.address, &self.transport, Arc::clone(&received)).await {
             Ok(client) => {
                 let mut current = self.current.lock();
                 if current.generation == generation {
-                    current.client = Some(client.clone());
+                    current.client = Some((client.clone(), Arc::clone(&received)));
                 }
-                Ok(Connection { client, voter, generation })
+                Ok(Connection { client, voter, received, generation })
             }
             Err(error) => {
                 let message = format!("controller at {}: {error}", voter.address);
@@ -256,16 +263,17 @@ impl Current {
     }
 }
 
-async fn connect(address: &str, transport: &Transport) -> Result<Client, String> {
+async fn connect(address: &str, transport: &Transport, received: Arc<Count>) -> Result<Client, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("invalid address '{address}': {error}"))?
-        .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PEER_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(WINDOW);
-    let channel =
-        channel::connect(endpoint, transport, CONNECT_TIMEOUT).await.map_err(|it| it.to_string())?;
+    let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).reads_only().counting(received);
+    let channel = channel::connect_with(endpoint, transport, CONNECT_TIMEOUT, watch).await;
+    let channel = channel.map_err(|it| it.to_string())?;
     Ok(ClusterClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT))
 }
 

@@ -29,6 +29,8 @@ use crate::metadata_publisher::MetadataPublisher;
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Controllers report progress more often than this, so a stream that is idle for longer is dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes within [`IDLE_TIMEOUT`] that show a large message arriving. Heartbeats and pings amount to less.
+const MIN_PROGRESS: u64 = 16 << 10;
 /// Timeout for confirming the applied offset. The controller no longer waits for it after this time.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum snapshot size in bytes.
@@ -174,6 +176,7 @@ impl MetadataLoader {
         let peer = connection.voter.id.map_or(-1, |id: ControllerId| id.0);
         let mut snapshot = BytesMut::new();
         loop {
+            let received = connection.received.get();
             let chunk = tokio::select! {
                 chunk = timeout(IDLE_TIMEOUT, stream.message()) => chunk,
                 () = self.lifecycle.sees_itself() => {
@@ -189,6 +192,7 @@ impl MetadataLoader {
                 Ok(Ok(Some(chunk))) => chunk,
                 Ok(Ok(None)) => return self.lost(&connection, "the stream was closed"),
                 Ok(Err(status)) => return self.lost(&connection, status.message()),
+                Err(_) if connection.received.get() - received >= MIN_PROGRESS => continue,
                 Err(_) => return self.lost(&connection, "the stream timed out"),
             };
             if self.faults.pass(FaultKind::Metadata, peer, Direction::In).await.is_err() {
