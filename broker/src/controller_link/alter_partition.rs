@@ -85,10 +85,12 @@ fn complete_all(
     batch: BTreeMap<TopicPartition, IsrProposal>,
     results: &[AlterPartitionResult],
 ) -> bool {
+    let results: BTreeMap<(&[u8], i32), &AlterPartitionResult> =
+        results.iter().map(|it| ((&*it.topic_id, it.partition), it)).collect();
     let mut retry = false;
     for (at, proposal) in batch {
         let topic = at.topic.0.to_bytes();
-        let result = results.iter().find(|it| it.partition == at.partition.0 && *it.topic_id == topic);
+        let result = results.get(&(&topic[..], at.partition.0)).copied();
         let response = result.map_or(IsrResponse::TryAgain, isr_result);
         retry |= response == IsrResponse::TryAgain;
         if let Some(hosted) = replicas.get(at) {

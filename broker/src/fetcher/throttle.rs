@@ -3,7 +3,7 @@
 //! A leader sends records for every partition in the fetch session. Throttled partitions therefore wait
 //! outside it, and take turns to join it for one response.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use minikafka_model::{Mono, TopicPartition};
@@ -11,9 +11,40 @@ use minikafka_model::{Mono, TopicPartition};
 use super::state::FetcherContext;
 use crate::replica_manager::THROTTLE_INTERVAL;
 
+/// A first-in, first-out queue from which any partition can be removed in logarithmic time.
+#[derive(Default)]
+struct Waiting {
+    by_turn: BTreeMap<u64, TopicPartition>,
+    turns: BTreeMap<TopicPartition, u64>,
+}
+
+impl Waiting {
+    /// A partition that already waits keeps its turn.
+    fn push(&mut self, at: TopicPartition) {
+        let next = self.by_turn.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.by_turn.insert(*self.turns.entry(at).or_insert(next), at);
+    }
+
+    fn pop(&mut self) -> Option<TopicPartition> {
+        let (_, at) = self.by_turn.pop_first()?;
+        self.turns.remove(&at);
+        Some(at)
+    }
+
+    fn remove(&mut self, at: TopicPartition) {
+        if let Some(turn) = self.turns.remove(&at) {
+            self.by_turn.remove(&turn);
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.by_turn.is_empty()
+    }
+}
+
 pub(super) struct ThrottleQueue {
     context: Arc<FetcherContext>,
-    waiting: VecDeque<TopicPartition>,
+    waiting: Waiting,
     /// Released partitions whose response has not arrived.
     in_flight: BTreeSet<TopicPartition>,
     next_check: Mono,
@@ -21,7 +52,12 @@ pub(super) struct ThrottleQueue {
 
 impl ThrottleQueue {
     pub(super) fn new(context: Arc<FetcherContext>) -> ThrottleQueue {
-        ThrottleQueue { context, waiting: VecDeque::new(), in_flight: BTreeSet::new(), next_check: Mono(0) }
+        ThrottleQueue {
+            context,
+            waiting: Waiting::default(),
+            in_flight: BTreeSet::new(),
+            next_check: Mono(0),
+        }
     }
 
     fn must_wait(&self, at: TopicPartition) -> bool {
@@ -33,12 +69,14 @@ impl ThrottleQueue {
     /// Queues the partition if it is throttled and out of sync. Returns whether it did.
     pub(super) fn delay(&mut self, at: TopicPartition) -> bool {
         let delayed = self.must_wait(at);
-        self.waiting.extend(delayed.then_some(at));
+        if delayed {
+            self.waiting.push(at);
+        }
         delayed
     }
 
     pub(super) fn remove(&mut self, at: TopicPartition) {
-        self.waiting.retain(|waiting| *waiting != at);
+        self.waiting.remove(at);
         self.in_flight.remove(&at);
     }
 
@@ -62,11 +100,14 @@ impl ThrottleQueue {
         }
         if self.next_check <= now {
             self.next_check = now.after(THROTTLE_INTERVAL);
-            (self.waiting, released) = self.waiting.iter().copied().partition(|at| self.must_wait(*at));
+            released.extend(self.waiting.by_turn.values().filter(|at| !self.must_wait(**at)));
+            for at in &released {
+                self.waiting.remove(*at);
+            }
         }
         let available = self.context.replicas.follower_throttle.bucket.lock().available(now);
         while self.in_flight.len() < available.div_ceil(self.context.settings.replica_fetch_max_bytes.max(1))
-            && let Some(at) = self.waiting.pop_front()
+            && let Some(at) = self.waiting.pop()
         {
             self.in_flight.insert(at);
             released.push_back(at);
@@ -77,5 +118,25 @@ impl ThrottleQueue {
     /// When to call [`ThrottleQueue::release`] again, if any partition waits.
     pub(super) fn next_wake(&self) -> Option<Mono> {
         (!self.waiting.is_empty()).then_some(self.next_check)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    #[test]
+    fn partitions_leave_in_the_order_of_arrival() {
+        let at = |index| TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(index) };
+        let mut waiting = Waiting::default();
+        for index in [3, 1, 2, 3] {
+            waiting.push(at(index));
+        }
+        waiting.remove(at(1));
+        waiting.push(at(1));
+        assert_eq!(std::iter::from_fn(|| waiting.pop()).collect::<Vec<_>>(), [3, 2, 1].map(at));
+        assert!(waiting.turns.is_empty());
     }
 }
