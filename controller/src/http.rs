@@ -94,6 +94,7 @@ impl HttpHandler for ControllerHttpHandler {
             voters: voters.len(),
             session_ms: ms(control.session_timeout),
             election_ms: ms(timers.patience.max + timers.retry.max),
+            fast_failover: self.settings.fast_failover(),
             sessions_ms: sessions.iter().filter_map(|(id, left)| Some((id.0, ms((*left)?)))).collect(),
             metadata: Metadata::newer_than(request.metadata_offset, image, configured),
             facts: request

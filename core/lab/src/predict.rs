@@ -153,8 +153,11 @@ impl Model<'_> {
         } else if connected && self.terminates(broker) {
             Some([0, self.shutdown_ms()])
         } else {
+            // Fast failover needs a controller that has reached the broker, so the session remains the limit.
+            let detected = self.view.cluster.fast_failover && after.state == State::Exited;
             // A newly elected controller starts every session again.
-            let earliest = if connected { session_ms.saturating_sub(heartbeat_ms + JITTER_MS) } else { 0 };
+            let earliest =
+                if connected && !detected { session_ms.saturating_sub(heartbeat_ms + JITTER_MS) } else { 0 };
             quorum_at.map(|at| [earliest, at + session_ms + self.timers.sweep_ms()])
         };
         self.departures.extend(departure.map(|window| (broker, window)));

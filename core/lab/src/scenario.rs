@@ -173,7 +173,10 @@ fn kill_leader() -> Scenario {
         steps: vec![
             prepare(3, 2, Acks::All),
             step(
-                text!("Kill broker 1 and wait for its session to expire", "杀掉 broker 1，等待它的会话过期"),
+                text!(
+                    "Kill broker 1 and wait until the controller fences it",
+                    "杀掉 broker 1，等待 controller 将它隔离"
+                ),
                 &[Act(Kill.on(1)), leads(2)],
             ),
             step(

@@ -98,6 +98,26 @@ fn the_next_leader_follows_the_assignment_order() {
 }
 
 #[test]
+fn fast_failover_may_fence_a_killed_broker_at_once_but_not_a_paused_one() {
+    let earliest = |observed: &Observed, action| {
+        let predictions = record(observed, action).predictions;
+        [Fenced { broker: 1 }, LeavesIsr { broker: 1 }, Leader { leader: Some(3) }]
+            .map(|condition| predictions.iter().find(|it| it.condition == condition).unwrap().window_ms[0])
+    };
+    let mut observed = cluster(SEPARATE);
+    assert_eq!(earliest(&observed, Kill.on(1)), [6500; 3]);
+    for id in SEPARATE {
+        let raft = Raft { active: id == SEPARATE[0], ..Raft::default() };
+        let controller =
+            ControllerReport { raft, voters: 3, session_ms: 9000, fast_failover: true, ..Default::default() };
+        let roles = Roles { broker: None, controller: Some(controller) };
+        observed.update(0, id, Some(Process::Running(7)), Ok(Report { roles, ..Report::default() }));
+    }
+    assert_eq!(earliest(&observed, Kill.on(1)), [0; 3]);
+    assert_eq!(earliest(&observed, Pause.on(1)), [6500; 3]);
+}
+
+#[test]
 fn the_error_after_two_crashes_depends_on_the_layout() {
     let separate = conditions(&without(cluster(SEPARATE), 3), Kill.on(2));
     assert_eq!(separate.last(), Some(&write("NOT_ENOUGH_REPLICAS")));

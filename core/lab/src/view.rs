@@ -39,6 +39,8 @@ pub struct Cluster {
     pub id: String,
     pub combined: bool,
     pub timers: Timers,
+    /// Whether any controller fences a crashed broker without waiting for its session to expire.
+    pub fast_failover: bool,
     pub quorum: Quorum,
 }
 

@@ -131,6 +131,9 @@ pub struct ControllerReport {
     pub session_ms: u64,
     /// The time that voters may take to replace a failed leader, including one split vote.
     pub election_ms: u64,
+    /// `minikafka.fast.failover.enable`.
+    #[serde(default)]
+    pub fast_failover: bool,
     /// On the active controller: each broker's id and the rest of its session.
     pub sessions_ms: Vec<(i32, u64)>,
     pub metadata: Option<Metadata>,

@@ -68,6 +68,11 @@ impl Observed {
             id: self.metadata.cluster_id.clone(),
             combined: self.nodes.values().any(|node| node.role == Role::Combined),
             timers: Timers { session_ms, heartbeat_ms, lag_ms, election_ms },
+            fast_failover: self
+                .nodes
+                .values()
+                .filter_map(ObservedNode::controller)
+                .any(|it| it.fast_failover),
             quorum: Quorum { voters, responding, needed, active: active.map(|(id, _)| *id), term },
         }
     }
