@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record};
-use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys, check_compaction_lags};
+use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys, check_compaction_lags, redacted};
 use minikafka_model::{ErrorCode, TopicId};
 
 use crate::command::{
@@ -160,7 +160,8 @@ impl Draft<'_> {
                 NamedResource::Broker(id) => format!("broker {id}"),
                 NamedResource::ClusterDefault => "all brokers".to_owned(),
             };
-            self.tell(ControlEvent::ConfigChange { resource, key: key.clone(), value: value.clone() });
+            let shown = value.as_deref().map(|value| redacted(&key, value).to_owned());
+            self.tell(ControlEvent::ConfigChange { resource, key: key.clone(), value: shown });
             self.put(Record::Config { resource: target, key, value });
         }
         if min_isr_changed && self.image.elr_enabled() {

@@ -215,7 +215,7 @@ pub enum ControlEvent {
         resource: String,
         /// The key.
         key: String,
-        /// The new value, or `None` if it was deleted.
+        /// The new value, or `None` if it was deleted. A secret is replaced by `[hidden]`.
         value: Option<String>,
     },
     /// A feature level changed.

@@ -43,6 +43,12 @@ impl GroupKey {
         format!("group/{group}/{}", self.name)
     }
 
+    /// Returns the key of a name that [`GroupKey::stored_name`] produces.
+    pub(super) fn from_stored_name(stored_name: &str) -> Option<&'static GroupKey> {
+        let (_, name) = stored_name.strip_prefix("group/")?.rsplit_once('/')?;
+        Self::ALL.iter().find(|key| key.name == name)
+    }
+
     /// Returns the group that a stored name belongs to, or `None` for an ordinary broker key.
     pub fn group_of(stored_name: &str) -> Option<&str> {
         Some(stored_name.strip_prefix("group/")?.rsplit_once('/')?.0)

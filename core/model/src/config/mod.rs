@@ -50,10 +50,22 @@ pub fn broker_key(name: &str) -> Option<&'static KeyDef> {
     find(broker_keys::BROKER_KEYS).or_else(|| find(broker_keys::OWN_KEYS))
 }
 
-/// Whether the value of a broker or topic key must not be shown. As in Kafka, this includes unknown keys.
+/// What output shows in place of a secret.
+pub const HIDDEN: &str = "[hidden]";
+
+/// Whether the value of a broker, topic or stored group key must not be shown. As in Kafka, this includes
+/// unknown keys.
 pub fn is_secret(name: &str) -> bool {
+    if GroupKey::from_stored_name(name).is_some() {
+        return false;
+    }
     let name = syntax::ListenerKey::parse(name).map_or(name, |prefixed| prefixed.key);
     broker_key(name).or_else(|| topic_key(name)).is_none_or(KeyDef::is_secret)
+}
+
+/// Returns the value of a key for a log or other output: [`HIDDEN`] if it [is secret](is_secret).
+pub fn redacted<'a>(name: &str, value: &'a str) -> &'a str {
+    if is_secret(name) { HIDDEN } else { value }
 }
 
 /// Looks up a topic key.
