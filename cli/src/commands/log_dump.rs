@@ -4,9 +4,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use minikafka_command::{Failure, Kind, Outcome, Written, written};
-use minikafka_kafka_tools::{RecordText, batch_text, facts_text};
+use minikafka_kafka_tools::{RecordText, batch_text, dump_segment, facts_text};
 use minikafka_node::OsDisk;
-use minikafka_storage::dump::{DumpError, dump_file, dump_log};
+use minikafka_storage::dump::{DumpError, dump_file};
 use serde::Serialize;
 
 use crate::args::LogDump;
@@ -41,7 +41,7 @@ fn log(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
         let base = if base.is_empty() { "0" } else { base };
         result = writeln!(out, "Dumping {}\nLog starting offset: {base}", file.display());
     }
-    let invalid = dump_log(&OsDisk, file, args.records, |batch| {
+    let invalid = dump_segment(file, args.records, |batch| {
         if result.is_ok() {
             result = if args.json {
                 put_json(out, &batch)

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use minikafka_node::OsDisk;
-use minikafka_storage::dump::{DumpError, Facts, dump_file, dump_log};
+use minikafka_storage::dump::{BatchFacts, DumpError, Facts, dump_file, dump_log, is_in_metadata_log};
 
 use crate::dump_text::{RecordText, batch_text, facts_text};
 use crate::java::{Exception, number_format};
@@ -92,6 +92,12 @@ fn failed(file: &str, error: &DumpError) -> Exception {
     }
 }
 
+/// Calls [`dump_log`] so that it also recognizes a metadata log behind a relative path or a link.
+pub fn dump_segment(file: &Path, records: bool, each: impl FnMut(BatchFacts)) -> Result<u64, DumpError> {
+    let resolved = file.canonicalize().ok().filter(|path| is_in_metadata_log(path));
+    dump_log(&OsDisk, resolved.as_deref().unwrap_or(file), records, each)
+}
+
 fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     let name = Path::new(file).file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
     let first: i64 = name.parse().map_err(|_| number_format(name))?;
@@ -106,7 +112,7 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     let shown = args.has("print-data-log") || !args.has("skip-record-metadata");
     let records = shown && (show != RecordText::Metadata || args.has("deep-iteration"));
     let (mut last, mut gaps) = (-1, Vec::new());
-    let invalid = dump_log(&OsDisk, Path::new(file), records, |batch| {
+    let invalid = dump_segment(Path::new(file), records, |batch| {
         if limit.is_some_and(|limit| batch.position + batch.size as u64 > limit) {
             return;
         }

@@ -33,6 +33,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub use broker_api_versions::api_name;
+pub use dump_log::dump_segment;
 pub use dump_text::{RecordText, batch_text, facts_text};
 use tool::err;
 

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
+use minikafka_model::config::HIDDEN;
 
 use crate::aborted::ENTRY_BYTES as TRANSACTION_ENTRY_BYTES;
 use crate::checkpoint::{
@@ -19,7 +20,7 @@ use crate::checkpoint::{
     MetaProperties, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, epochs_from_text,
     offsets_from_text, partition_metadata_from_text, read_small, read_text,
 };
-use crate::directory::is_kafka_metadata;
+use crate::directory::{KAFKA_METADATA_TOPIC, is_kafka_metadata};
 use crate::disk::{Disk, OpenMode, read_full};
 use crate::error::{At, DiskOp, LogError};
 use crate::producer::{SnapshotError, snapshot_from_bytes};
@@ -102,8 +103,17 @@ fn refuse_kafka_metadata(disk: &dyn Disk, path: &Path) -> Result<(), DumpError> 
     if foreign { Err(DumpError::KafkaMetadataLog { path: path.to_owned() }) } else { Ok(()) }
 }
 
+/// Whether the path names the directory of a metadata log as the file's parent.
+pub fn is_in_metadata_log(path: &Path) -> bool {
+    let dir = path.parent().and_then(Path::file_name).and_then(|name| name.to_str());
+    dir.and_then(|name| name.strip_prefix(KAFKA_METADATA_TOPIC)) == Some("-0")
+}
+
 /// Visits each batch of a `.log` file and returns the number of trailing bytes that do not form a batch. A
 /// batch with a bad checksum is reported as invalid and skipped by its length.
+///
+/// Payloads are hidden if the path [is in a metadata log](is_in_metadata_log), whose records hold passwords
+/// and SCRAM keys.
 ///
 /// # Errors
 /// A disk operation fails, or the file is missing.
@@ -121,6 +131,7 @@ pub fn dump_log(
         opened => opened.at(DiskOp::Open, path)?,
     };
     let size = file.size().at(DiskOp::Read, path)?;
+    let has_secrets = is_in_metadata_log(path);
     let mut position = 0;
     loop {
         let left = size - position;
@@ -137,7 +148,13 @@ pub fn dump_log(
         if bytes.len() < header.size {
             return Ok(left);
         }
-        each(BatchFacts::of(position, &header, &bytes, records));
+        let mut batch = BatchFacts::of(position, &header, &bytes, records);
+        if has_secrets {
+            for payload in batch.records.iter_mut().flatten().filter_map(|record| record.payload.as_mut()) {
+                HIDDEN.clone_into(payload);
+            }
+        }
+        each(batch);
         position += header.size as u64;
     }
 }
