@@ -311,6 +311,9 @@ def test_secrets_appear_in_no_log_event_listing_or_error(c, tmp_path):
     (described,) = admin.describe_configs([ConfigResource("broker", "1")]).values()
     entries = described.result(30).values()
     texts = {"DescribeConfigs": str([(it.name, it.value, it.synonyms) for it in entries])}
+    # A secured cluster rejects the first key and stores the second.
+    for key, succeeds in [("ssl.key.password", False), ("vendor.license", True)]:
+        texts[key] = run("configs", "set", "--broker=1", f"{key}={wrong}", *c.admin, succeeds=succeeds)
     login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password="
     for jaas in [f'{login}"{wrong}";', f'{login}"{wrong}', f"{login}a {wrong};", wrong]:
         texts[jaas] = run("topic", "list", *c.admin, f"-Xsasl.jaas.config={jaas}", succeeds=False)

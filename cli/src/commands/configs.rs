@@ -4,6 +4,7 @@ use comfy_table::{Table, presets};
 use minikafka_client::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use minikafka_command::{Connection, Failure, Outcome, Output, connect, key_and_value, print_line, run};
 use minikafka_model::BrokerId;
+use minikafka_model::config::redacted;
 use serde_json::{Value, json};
 
 use super::warnings;
@@ -16,9 +17,13 @@ pub(crate) fn configs(args: &Configs) -> Outcome {
             Configs::Describe(args) => describe(args).await,
             Configs::Set(args) => {
                 let (resource, values) = resource(&args.entity, &args.values)?;
-                let set = values.iter().map(|text| match key_and_value(text) {
+                // A malformed argument may hold a secret, so it is identified by its position.
+                let set = values.iter().zip(1..).map(|(text, number)| match key_and_value(text) {
                     Ok((key, value)) => Ok((key, ConfigChange::Set(value))),
-                    Err(error) => Err(Failure::usage(format!("invalid config '{text}': {error}"))),
+                    Err(error) => Err(Failure::usage(format!(
+                        "config {number} of {} is invalid: {error}",
+                        values.len()
+                    ))),
                 });
                 let set = set.collect::<Outcome<Vec<_>>>()?;
                 change(resource, &set, args.validate_only, &args.connection).await
@@ -38,7 +43,9 @@ fn resource<'a>(entity: &ConfigEntity, words: &'a [String]) -> Outcome<(ConfigRe
         (Some(topic), ..) => (ConfigResource::Topic(topic.clone()), words),
         (_, Some(broker), _) => (ConfigResource::Broker(BrokerId(broker)), words),
         _ if entity.all_brokers => (ConfigResource::ClusterDefault, words),
-        (.., [topic, rest @ ..]) if !topic.contains('=') => (ConfigResource::Topic(topic.clone()), rest),
+        (.., [topic, rest @ ..]) if !topic.contains(['=', ':']) => {
+            (ConfigResource::Topic(topic.clone()), rest)
+        }
         _ => return Err(Failure::usage("one of TOPIC, --topic, --broker or --all-brokers is required")),
     })
 }
@@ -131,7 +138,7 @@ async fn change(
         Output::Table => {
             let could = if validate_only { "could be " } else { "" };
             let line = |(key, change): &(String, ConfigChange)| match change {
-                ConfigChange::Set(value) => format!("{resource}: {could}{key}={value}"),
+                ConfigChange::Set(value) => format!("{resource}: {could}{key}={}", redacted(key, value)),
                 ConfigChange::Unset => format!("{resource}: {could}{key} unset"),
             };
             print_line(&changes.iter().map(line).collect::<Vec<String>>().join("\n"))
