@@ -6,9 +6,7 @@ use std::sync::Arc;
 use crate::command::NamedResource;
 use minikafka_metadata::Record;
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{
-    Dynamic, Kind, Resolved, Update, broker_key, check_topic, is_security_key, topic_key,
-};
+use minikafka_model::config::{Dynamic, Kind, Resolved, Update, broker_key, check_topic, topic_key};
 
 use crate::config::{ConfigEntry, ConfigRefusal, ConfigRules};
 
@@ -48,9 +46,9 @@ impl ConfigRules for KeyRules {
 
     fn check_broker(&self, key: &str, value: Option<&str>, one_broker: bool) -> Result<(), ConfigRefusal> {
         let refused = |message: String| Err(ConfigRefusal { code: ErrorCode::InvalidRequest, message });
-        if value.is_some() && is_security_key(key) && self.config.is_secured() {
-            let message =
-                format!("{key} is read only at start; set it in the configuration file and restart");
+        if value.is_some()
+            && let Err(message) = self.config.check_dynamic_security(key)
+        {
             return Err(ConfigRefusal { code: ErrorCode::InvalidConfig, message });
         }
         // Kafka keeps keys that it does not know.
@@ -109,7 +107,7 @@ impl ConfigRules for KeyRules {
 
 #[cfg(test)]
 mod tests {
-    use minikafka_model::config::{ConfigSource, Given, Source, resolve};
+    use minikafka_model::config::{ConfigSource, Given, GroupKey, STANDARD_AUTHORIZER, Source, resolve};
 
     use super::*;
 
@@ -185,6 +183,16 @@ mod tests {
             (42, "Invalid value abc for configuration message.max.bytes: Not a number of type INT".into())
         );
         assert_eq!(broker("no.such", "x", true), (0, String::new()));
+    }
+
+    #[test]
+    fn the_name_of_a_group_does_not_make_its_config_a_security_setting() {
+        let rules = rules(&[("authorizer.class.name", STANDARD_AUTHORIZER)]);
+        let code = |key: &str| text(rules.check_broker(key, Some("50000"), false)).0;
+        assert_eq!(code("ssl.key.password"), 40);
+        for group in ["auth-service", "a/ssl.b", "listener.name.a.sasl.b"] {
+            assert_eq!(code(&GroupKey::SESSION_TIMEOUT.stored_name(group)), 0, "{group}");
+        }
     }
 
     #[test]

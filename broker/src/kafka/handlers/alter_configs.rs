@@ -1,5 +1,5 @@
-//! AlterConfigs and IncrementalAlterConfigs. The broker checks the broker id and thread pool sizes, and
-//! applies log levels. Everything else is forwarded to the active controller.
+//! AlterConfigs and IncrementalAlterConfigs. The broker checks the broker id, security settings and thread
+//! pool sizes, and applies log levels. Everything else is forwarded to the active controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,6 +63,7 @@ pub(crate) async fn incremental(
             Target::Topic(name) => Of::Topic(name),
             Target::Broker(of) => {
                 check_lists(&changes, |key| broker_key(key).is_some())?;
+                broker.check_security(&changes)?;
                 of
             }
             Target::Group => {
@@ -128,7 +129,10 @@ pub(crate) async fn replace(
             .map_err(invalid)?;
         let of = match broker.resource(it.resource_type, &it.resource_name)? {
             Target::Topic(name) => Of::Topic(name),
-            Target::Broker(of) => of,
+            Target::Broker(of) => {
+                broker.check_security(&as_changes(&it.configs))?;
+                of
+            }
             Target::Group => {
                 groups.push((
                     index,
@@ -314,6 +318,13 @@ impl Broker<'_> {
             Ok(id) => Err(invalid(format!("Unexpected broker id, expected {me}, but received {id}"))),
             Err(_) => Err(invalid(format!("Node id must be an integer, but it is: {name}"))),
         }
+    }
+
+    /// Rejects security settings if this broker is secured. The controller knows only whether it is itself.
+    fn check_security(&self, changes: &[ConfigChange]) -> Result<(), ApiError> {
+        let mut set = changes.iter().filter(|it| it.operation() != ConfigOperation::Delete);
+        set.try_for_each(|it| self.settings.config.check_dynamic_security(&it.key))
+            .map_err(|text| (ErrorCode::InvalidConfig, Some(text)))
     }
 
     /// Checks that `change` at most doubles or halves each thread pool.

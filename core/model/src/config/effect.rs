@@ -2,6 +2,7 @@
 //!
 //! `tests/e2e/test_config_coverage.py` requires a behavioural test for every implemented key.
 
+use super::group_keys::GroupKey;
 use super::syntax::ListenerKey;
 use super::{broker_key, topic_key};
 
@@ -247,7 +248,8 @@ pub fn is_security_key(key: &str) -> bool {
         &["ssl.", "sasl.", "security.", "auth", "principal.", "delegation.token.", "super.user", ".acl."];
     let key = ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key);
     // These configure other components.
-    let is_foreign = ["minikafka.", "zookeeper.", "confluent.metrics."].iter().any(|it| key.starts_with(it));
+    let is_foreign = ["minikafka.", "zookeeper.", "confluent.metrics."].iter().any(|it| key.starts_with(it))
+        || GroupKey::from_stored_name(key).is_some();
     !is_foreign && key != "listener.security.protocol.map" && PARTS.iter().any(|part| key.contains(part))
 }
 

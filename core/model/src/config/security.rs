@@ -107,6 +107,25 @@ impl Resolved {
         self.has_authorizer() || self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
     }
 
+    /// Checks whether a broker key may be given a value at run time.
+    ///
+    /// # Errors
+    /// The node is secured and the key is a security setting, so the change would only seem to apply.
+    pub fn check_dynamic_security(&self, key: &str) -> Result<(), String> {
+        if is_security_key(key) && self.is_secured() {
+            return Err(format!("{key} is read only at start; set it in the configuration file and restart"));
+        }
+        Ok(())
+    }
+
+    /// Whether this node uses mutual TLS with any other node.
+    fn authenticates_nodes(&self) -> bool {
+        let calls_brokers = self.roles().broker || self.is_given("inter.broker.listener.name");
+        let inter_broker = calls_brokers.then(|| self.inter_broker_listener());
+        let mut listeners = self.controller_listeners().into_iter().chain(inter_broker);
+        listeners.any(|name| self.listener_protocol(&name) != SecurityProtocol::Plaintext)
+    }
+
     /// The listeners that this node binds or connects to.
     fn used_listeners(&self) -> impl Iterator<Item = String> {
         let own = self.listeners().unwrap_or_default().into_iter().map(|listener| listener.name);
@@ -154,6 +173,9 @@ impl Resolved {
 
     /// Returns why an implemented security key has no effect on this node, if it has none.
     pub(super) fn unused_security(&self, key: &str, value: &str) -> Option<&'static str> {
+        if key == "minikafka.node.subjects" && !value.is_empty() && !self.authenticates_nodes() {
+            return Some("the controller and inter-broker listeners are PLAINTEXT, so they admit any peer");
+        }
         if !is_security_key(key) || no_effect(key).is_some() || Resolved::default_of(key) == Some(value) {
             return None;
         }
@@ -232,6 +254,14 @@ mod tests {
             assert_eq!(load("listeners=PLAINTEXT://h:1,SSL://h:2\n", line).notes.len(), 1, "{line}");
             assert_eq!(load(SECURED, line).notes, [], "{line}");
         }
+    }
+
+    #[test]
+    fn node_subjects_are_noted_without_a_secured_node_listener() {
+        let line = "minikafka.node.subjects=CN=a\n";
+        assert_eq!(load("", line).notes.len(), 1);
+        assert_eq!(load(SECURED, line).notes.len(), 1);
+        assert_eq!(load(SECURED, &format!("{line}inter.broker.listener.name=SSL")).notes, []);
     }
 
     #[test]
