@@ -28,7 +28,7 @@ pub enum SecurityError {
     NoTruststore(String),
     #[error(
         "listener {0} connects nodes and is PLAINTEXT, so anyone who reaches it bypasses the authorizer; map \
-         it to SSL in listener.security.protocol.map, or bind it to loopback"
+         it to SSL in listener.security.protocol.map, or keep it on loopback"
     )]
     BypassesAuthorizer(String),
     #[error(
@@ -78,6 +78,17 @@ fn controller_listener(config: &Resolved) -> String {
     bound.find(|name| names.contains(name)).or_else(|| names.first().cloned()).unwrap_or_default()
 }
 
+/// The address at which the node binds a listener. For a broker's controller listener, the controllers'.
+fn addresses(config: &Resolved, listener: &str) -> Vec<String> {
+    if !config.roles().controller && listener == controller_listener(config) {
+        let voters = config.voters().unwrap_or_default().into_iter().map(|it| (it.host, it.port));
+        let controllers = voters.chain(config.bootstrap_controllers().unwrap_or_default());
+        return controllers.map(|(host, port)| host_port(&host, port)).collect();
+    }
+    let bound = config.listeners().unwrap_or_default();
+    bound.iter().filter(|it| it.name == listener).map(|it| host_port(&it.host, it.port)).collect()
+}
+
 fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityError> {
     let protocol = config.listener_protocol(listener);
     if protocol == SecurityProtocol::Plaintext {
@@ -86,7 +97,7 @@ fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityErr
         if config.has_authorizer()
             && !config.super_users().contains(&"User:ANONYMOUS")
             && bound.iter().any(|it| config.listener_protocol(&it.name) != SecurityProtocol::Plaintext)
-            && bound.iter().any(|it| it.name == listener && is_exposed(&host_port(&it.host, it.port)))
+            && addresses(config, listener).iter().any(|address| is_exposed(address))
         {
             return Err(SecurityError::BypassesAuthorizer(listener.to_owned()));
         }
@@ -152,13 +163,21 @@ fn is_exposed(address: &str) -> bool {
 
 fn exposures(config: &Resolved) -> Vec<String> {
     let mut warnings = Vec::new();
+    let without_acls = |name: &str| format!("ACLs do not apply to gRPC on the PLAINTEXT listener {name}");
+    let controllers = controller_listener(config);
+    if config.has_authorizer()
+        && !config.roles().controller
+        && config.listener_protocol(&controllers) == SecurityProtocol::Plaintext
+    {
+        warnings.push(without_acls(&controllers));
+    }
     for listener in config.listeners().unwrap_or_default() {
         let (name, address) = (&listener.name, host_port(&listener.host, listener.port));
         let is_plaintext = config.listener_protocol(name) == SecurityProtocol::Plaintext;
         let is_controller = config.controller_listeners().contains(name);
         let risk = if is_plaintext && (is_controller || *name == config.inter_broker_listener()) {
             if config.has_authorizer() {
-                warnings.push(format!("ACLs do not apply to gRPC on the PLAINTEXT listener {name}"));
+                warnings.push(without_acls(name));
             }
             "can act as a node of the cluster"
         } else if is_controller || config.listener_authenticates(name) {
@@ -243,6 +262,18 @@ mod tests {
         ] {
             let mixed = config(host, ["PLAINTEXT", "PLAINTEXT", "SASL_SSL"], &format!("{ACLS} {setting}"));
             assert_eq!(NodeSecurity::load(&mixed).is_ok(), starts, "{host} {setting}");
+        }
+        for (clients, setting, starts) in [
+            ("SASL_SSL", "controller.quorum.voters=1@127.0.0.1:1,2@192.0.2.1:1", false),
+            ("SASL_SSL", "controller.quorum.bootstrap.servers=192.0.2.1:1", false),
+            ("SASL_SSL", "controller.quorum.voters=1@192.0.2.1:1 super.users=User:ANONYMOUS", true),
+            ("SASL_SSL", "controller.quorum.voters=1@127.0.0.1:1", true),
+            ("PLAINTEXT", "controller.quorum.voters=1@192.0.2.1:1", true),
+        ] {
+            let settings = format!("{ACLS} process.roles=broker listeners=I://127.0.0.1:2,O://:3 {setting}");
+            let broker = config("127.0.0.1", ["PLAINTEXT", "PLAINTEXT", clients], &settings);
+            assert_eq!(NodeSecurity::load(&broker).is_ok(), starts, "{clients} {setting}");
+            assert!(exposures(&broker)[0].ends_with("PLAINTEXT listener C"), "{clients} {setting}");
         }
         assert!(matches!(load("PLAINTEXT", "minikafka.http.token=short"), Err(SecurityError::WeakToken)));
         assert!(matches!(load("PLAINTEXT", "minikafka.http.ssl.enable=true"), Err(SecurityError::Https(_))));
