@@ -28,6 +28,7 @@ mod telemetry;
 mod threads;
 mod transport;
 mod volume;
+mod warning_limiter;
 
 pub use certificates::{CertificateAuthority, CertificateError};
 pub use clock::Clock;
@@ -54,6 +55,7 @@ pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use transport::Transport;
 pub use volume::VolumeSpace;
+pub use warning_limiter::WarningLimiter;
 
 // Names from the first release.
 #[doc(hidden)]

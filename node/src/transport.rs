@@ -4,10 +4,9 @@
 //! own. Clients often have certificates from the same CA as the nodes. Both ends therefore also require that
 //! the peer presents this node's own certificate, or one with a subject in `minikafka.node.subjects`.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fmt, io};
 
 use minikafka_security::rustls::pki_types::CertificateDer;
@@ -15,12 +14,12 @@ use minikafka_security::rustls::server::Acceptor;
 use minikafka_security::rustls::{ClientConfig, ServerConfig};
 use minikafka_security::tls::{self, ClientAuth, HandshakeError, TlsSettings};
 use minikafka_security::{PendingHandshakes, SetupError, Stream};
-use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use crate::net::{Listener, host_port};
+use crate::warning_limiter::WarningLimiter;
 
 const ALPN_HTTP2: &[u8] = b"h2";
 /// The start of `PRI * HTTP/2.0`. As the length of a Kafka frame it would be 1.3 GB.
@@ -31,8 +30,7 @@ pub(crate) const TLS_HANDSHAKE: u8 = 22;
 const MAX_HELLO_BYTES: usize = 4096;
 /// Peeking leaves the socket readable, so an incomplete start is polled, with a backoff up to this.
 const MAX_PEEK_BACKOFF: Duration = Duration::from_millis(500);
-/// Nodes reconnect many times per second. Each failure is logged once in this interval.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// How many different failures are logged in one period of the [`WarningLimiter`], each once.
 const MAX_LOGGED_FAILURES: usize = 64;
 
 /// Secures the connections to and from one kind of listener. The default is plaintext.
@@ -45,7 +43,7 @@ struct MutualTls {
     certificate: Option<CertificateDer<'static>>,
     subjects: Vec<String>,
     pending: PendingHandshakes,
-    logged: Mutex<HashMap<String, Instant>>,
+    warnings: WarningLimiter,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +74,7 @@ impl Transport {
             certificate: settings.certificate().map(|it| it.clone().into_owned()),
             subjects,
             pending: PendingHandshakes::default(),
-            logged: Mutex::default(),
+            warnings: WarningLimiter::new(MAX_LOGGED_FAILURES, 1),
         }))))
     }
 
@@ -90,7 +88,7 @@ impl Transport {
         let Some(mutual) = &self.0 else { return Ok(Stream::Plain(socket)) };
         let (host, port) = (host.trim_matches(['[', ']']), socket.peer_addr()?.port());
         mutual.require_node(tls::connect(Arc::clone(&mutual.client), host, socket).await).map_err(|error| {
-            mutual.log(format!("cannot authenticate the node at {}: {error}", host_port(host, port)));
+            mutual.log(&format!("cannot authenticate the node at {}: {error}", host_port(host, port)));
             io::Error::other(error.to_string())
         })
     }
@@ -109,7 +107,7 @@ impl Transport {
             Ok(Err(error)) => error.to_string(),
             Err(abandoned) => abandoned.to_string(),
         };
-        mutual.log(format!("refused a node connection from {}: {reason}", peer.ip()));
+        mutual.log(&format!("refused a node connection from {}: {reason}", peer.ip()));
         None
     }
 
@@ -143,13 +141,8 @@ impl MutualTls {
         }
     }
 
-    fn log(&self, failure: String) {
-        let mut logged = self.logged.lock();
-        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
-        if logged.len() < MAX_LOGGED_FAILURES && !logged.contains_key(&failure) {
-            tracing::warn!("{failure}");
-            logged.insert(failure, Instant::now());
-        }
+    fn log(&self, failure: &str) {
+        self.warnings.warn(failure, failure);
     }
 }
 

@@ -450,3 +450,36 @@ def test_secrets_are_hidden(s):
     assert "expired.p12" in described and "plain.sasl.jaas.config = [hidden]" in s.node.log()
     for secret in [PASSWORD, s.read("aes.key").splitlines()[1]]:
         assert secret not in f"{refusal}{described}{s.node.log()}"
+
+
+def test_repeated_failures_are_logged_five_times(s):
+    def fail(length):
+        connection = connect(s, "SHORT")
+        with connection.s:
+            connection.raw(length.to_bytes(4))
+            assert connection.read() == "closed"
+
+    for _ in range(30):
+        fail(7001)
+    with logs(s, "request of 7002 bytes"):
+        fail(7002)
+    # The attempts may span two periods.
+    assert 5 <= s.node.log().count("request of 7001 bytes") <= 10
+
+
+def test_a_secured_broker_rejects_dynamic_security_settings_with_a_plaintext_controller(tmp_path):
+    with Standalone(tmp_path) as cluster:
+        cluster.add("controller")
+        config = {
+            "listeners": f"PLAINTEXT://127.0.0.1:{cluster.base + 2},SASL_PLAINTEXT://127.0.0.1:{cluster.base + 3}",
+            "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+        }
+        broker = cluster.add("broker", config)
+        assert configure(broker, 4, "2", **{"ssl.key.password": PASSWORD})[0] == 40
+        resource = {
+            "ResourceType": 4,
+            "ResourceName": "2",
+            "Configs": [{"Name": "ssl.key.password", "Value": "x"}],
+        }
+        assert ask(broker, "AlterConfigs", 2, {"Resources": [resource]})["Responses"][0]["ErrorCode"] == 40
+        assert configure(broker, 4, "2", **{"num.replica.fetchers": "2"})[0] == 0

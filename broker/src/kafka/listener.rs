@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use minikafka_node::net::{self, BoundSocket, Listener};
-use minikafka_node::{IdleTimeout, Shutdown};
+use minikafka_node::{IdleTimeout, Shutdown, WarningLimiter};
 use minikafka_security::Stream;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -21,6 +21,11 @@ use super::connection_quota::{ConnectionQuota, Permit};
 use super::dispatch::KafkaApis;
 use super::frame_reader::FrameEnd;
 use crate::settings::ListenerSettings;
+
+/// How many pairs of client host and reason a listener warns about in one period of its [`WarningLimiter`].
+const MAX_LOGGED_FAILURES: usize = 256;
+/// How often it warns about each pair.
+const MAX_LOGGED_REPEATS: usize = 5;
 
 /// A listener that is bound but does not accept connections yet.
 #[derive(Debug)]
@@ -72,6 +77,7 @@ pub(crate) struct Acceptor {
     grpc: Option<mpsc::Sender<Stream>>,
     quota: ConnectionQuota,
     security: Option<ListenerSecurity>,
+    warnings: WarningLimiter,
 }
 
 /// Accepts connections until `stop`.
@@ -110,7 +116,8 @@ impl Acceptor {
             Arc::clone(&dispatch.diagnostics.metrics.connections),
             grpc.is_some(),
         );
-        Acceptor { dispatch, grpc, quota, security }
+        let warnings = WarningLimiter::new(MAX_LOGGED_FAILURES, MAX_LOGGED_REPEATS);
+        Acceptor { dispatch, grpc, quota, security, warnings }
     }
 
     async fn handle(&self, stream: TcpStream, client: Client, permit: Option<Permit>) {
@@ -161,12 +168,15 @@ impl Acceptor {
                 FrameEnd::Truncated { .. } | FrameEnd::Length { .. } | FrameEnd::UnexpectedTls,
             )
             | ConnectionEnd::Closed(_) => {
-                tracing::warn!("closed the connection of {client}: {end}");
+                let cause = format!("{} {end}", client.address.ip());
+                self.warnings.warn(&cause, format_args!("closed the connection of {client}: {end}"));
             }
         }
     }
 
     fn log_rejection(&self, client: &Client) {
-        tracing::warn!("refused {}: max.connections ({}) is reached", client.address, self.quota.limit());
+        let (address, limit) = (client.address, self.quota.limit());
+        let cause = format!("{} max.connections", address.ip());
+        self.warnings.warn(&cause, format_args!("refused {address}: max.connections ({limit}) is reached"));
     }
 }
