@@ -9,6 +9,7 @@ mod combined;
 mod commands;
 mod container;
 mod lab;
+mod permissions;
 mod role;
 mod ui;
 mod up;
@@ -16,7 +17,9 @@ mod up;
 use std::process::ExitCode;
 
 use clap::Parser;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use minikafka_command::Outcome;
+use minikafka_model::config::HIDDEN;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
@@ -29,7 +32,7 @@ fn main() -> ExitCode {
     {
         return code;
     }
-    let arguments = Arguments::parse();
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| hide_setting(error).exit());
     let output = arguments.command.output();
     // A node configures its own logging. Other commands log only warnings about the client configuration.
     if !matches!(arguments.command, Command::Broker(_) | Command::Controller(_) | Command::Node(_)) {
@@ -50,13 +53,23 @@ fn main() -> ExitCode {
             return up::detach().map_or_else(|failure| failure.report(output), ExitCode::from);
         }
     }
-    match run(&arguments.command) {
+    let needed = || permissions::needed_by(&arguments.command);
+    match run(&arguments.command).map_err(|failure| failure.needing(&needed())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => match arguments.command.connection() {
             Some(connection) => connection.explain(failure).report(output),
             None => failure.report(output),
         },
     }
+}
+
+/// Removes a malformed `-X` setting from an error, because it may hold a secret.
+fn hide_setting(mut error: clap::Error) -> clap::Error {
+    let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    if error.kind() == ErrorKind::ValueValidation && flag.starts_with("-X") {
+        error.insert(ContextKind::InvalidValue, ContextValue::String(HIDDEN.to_owned()));
+    }
+    error
 }
 
 fn log_config_warnings() {

@@ -9,7 +9,7 @@ from urllib.request import urlopen
 import acl_cases as cases
 import pytest
 from acl_cases import DENY, EVERY_ACL, Connection, acl, codec, values
-from cluster import BINARY, eventually
+from cluster import BINARY, Cluster, eventually
 from config_support import covers
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import (
@@ -197,7 +197,7 @@ def test_a_regex_follows_the_subscribers_acls(node, admin):
 
 def test_explain_needs_describe_on_the_cluster(node, admin):
     denied = run(node, "explain", "--cluster", user="alice")
-    assert denied.returncode and "Describe on the cluster" in denied.stderr, denied
+    assert denied.returncode and "--operation Describe --cluster`" in denied.stderr, denied
     grant(admin, acl("alice", "Describe Cluster"))
     assert run(node, "explain", "--cluster", user="alice").stdout
 
@@ -253,6 +253,47 @@ def test_a_broker_serves_nobody_before_it_has_the_acls(cluster):
         errors()
     controller.start()
     assert eventually("the first response", errors, 60, every=0.005) == [TOPIC_DENIED, 0]
+
+
+def test_a_revocation_survives_a_snapshot_and_a_failover_while_a_broker_is_down():
+    # Both an empty and an outdated set of ACLs would allow the request.
+    config = AUTHORIZER | {
+        "allow.everyone.if.no.acl.found": "true",
+        "metadata.log.max.record.bytes.between.snapshots": 1,
+    }
+    timers = {"broker.heartbeat.interval.ms": 300}
+
+    def error(broker):
+        with Connection(broker.address()[1]) as anonymous:
+            return values(anonymous.call("Metadata", 12, Topics=[{"Name": "a"}]), "ErrorCode")[-1:]
+
+    def has_snapshot_without_the_grant(controller):
+        snapshots = [it.read_bytes() for it in controller.data.rglob("*.checkpoint")]
+        return any(b"User:later" in it and b"User:ANONYMOUS" not in it for it in snapshots)
+
+    with Cluster("--brokers=2", "--controllers=3", config=config, timers=timers) as c:
+        c.create("a", [[1, 2]])
+        running, stopped = c.brokers.values()
+        with Connection(running.address()[1]) as anonymous:
+            for user, expected in [("alice", TOPIC_DENIED), ("ANONYMOUS", 0)]:
+                grant(anonymous, acl(user, "Read Topic"))
+                for broker in running, stopped:
+                    eventually(
+                        f"{broker} has the ACL", lambda it=broker, code=expected: error(it) == [code], 30
+                    )
+            stopped.stop()
+            anonymous.retry("DeleteAcls", 3, Filters=[EVERY_ACL | {"PrincipalFilter": "User:ANONYMOUS"}])
+            grant(anonymous, acl("later", "Read Topic"))
+            assert error(running) == [TOPIC_DENIED]
+            eventually(
+                "the snapshots", lambda: all(map(has_snapshot_without_the_grant, c.controllers.values())), 60
+            )
+            log = [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]
+            (active,) = values(anonymous.retry("DescribeQuorum", 0, Topics=log), "LeaderId")
+        c.controllers[active].kill()
+        stopped.start()
+        assert eventually("the first response", lambda: error(stopped), 60, every=0.005) == [TOPIC_DENIED]
+        assert error(running) == [TOPIC_DENIED]
 
 
 @covers("minikafka.initial.scram.credentials")
@@ -326,3 +367,34 @@ def test_a_producer_that_gets_no_id_fails_before_its_timeout(node, admin):
     grant(admin, acl("alice", "Read Topic"))
     denied = run(node, "produce", "a", user="alice", answer="value\n")
     assert denied.returncode and "CLUSTER_AUTHORIZATION_FAILED" in denied.stderr, denied
+    assert "this needs Write on topic a" in denied.stderr
+    line = eventually("the denial", lambda: re.search(r"Denied .*\(InitProducerId\).*\n", node.log()), 30)[0]
+    assert "--allow-principal User:alice --operation Write --topic TOPIC" in line
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "produce a",
+        "consume a --from beginning --exit-eof",
+        "topic create b",
+        "topic describe a",
+        "topic alter a --partitions 5",
+        "topic delete a",
+        "configs set a retention.ms=1",
+        "configs describe --broker 1",
+        "group reset g --topic a --to beginning",
+        "quorum status",
+    ],
+)
+def test_the_hints_of_a_denied_command_allow_it(node, admin, command):
+    create(admin, "a")
+    results = []
+    # A command needs permissions on at most two types of resource.
+    while (result := run(node, *command.split(), user="alice", answer="value\n")).returncode:
+        results.append(result)
+        hint = re.search(r"`(kafka-acls.sh .*)`", result.stderr)
+        assert hint and len(results) <= 2, results
+        assert run(node, *shlex.split(hint[1].replace("User:NAME", "User:alice"))).returncode == 0
+        settle(admin)
+    assert results

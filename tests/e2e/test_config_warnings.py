@@ -61,6 +61,34 @@ def test_dynamic_broker_settings(c, target, setting, reason):
     assert "hunter2" not in c.brokers[1].log()
 
 
+def test_dynamic_secrets_are_not_shown(c):
+    def output(*arguments, code=0, cwd=None):
+        command = [BINARY, *arguments]
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, cwd=cwd)
+        assert result.returncode == code, result
+        return result.stdout + result.stderr
+
+    change = ["configs", "set", "-b", c.bootstrap]
+    texts = {"set": output(*change, "--broker=1", "ssl.key.password=hunter3", "vendor.license=hunter3")}
+    for flags in [["--broker=1"], [], ["--broker=1", "a=b", "-X"]]:
+        texts[str(flags)] = output(*change, *flags, "ssl.key.password:hunter3", code=2)
+    for node in c.nodes:
+        texts |= {(node, path): str(node.get(path)) for path in ["/v1/events", "/v1/state", "/v1/config"]}
+        texts[node] = node.log()
+    segment = max(c.data.rglob("__cluster_metadata-0/*.log"), key=lambda it: it.stat().st_size)
+    assert b"hunter3" in segment.read_bytes()
+    for dump in [
+        "log dump --records",
+        "log dump --records --json",
+        "kafka-dump-log.sh --print-data-log --files",
+    ]:
+        for path in [segment, segment.name, f"./{segment.name}"]:
+            texts[dump, path] = output(*dump.split(), path, cwd=segment.parent)
+    output("configs", "unset", "-b", c.bootstrap, "--broker=1", "ssl.key.password", "vendor.license")
+    assert [where for where, text in texts.items() if "hunter3" in text] == []
+    assert "ssl.key.password=[hidden]" in texts["set"] and "payload: [hidden]" in texts[dump, path]
+
+
 def test_only_applied_settings_without_effect_are_logged(c, topic):
     broker = c.brokers[1]
     key = "local.retention.bytes"

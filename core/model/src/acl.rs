@@ -14,6 +14,8 @@ pub const WILDCARD: &str = "*";
 const ANY: i8 = 1;
 /// The longest string that every version of the protocol can carry.
 const MAX_TEXT_BYTES: usize = i16::MAX as usize;
+/// [`quoted`] truncates longer names. Every valid topic name fits.
+const MAX_NAME_CHARS: usize = 255;
 
 coded_enum! {
     /// The kind of resource that an ACL protects.
@@ -337,5 +339,31 @@ impl From<Acl> for AclFilter {
             operation: Some(acl.operation),
             permission: Some(acl.permission),
         }
+    }
+}
+
+/// Makes a principal or a resource name safe for one log line and for pasting into a shell.
+pub fn quoted(text: &str) -> String {
+    let mut word = String::new();
+    for letter in text.chars().take(MAX_NAME_CHARS) {
+        match letter {
+            '\'' => word.push_str(r"'\''"),
+            '\\' | '"' => word.push(letter),
+            _ => word.extend(letter.escape_debug()),
+        }
+    }
+    let plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "._-:/".contains(it));
+    if plain { word } else { format!("'{word}'") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_one_word_on_one_line() {
+        assert_eq!(quoted("User:alice"), "User:alice");
+        assert_eq!(quoted("it's $HOME\n"), r"'it'\''s $HOME\n'");
+        assert_eq!(quoted(&"x".repeat(9999)).len(), MAX_NAME_CHARS);
     }
 }

@@ -4,6 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use minikafka_client::{Address, Connector, Error};
+use minikafka_model::ErrorCode;
+use minikafka_model::acl::Operation;
 use minikafka_model::properties;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
 use minikafka_wire::{Frame, decode_response, encode_request};
@@ -16,6 +18,7 @@ use crate::connect::{builder, run};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::flags::{BOOTSTRAP, Connection, bare_address};
 use crate::input::read_text;
+use crate::permission::{Permission, denial_hint};
 
 /// The timeout per broker of a query that the user asked for.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -101,7 +104,13 @@ pub(crate) async fn query<T: DeserializeOwned>(
     let frame = encode_request(CORRELATION_ID, Some(CLIENT), VERSION, &request).map_err(Failure::usage)?;
     let (address, response) = first_response(brokers, &frame, limit).await?;
     if !response.invalid.0.is_empty() {
-        return Err(Failure::usage(String::from_utf8_lossy(&response.invalid.0)));
+        let (text, denied) =
+            (String::from_utf8_lossy(&response.invalid.0), ErrorCode::ClusterAuthorizationFailed);
+        let hint = denial_hint(denied, &[Permission::cluster(Operation::Describe)]);
+        return Err(match hint.filter(|_| text.starts_with(denied.name())) {
+            Some(hint) => Failure::usage(text).hint(hint),
+            None => Failure::usage(text),
+        });
     }
     if response.json.0.is_empty() {
         return Err(Failure::error(format!(

@@ -6,9 +6,11 @@ use std::process::ExitCode;
 
 use minikafka_client::{Acks, EnqueueError, Error, GaveUp, ProduceError};
 use minikafka_model::ErrorCode;
+use minikafka_model::acl::Operation;
 use serde_json::json;
 
 use crate::flags::Output;
+use crate::permission::{Permission, denial_hint, general_hint};
 
 /// The result of a command.
 pub type Outcome<T = ()> = Result<T, Failure>;
@@ -119,6 +121,16 @@ impl Failure {
         self
     }
 
+    /// If ACLs denied the command, adds advice on how to grant the missing ones of its permissions.
+    pub fn needing(self, permissions: &[Permission]) -> Failure {
+        let hint = self.code.and_then(|code| denial_hint(code, permissions));
+        Failure { hint: hint.or(self.hint), ..self }
+    }
+
+    fn advice(&self) -> Option<&str> {
+        self.hint.as_deref().or_else(|| self.code.and_then(general_hint))
+    }
+
     /// Names the consumer group that [`Failure::explained_by`] asks the cluster about.
     pub fn about_group(mut self, group: &str) -> Failure {
         self.subjects.push(Subject::Group(group.to_owned()));
@@ -174,7 +186,7 @@ impl Failure {
                 "name": self.code.map(ErrorCode::name),
                 "retriable": self.retriable,
                 "message": self.message,
-                "hint": self.hint,
+                "hint": self.advice(),
                 "cause": self.report.as_deref().and_then(Report::cause),
                 "explanation": self.report.as_ref().map(|report| &report.text),
             }})
@@ -207,7 +219,7 @@ impl From<minikafka_cluster::Error> for Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "error: {}", self.message)?;
-        if let Some(hint) = &self.hint {
+        if let Some(hint) = self.advice() {
             write!(f, "\n  {hint}")?;
         }
         if let Some(report) = &self.report {
@@ -298,7 +310,14 @@ impl From<ProduceError> for Failure {
             GaveUp::Deadline { .. } => by_code.unwrap_or(Kind::TimedOut),
             _ => by_code.unwrap_or(Kind::Error),
         };
+        // A user who may write to no topic is denied a producer id, with the error code for the cluster.
+        let denial = error.kafka_code().map(|code| match code {
+            ErrorCode::ClusterAuthorizationFailed => ErrorCode::TopicAuthorizationFailed,
+            other => other,
+        });
+        let write = [Permission::topics(Operation::Write, [error.topic()])];
         Failure {
+            hint: denial.and_then(|code| denial_hint(code, &write)),
             code: error.kafka_code(),
             retriable: error.is_retriable(),
             timed_out: matches!(error.gave_up(), GaveUp::Deadline { .. }),

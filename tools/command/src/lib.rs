@@ -8,6 +8,7 @@ mod flags;
 mod input;
 mod member;
 mod output;
+mod permission;
 pub mod reassignment;
 
 pub use cause::explained;
@@ -18,3 +19,4 @@ pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_v
 pub use input::{LineError, Lines, read_text};
 pub use member::{Interrupts, LEAVE_GRACE, run_member};
 pub use output::{Written, print_line, written};
+pub use permission::Permission;

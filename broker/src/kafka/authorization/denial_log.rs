@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use minikafka_metadata::{Denial, Requester};
 use minikafka_model::Mono;
-use minikafka_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use minikafka_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, quoted};
 use minikafka_node::Clock;
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
@@ -16,8 +16,6 @@ use parking_lot::Mutex;
 const PERIOD: Duration = Duration::from_secs(10);
 const MAX_PRINCIPALS: usize = 200;
 const MAX_LINES_PER_PRINCIPAL: usize = 50;
-/// Longer names are truncated. Every valid topic name fits.
-const MAX_NAME_CHARS: usize = 255;
 
 #[derive(Debug)]
 pub(super) struct DenialLog {
@@ -75,12 +73,26 @@ impl fmt::Display for Denied<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Denied { requester, api, operation, kind, name, denial } = *self;
         let (principal, address) = (quoted(&requester.principal), requester.address.to_canonical());
-        write!(f, "Denied {operation} on {kind} {} to {principal} from {address} ({api}). ", quoted(name))?;
+        // IdempotentWrite would get the client a producer id, but no write. Write on a topic allows both.
+        let (operation, kind, name, denial) = if operation == Operation::IdempotentWrite {
+            write!(
+                f,
+                "Denied a producer id to {principal} from {address} ({api}), who may write to no topic. "
+            )?;
+            (Operation::Write, ResourceType::Topic, "TOPIC", None)
+        } else {
+            write!(
+                f,
+                "Denied {operation} on {kind} {} to {principal} from {address} ({api}). ",
+                quoted(name)
+            )?;
+            (operation, kind, name, Some(denial))
+        };
         if name == WILDCARD || &*requester.principal == "User:*" {
             return f.write_str("No ACL can allow only this, because * is a wildcard.");
         }
         f.write_str("To allow it: ")?;
-        if let Denial::DeniedBy(acl) = denial {
+        if let Some(Denial::DeniedBy(acl)) = denial {
             write_command(f, "remove", acl)?;
             f.write_str("; ")?;
         }
@@ -104,30 +116,9 @@ fn write_command(f: &mut fmt::Formatter<'_>, action: &str, acl: &Acl) -> fmt::Re
     Ok(())
 }
 
-/// Makes a client's text safe for one log line and for pasting into a shell.
-fn quoted(text: &str) -> String {
-    let mut word = String::new();
-    for letter in text.chars().take(MAX_NAME_CHARS) {
-        match letter {
-            '\'' => word.push_str(r"'\''"),
-            '\\' | '"' => word.push(letter),
-            _ => word.extend(letter.escape_debug()),
-        }
-    }
-    let plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "._-:/".contains(it));
-    if plain { word } else { format!("'{word}'") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn names_stay_one_word_on_one_line() {
-        assert_eq!(quoted("User:alice"), "User:alice");
-        assert_eq!(quoted("it's $HOME\n"), r"'it'\''s $HOME\n'");
-        assert_eq!(quoted(&"x".repeat(9999)).len(), MAX_NAME_CHARS);
-    }
 
     #[test]
     fn a_noisy_principal_does_not_hide_another() {

@@ -1,0 +1,85 @@
+//! The permissions that each command needs, for the hint after a denial.
+
+use minikafka_command::Permission;
+use minikafka_model::acl::Operation::{
+    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
+
+use crate::args::{Command, ConfigEntity, Configs, Group, Leader, Partition, Topic};
+
+const UNKNOWN: [&str; 0] = [];
+
+/// Returns what the command needs. The list is empty for commands whose needs vary or that need nothing.
+pub(crate) fn needed_by(command: &Command) -> Vec<Permission> {
+    match command {
+        Command::Topic(command) => topic(command),
+        Command::Group(command) => group(command),
+        Command::Partition(command) => partition(command),
+        Command::Produce(args) => vec![Permission::topics(Write, [args.topic.name()])],
+        Command::Consume(args) => {
+            vec![Permission::topics(Read, [args.topic.name()]), Permission::groups(Read, &args.group)]
+        }
+        Command::Leader(Leader::Elect(args)) => {
+            vec![Permission::cluster(Alter), Permission::topics(Describe, args.topics.names())]
+        }
+        Command::Leader(Leader::History(args)) => vec![Permission::topics(Describe, [args.topic.name()])],
+        Command::Configs(Configs::Describe(args)) => {
+            configs(DescribeConfigs, &args.entity, args.positional.as_ref())
+        }
+        Command::Configs(Configs::Set(args)) => configs(AlterConfigs, &args.entity, args.values.first()),
+        Command::Configs(Configs::Unset(args)) => configs(AlterConfigs, &args.entity, args.keys.first()),
+        Command::Offsets(args) => vec![Permission::topics(Describe, args.topics.names())],
+        Command::LogDirs(args) => {
+            vec![Permission::cluster(Describe), Permission::topics(Describe, args.topics.names())]
+        }
+        Command::Quorum(_) => vec![Permission::cluster(Describe)],
+        Command::Features(_) => vec![Permission::cluster(Alter)],
+        _ => Vec::new(),
+    }
+}
+
+fn topic(command: &Topic) -> Vec<Permission> {
+    match command {
+        Topic::Create(args) => vec![Permission::topics(Create, [args.topic.name()])],
+        Topic::List(_) => Vec::new(),
+        Topic::Describe(args) => {
+            [Describe, DescribeConfigs].map(|it| Permission::topics(it, args.topics.names())).to_vec()
+        }
+        Topic::Watch(args) => vec![Permission::topics(Describe, args.topics.names())],
+        Topic::Alter(args) => vec![Permission::topics(Alter, [args.topic.name()])],
+        Topic::Delete(args) => vec![Permission::topics(Delete, args.topics.names())],
+    }
+}
+
+fn group(command: &Group) -> Vec<Permission> {
+    match command {
+        Group::List(_) => Vec::new(),
+        Group::Describe(args) => {
+            vec![Permission::groups(Describe, [&args.group]), Permission::topics(Describe, UNKNOWN)]
+        }
+        Group::Reset(args) => {
+            vec![Permission::groups(Read, [&args.group]), Permission::topics(Read, &args.topic)]
+        }
+        Group::Delete(args) => {
+            vec![Permission::groups(Delete, &args.groups), Permission::topics(Read, &args.topic)]
+        }
+    }
+}
+
+fn partition(command: &Partition) -> Vec<Permission> {
+    let Partition::Reassign(args) = command else { return vec![Permission::cluster(Describe)] };
+    let on_topic = |operation| Permission::topics(operation, args.name.iter().chain(&args.topic));
+    let mut needed = vec![Permission::cluster(Alter), on_topic(Describe)];
+    if args.throttle.is_some() {
+        needed.extend([Permission::cluster(AlterConfigs), on_topic(AlterConfigs)]);
+    }
+    needed
+}
+
+/// Without a flag that selects the resource, the first argument is a topic.
+fn configs(operation: Operation, entity: &ConfigEntity, first: Option<&String>) -> Vec<Permission> {
+    if entity.broker.is_some() || entity.all_brokers {
+        return vec![Permission::cluster(operation)];
+    }
+    vec![Permission::topics(operation, entity.topic.as_ref().or(first))]
+}
