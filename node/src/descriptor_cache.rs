@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -320,6 +321,12 @@ impl File for CachedFile {
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         self.descriptor()?.allocate(len)
+    }
+
+    fn expect_appends(&self, range: Range<u64>) {
+        if let Ok(file) = self.descriptor() {
+            file.expect_appends(range);
+        }
     }
 
     fn sync(&self) -> io::Result<()> {

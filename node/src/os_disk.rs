@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -145,6 +146,10 @@ impl File for OsFile {
         crate::platform::preallocate(&self.0, len)
     }
 
+    fn expect_appends(&self, range: Range<u64>) {
+        crate::platform::allocate_ahead(&self.0, range);
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
     }
@@ -173,6 +178,7 @@ mod tests {
         assert_eq!(&file.read_bytes_at(6, 3).expect("read")[..], b"WOR");
         assert_eq!(file.read_at(&mut [0; 4], 100).expect("the end"), 0);
         file.allocate(1 << 16).expect("a hint");
+        file.expect_appends(1 << 16..1 << 20);
         assert_eq!(file.size().expect("a size"), 12);
         file.set_len(5).expect("cut");
         assert_eq!(&file.read_bytes_at(0, 100).expect("read")[..], b"hello");

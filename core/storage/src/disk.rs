@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -164,6 +165,10 @@ pub trait File: Send + Sync + fmt::Debug {
     /// # Errors
     /// Returns the operating system's I/O error.
     fn allocate(&self, len: u64) -> io::Result<()>;
+
+    /// Announces that `range`, which lies beyond the end of the file, will be appended soon. A file system
+    /// that appends faster to allocated blocks may allocate them. Neither size nor content changes.
+    fn expect_appends(&self, _range: Range<u64>) {}
 
     /// Makes content and size durable.
     ///

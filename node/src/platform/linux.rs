@@ -40,6 +40,22 @@ pub fn preallocate(file: &File, len: u64) -> io::Result<()> {
     }
 }
 
+/// Allocates blocks beyond the end of a file on ext4, whose delayed allocation costs a fifth of an append.
+/// XFS does this by itself, and on tmpfs and Btrfs it would do harm.
+pub(crate) fn allocate_ahead(file: &File, range: std::ops::Range<u64>) {
+    const EXT4_MAGIC: rustix::fs::FsWord = 0xef53;
+    /// On a disk with less free space than this many ranges, the space is left to the writes that need it.
+    const SPARE_RANGES: u64 = 256;
+    let length = range.end.saturating_sub(range.start);
+    let has_space = |disk: &rustix::fs::StatFs| {
+        i128::from(disk.f_bavail) * i128::from(disk.f_bsize) >= i128::from(length * SPARE_RANGES)
+    };
+    if rustix::fs::fstatfs(file).is_ok_and(|disk| disk.f_type == EXT4_MAGIC && has_space(&disk)) {
+        // The append reports any error that matters.
+        let _ = fallocate(file, FallocateFlags::KEEP_SIZE, range.start, length);
+    }
+}
+
 /// Syncs every file on the file system of `file`. Returns `None` if the system cannot do that.
 pub(crate) fn sync_file_system(file: &File) -> Option<io::Result<()>> {
     Some(rustix::fs::syncfs(file).map_err(Into::into))

@@ -36,6 +36,10 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Does nothing, for the same reason.
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
+
 /// Returns `None`: POSIX `sync` neither waits for the writes nor reports their errors.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn sync_file_system(_file: &File) -> Option<io::Result<()>> {

@@ -232,6 +232,9 @@ impl Log {
             self.unsynced_records += header.count.max(0) as u64;
         }
         self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))?;
+        if let Some(range) = self.tail.announce(newest.size(), self.config.segment_bytes) {
+            newest.log.expect_appends(range);
+        }
         if aborts { newest.save_aborted() } else { Ok(()) }
     }
 

@@ -1,6 +1,7 @@
 //! The write side of the active segment.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,6 +18,11 @@ use crate::log::GuardedDir;
 
 /// Index entries are written in groups of this size. Those lost in a crash are rebuilt by recovery.
 const INDEX_BACKLOG: usize = 128;
+/// Appends are announced ahead by this fraction of the segment's size, which bounds the space that an idle
+/// log can waste.
+const AHEAD_DIVISOR: u64 = 8;
+/// The bounds of that distance. Below the lower one, nothing is announced.
+const AHEAD_BYTES: Range<u64> = 512 << 10..4 << 20;
 const PREPARED_LOG: &str = "prepared.log";
 
 /// Proof that the file of the next segment was created ahead of the roll. Holds no descriptor.
@@ -100,18 +106,40 @@ pub(crate) struct Tail {
     pub(crate) created: WallMs,
     /// The file has bytes of a failed write after its last batch.
     pub(crate) partial_write: bool,
+    /// The position up to which appends have been announced to the file.
+    announced: u64,
 }
 
 impl Tail {
     /// For an empty segment.
     pub(crate) fn new(now: WallMs) -> Tail {
-        Tail { backlog: 0, since_entry: 0, first_timestamp: None, created: now, partial_write: false }
+        Tail {
+            backlog: 0,
+            since_entry: 0,
+            first_timestamp: None,
+            created: now,
+            partial_write: false,
+            announced: 0,
+        }
     }
 
     /// For a segment that may have batches. Writes nothing.
     pub(crate) fn resume(segment: &Segment, now: WallMs) -> Result<Tail, LogError> {
         segment.largest()?;
         Ok(Tail { first_timestamp: segment.first_timestamp()?, ..Tail::new(now) })
+    }
+
+    /// Returns the range for [`File::expect_appends`] after a write that has ended at `size`, if one is due.
+    pub(crate) fn announce(&mut self, size: u64, segment_bytes: u32) -> Option<Range<u64>> {
+        let ahead = (size / AHEAD_DIVISOR).min(AHEAD_BYTES.end);
+        let end = (size + ahead).min(u64::from(segment_bytes));
+        let start = self.announced.max(size);
+        // Renewing at half the distance keeps the next writes within the announced range.
+        let is_due = ahead >= AHEAD_BYTES.start && start < (size + ahead / 2).min(end);
+        is_due.then(|| {
+            self.announced = end;
+            start..end
+        })
     }
 
     /// Indexes batches that were just written at the end of the segment, and makes them visible to readers.
@@ -162,5 +190,25 @@ impl Tail {
         let (offsets, times) = segment.change_indexes(|indexes| (indexes.offsets.len(), indexes.times.len()));
         offsets as u64 >= bytes / OFFSET_ENTRY_BYTES as u64
             || times as u64 + 1 >= bytes / TIME_ENTRY_BYTES as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn announcements_are_contiguous_and_bounded_by_the_size_and_the_segment() {
+        const SEGMENT: u32 = 100 << 20;
+        let (mut tail, mut ranges) = (Tail::new(WallMs(0)), Vec::new());
+        for size in (0..u64::from(SEGMENT) + (1 << 20)).step_by(60_000) {
+            if let Some(range) = tail.announce(size, SEGMENT) {
+                assert!(size >= 4 << 20 && size <= range.start && range.end - size <= size / 8, "{range:?}");
+                ranges.push(range);
+            }
+        }
+        assert!(ranges.windows(2).all(|pair| pair[0].end == pair[1].start));
+        assert_eq!(ranges.last().map(|range| range.end), Some(u64::from(SEGMENT)));
+        assert!(ranges.len() < 100, "{} system calls", ranges.len());
     }
 }
