@@ -8,7 +8,8 @@ pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 /// HTTP/2 window and frame sizes. The defaults cost at least 20% of replication throughput.
 pub(crate) const STREAM_WINDOW: u32 = 8 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
-pub(crate) const FRAME: u32 = 1 << 20;
+/// Holds a whole fetch message, because a batch that spans two frames is copied.
+pub(crate) const FRAME: u32 = 2 << 20;
 /// The calls or results in one message of a transaction stream.
 pub(crate) const CALLS_PER_MESSAGE: usize = 128;
 /// The unfinished calls of a transaction stream.

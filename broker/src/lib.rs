@@ -14,6 +14,7 @@ mod diagnostics;
 mod error_code;
 mod event;
 mod explain;
+mod fetch_codec;
 mod fetcher;
 mod grpc_limits;
 mod http;

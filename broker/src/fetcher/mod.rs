@@ -1,5 +1,6 @@
 //! Replica fetchers: OS threads that copy records from leaders, `num.replica.fetchers` per source broker.
 
+mod call;
 mod inbox;
 mod messages;
 mod pool;

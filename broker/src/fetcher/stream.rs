@@ -17,10 +17,10 @@ use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::{Effect, FetchLimits, FetchState, Fetched, FollowerSession, LeaderBounds, Next};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
-use tokio_stream::wrappers::ReceiverStream;
+use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Streaming};
 
+use super::call::FetchResponses;
 use super::inbox::Command;
 use super::messages::{decode_partition, message};
 use super::state::Fetcher;
@@ -35,13 +35,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request is lost if its response makes no progress for this long after the fetch wait.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes within [`SILENCE`] that count as progress of a response. Pings amount to far less.
+/// Bytes within [`STALL_TIMEOUT`] that count as progress of a response. Pings amount to far less.
 const MIN_PROGRESS: u64 = 16 << 10;
 /// Capacity of the outgoing request queue.
 const REQUESTS: usize = 4;
-/// gRPC's own maximum. A follower must copy whatever its leader has stored, and a batch of up to 2 GiB may
-/// have been written under an earlier configuration.
-const MESSAGE_LIMIT: usize = u32::MAX as usize;
 
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +64,7 @@ pub(super) struct LeaderStream {
     client: ReplicaClient<Channel>,
     hello: Hello,
     requests: mpsc::Sender<FetchRequest>,
-    responses: Streaming<FetchResponse>,
+    responses: FetchResponses,
     session: FollowerSession,
     throttled: ThrottleQueue,
     /// In-flight requests for the leader's log start and end offsets.
@@ -108,7 +105,7 @@ impl LeaderStream {
         let received = Arc::new(Count::default());
         let channel =
             connect(&address, &fetcher.context.transport, Arc::clone(&received)).await.map_err(fail)?;
-        let mut client = ReplicaClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT);
+        let client = ReplicaClient::new(channel.clone());
         let mut session = FollowerSession::new(FetchLimits {
             max_wait: settings.replica_fetch_wait,
             max_bytes: settings.replica_fetch_response_max_bytes,
@@ -130,11 +127,11 @@ impl LeaderStream {
         let first = FetchRequest { hello: Some(hello.clone()), ..message(&first) };
         requests.try_send(first).map_err(|_| fail("the queue is full".to_owned()))?;
         let opened = tokio::select! {
-            opened = timeout(PEER_TIMEOUT, client.fetch(Request::new(ReceiverStream::new(queue)))) => opened,
+            opened = timeout(PEER_TIMEOUT, FetchResponses::open(channel, queue)) => opened,
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         };
         let responses = match opened {
-            Ok(Ok(responses)) => responses.into_inner(),
+            Ok(Ok(responses)) => responses,
             Ok(Err(status)) => return Err(fail(status.message().to_owned())),
             Err(_) => return Err(fail(format!("no response within {PEER_TIMEOUT:?}"))),
         };

@@ -1,6 +1,7 @@
 //! The gRPC server on the inter-broker listener, for replication and transactions.
 
 mod chunks;
+mod fetch_route;
 mod replica_service;
 mod server;
 mod stream;

@@ -6,6 +6,7 @@ mod coded_enum;
 
 pub mod acl;
 pub mod batch;
+pub mod checksum;
 pub mod config;
 mod error_code;
 pub mod group;

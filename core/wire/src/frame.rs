@@ -51,6 +51,15 @@ impl Frame {
         }
     }
 
+    /// Adds a part at the end, without copying it.
+    pub fn push(&mut self, part: Bytes) {
+        self.chunks.drain(..std::mem::take(&mut self.next));
+        if !part.is_empty() {
+            self.len += part.len();
+            self.chunks.push(part);
+        }
+    }
+
     /// Returns the frame as one buffer, copying if it has several parts.
     pub fn to_bytes(&self) -> Bytes {
         match self.chunks() {
@@ -85,6 +94,19 @@ impl Buf for Frame {
             *chunk = Bytes::new();
             self.next += 1;
         }
+    }
+
+    /// Copies only if the bytes span several parts.
+    fn copy_to_bytes(&mut self, count: usize) -> Bytes {
+        if let Some(first) = self.chunks().first().filter(|first| first.len() >= count) {
+            let bytes = first.slice(..count);
+            self.advance(count);
+            return bytes;
+        }
+        assert!(count <= self.len, "copy beyond the end of a frame");
+        let mut bytes = BytesMut::with_capacity(count);
+        bytes.put(self.take(count));
+        bytes.freeze()
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {

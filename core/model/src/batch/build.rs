@@ -212,7 +212,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
         None => put_varint(out, -1),
         Some(bytes) => {
             put_varint(out, bytes.len() as i64);
-            out.extend(bytes);
+            out.extend_from_slice(bytes);
         }
     }
 }

@@ -94,7 +94,7 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 
 /// Computes the CRC-32C that belongs in bytes 17..21 of a batch.
 pub fn crc_of(batch: &[u8]) -> u32 {
-    crc32c::crc32c(&batch[CRC_FROM..])
+    crate::checksum::crc32c(&batch[CRC_FROM..])
 }
 
 impl BatchHeader {

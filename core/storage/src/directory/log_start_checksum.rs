@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use minikafka_model::checksum::crc32c;
+
 use crate::checkpoint::{FileWrite, read_small};
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -12,7 +14,7 @@ use crate::error::LogError;
 const FILE: &str = "minikafka-log-start-checksum";
 
 fn line(content: &[u8]) -> String {
-    format!("{:08x}\n", crc32c::crc32c(content))
+    format!("{:08x}\n", crc32c(content))
 }
 
 /// Call before replacing the checkpoint. Lists the old content too, in case the process dies in between.

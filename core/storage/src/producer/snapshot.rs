@@ -1,6 +1,7 @@
 //! `<offset>.snapshot`: version i16, CRC-32C u32 of what follows it, count i32, then 46 bytes per producer;
 //! all big endian.
 
+use minikafka_model::checksum::crc32c;
 use minikafka_model::{Offset, ProducerEpoch, ProducerId, Sequence};
 
 use super::ProducerBatch;
@@ -73,7 +74,7 @@ pub fn snapshot_from_bytes(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotE
     if version != SNAPSHOT_VERSION {
         return Err(SnapshotError::Version(version));
     }
-    let (stored, computed) = (u32::from_be_bytes(take(bytes, 2)), crc32c::crc32c(&bytes[CRC_FROM..]));
+    let (stored, computed) = (u32::from_be_bytes(take(bytes, 2)), crc32c(&bytes[CRC_FROM..]));
     if stored != computed {
         return Err(SnapshotError::Crc { stored, computed });
     }
@@ -122,7 +123,7 @@ pub fn snapshot_to_bytes(entries: &[SnapshotEntry]) -> Vec<u8> {
         bytes.extend(entry.coordinator_epoch.unwrap_or(-1).to_be_bytes());
         bytes.extend(entry.transaction_start.map_or(-1, |offset| offset.0).to_be_bytes());
     }
-    let crc = crc32c::crc32c(&bytes[CRC_FROM..]);
+    let crc = crc32c(&bytes[CRC_FROM..]);
     bytes[2..6].copy_from_slice(&crc.to_be_bytes());
     bytes
 }

@@ -6,6 +6,7 @@
 
 use bytes::{Buf, BufMut};
 use minikafka_model::batch::BatchHeader;
+use minikafka_model::checksum::{crc32c, crc32c_append};
 use minikafka_model::{Offset, ProducerId, Sequence, WallMs};
 
 use super::{ProducerBatch, ProducerEntry, ProducerStates, WINDOW};
@@ -14,7 +15,7 @@ const VERSION: i16 = 0;
 
 /// Covers the snapshot too, so that a window is never applied to another one.
 fn checksum(snapshot: &[u8], body: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(snapshot), body)
+    crc32c_append(crc32c(snapshot), body)
 }
 
 fn read_batch(bytes: &mut &[u8]) -> Option<ProducerBatch> {

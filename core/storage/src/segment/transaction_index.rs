@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use minikafka_model::Offset;
+use minikafka_model::checksum::{crc32c, crc32c_append};
 
 use super::Segment;
 use super::names::SegmentFile;
@@ -68,7 +69,7 @@ impl Segment {
         let [bytes, stored] =
             SegmentFile::TRANSACTIONS.map(|kind| read_derived(&*self.disk, &kind.path(&self.dir, self.base)));
         let (Some(bytes), Some(stored)) = (bytes?, stored?) else { return Ok(false) };
-        let checksum = crc32c::crc32c(&bytes);
+        let checksum = crc32c(&bytes);
         let entries: Vec<_> =
             bytes.chunks_exact(ENTRY_BYTES).map(|it| AbortedTransaction::decode(it).1).collect();
         // An empty index is never synced. Zeroed files would pass for one.
@@ -141,7 +142,7 @@ impl Segment {
         };
         let bytes = encode(&index.entries[kept..]);
         let file = self.write_file(SegmentFile::TransactionIndex, kept * ENTRY_BYTES, &bytes)?;
-        index.written = Some((index.entries.len(), crc32c::crc32c_append(checksum, &bytes)));
+        index.written = Some((index.entries.len(), crc32c_append(checksum, &bytes)));
         Ok(Some(file))
     }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
+use minikafka_model::checksum::crc32c_append;
 
 use crate::disk::{File, read_full};
 use crate::error::{At, Damage, DiskOp, LogError};
@@ -95,7 +96,7 @@ pub(crate) fn check_large(
     let mut crc = 0;
     for at in (CRC_FROM..header.size).step_by(SCAN_WINDOW) {
         let piece = file.read_bytes_at(place.position + at as u64, SCAN_WINDOW.min(header.size - at));
-        crc = crc32c::crc32c_append(crc, &piece.at(DiskOp::Read, path)?);
+        crc = crc32c_append(crc, &piece.at(DiskOp::Read, path)?);
     }
     if crc == header.crc {
         return Ok(());

@@ -1,0 +1,161 @@
+//! Encodes and decodes the gRPC messages of a fetch stream's responses without copying their records.
+//!
+//! tonic copies each message into one buffer at both ends, which is four copies of every record at
+//! replication factor 3. The bytes on the wire are the same as tonic's.
+
+use bytes::{Buf, BufMut, BytesMut};
+use minikafka_proto::replica::FetchResponse;
+use minikafka_wire::Frame;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::{DecodeError, Message};
+
+/// The path of the `Fetch` method of the `Replica` service.
+pub(crate) const FETCH_PATH: &str = "/minikafka.replica.v1.Replica/Fetch";
+pub(crate) const CONTENT_TYPE: &str = "application/grpc";
+
+/// A compression flag and a length precede each gRPC message.
+const PREFIX_BYTES: usize = 5;
+/// The field numbers of `FetchResponse.partitions` and `PartitionData.batches`.
+const PARTITIONS: u32 = 2;
+const BATCHES: u32 = 8;
+/// A smaller batch is copied, because one system call takes only a few buffers.
+const SHARED_BATCH_BYTES: usize = 8 << 10;
+
+/// Encodes a message. Large batches become parts of the result.
+pub(crate) fn encode(mut response: FetchResponse) -> Frame {
+    let (mut frame, mut buffer) = (Frame::default(), BytesMut::with_capacity(512));
+    buffer.put_u8(0);
+    buffer.put_u32(u32::try_from(response.encoded_len()).expect("a batch is smaller than 2 GiB"));
+    // Protobuf allows fields in any order, so the repeated ones can follow the rest of their message.
+    let partitions = std::mem::take(&mut response.partitions);
+    response.encode_raw(&mut buffer);
+    for mut partition in partitions {
+        start_field(PARTITIONS, partition.encoded_len(), &mut buffer);
+        let batches = std::mem::take(&mut partition.batches);
+        partition.encode_raw(&mut buffer);
+        for batch in batches {
+            start_field(BATCHES, batch.len(), &mut buffer);
+            if batch.len() < SHARED_BATCH_BYTES {
+                buffer.put_slice(&batch);
+            } else {
+                frame.push(buffer.split().freeze());
+                frame.push(batch);
+            }
+        }
+    }
+    frame.push(buffer.freeze());
+    frame
+}
+
+fn start_field(number: u32, length: usize, buffer: &mut BytesMut) {
+    encode_key(number, WireType::LengthDelimited, buffer);
+    encode_varint(length as u64, buffer);
+}
+
+/// Why received bytes are not a sequence of messages.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CodecError {
+    #[error("a message has the compression flag {0}, but compression was not requested")]
+    Compressed(u8),
+    #[error(transparent)]
+    Protobuf(#[from] DecodeError),
+}
+
+/// Splits received bytes into messages, whose batches are slices of those bytes.
+///
+/// There is no size limit: a follower must copy whatever its leader has stored, and a batch of up to 2 GiB
+/// may have been written under an earlier configuration. Memory grows only as bytes arrive.
+#[derive(Debug, Default)]
+pub(crate) struct Decoder {
+    received: Frame,
+    /// The length of the message whose prefix has been consumed.
+    length: Option<usize>,
+}
+
+impl Decoder {
+    pub(crate) fn push(&mut self, bytes: bytes::Bytes) {
+        self.received.push(bytes);
+    }
+
+    /// Returns the next message if it is complete.
+    pub(crate) fn decode(&mut self) -> Result<Option<FetchResponse>, CodecError> {
+        if self.length.is_none() && self.received.len() >= PREFIX_BYTES {
+            match self.received.get_u8() {
+                0 => self.length = Some(self.received.get_u32() as usize),
+                flag => return Err(CodecError::Compressed(flag)),
+            }
+        }
+        let complete = self.length.take_if(|length| *length <= self.received.len());
+        Ok(complete.map(|length| FetchResponse::decode((&mut self.received).take(length))).transpose()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use minikafka_proto::replica::{Diverging, PartitionData, TracedBatch};
+
+    use super::*;
+
+    fn response() -> FetchResponse {
+        let partition = |sizes: &[usize]| PartitionData {
+            topic_id: vec![7; 16].into(),
+            high_watermark: 300,
+            batches: sizes.iter().map(|size| (0..*size).map(|n| (n % 251) as u8).collect()).collect(),
+            diverging: Some(Diverging { epoch: Some(3), end_offset: 9 }),
+            traced: vec![TracedBatch { trace_id: vec![1; 16].into(), last_offset: 5 }],
+            ..PartitionData::default()
+        };
+        let partitions = vec![partition(&[SHARED_BATCH_BYTES, 0, 70]), partition(&[]), partition(&[20_000])];
+        FetchResponse { sequence: 4, last: true, partitions, ..FetchResponse::default() }
+    }
+
+    fn decode_all(parts: impl IntoIterator<Item = Bytes>) -> Result<Vec<FetchResponse>, CodecError> {
+        let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
+        for part in parts {
+            decoder.push(part);
+            while let Some(message) = decoder.decode()? {
+                messages.push(message);
+            }
+        }
+        Ok(messages)
+    }
+
+    #[test]
+    fn prost_reads_what_is_encoded() {
+        let mut bytes = encode(response()).to_bytes();
+        assert_eq!((bytes.get_u8(), bytes.get_u32() as usize), (0, bytes.len()));
+        assert_eq!(FetchResponse::decode(bytes), Ok(response()));
+    }
+
+    #[test]
+    fn messages_from_prost_are_decoded_however_they_are_split() {
+        let (sent, mut bytes) = ([response(), FetchResponse::default(), response()], Vec::new());
+        for message in &sent {
+            bytes.put_u8(0);
+            bytes.put_u32(message.encoded_len() as u32);
+            bytes.extend(message.encode_to_vec());
+        }
+        for size in [1, 2, 3, 7, 4096, bytes.len() - 1, bytes.len()] {
+            let parts = bytes.chunks(size).flat_map(|part| [Bytes::copy_from_slice(part), Bytes::new()]);
+            assert_eq!(decode_all(parts).expect("valid"), sent, "parts of {size} bytes");
+        }
+    }
+
+    #[test]
+    fn large_batches_are_never_copied() {
+        let sent = response();
+        let received = decode_all(encode(sent.clone()).into_chunks()).expect("valid");
+        let address = |message: &FetchResponse| message.partitions[2].batches[0].as_ptr();
+        assert_eq!(address(&received[0]), address(&sent));
+    }
+
+    #[test]
+    fn malformed_messages_are_errors() {
+        let decode = |bytes: &'static [u8]| decode_all([Bytes::from(bytes)]);
+        assert!(matches!(decode(&[1, 0, 0, 0, 0]), Err(CodecError::Compressed(1))));
+        // The partition claims bytes of the next message.
+        assert!(matches!(decode(&[0, 0, 0, 0, 2, 0x12, 5, 0, 0, 0, 0, 0]), Err(CodecError::Protobuf(_))));
+        assert!(decode(&[0, 255, 255, 255, 255, 8]).expect("incomplete").is_empty());
+    }
+}
