@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use super::batch::{Batch, Order};
 use super::delivery::{BatchResult, Delivery, Outcome};
 use super::failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
-use super::partitioner::Backlog;
+use super::partitioner::{Backlog, Sticky};
 use super::record::Record;
 use super::rules::Rules;
 use crate::error::Error;
-use crate::metadata::ClusterView;
+use crate::metadata::{ClusterView, TopicView};
 
 /// Id and epoch of an idempotent producer.
 pub(crate) type Identity = (ProducerId, ProducerEpoch);
@@ -115,6 +115,7 @@ pub(crate) struct Accumulator {
     pub(super) identity: Option<Identity>,
     /// The last InitProducerId error.
     pub(super) identity_error: Option<Error>,
+    sticky: Sticky,
     next_order: u64,
     /// A lower bound on the creation time of incomplete batches. It spares most searches for expired ones.
     oldest: Option<Instant>,
@@ -135,6 +136,7 @@ impl Accumulator {
             queues: BTreeMap::new(),
             identity: None,
             identity_error: None,
+            sticky: Sticky::default(),
             next_order: 1,
             oldest: None,
             flush_upto: None,
@@ -182,12 +184,27 @@ impl Accumulator {
         (delivery, wake_sender)
     }
 
-    /// Describes a partition for a record of `size` bytes.
-    pub(crate) fn backlog(&self, topic: &Arc<str>, partition: PartitionIndex, size: usize) -> Backlog {
-        self.queues.get(&(partition, topic.clone())).map_or_else(Backlog::default, |queue| Backlog {
-            open: queue.open.as_ref().is_some_and(|open| open.size() + size <= self.rules.batch_size),
-            closed: queue.full.len() + queue.again.len(),
-        })
+    /// Chooses the partition for a record of `size` bytes that has neither a partition nor a key.
+    pub(crate) fn sticky_partition(
+        &mut self,
+        record: &Record,
+        topic: &TopicView,
+        size: usize,
+    ) -> PartitionIndex {
+        let batch_size = self.rules.batch_size;
+        let backlog = |partition| {
+            let queue = self.queues.get(&(partition, record.topic.clone()));
+            queue.map_or_else(Backlog::default, |queue| Backlog {
+                open: queue.open.as_ref().is_some_and(|open| open.size() + size <= batch_size),
+                closed: queue.full.len() + queue.again.len(),
+            })
+        };
+        self.sticky.choose(topic, size, batch_size, backlog, |below| fastrand::usize(0..below))
+    }
+
+    /// Whether every broker that was written to has as many requests in flight as it may have.
+    pub(crate) fn is_saturated(&self) -> bool {
+        !self.in_flight.is_empty() && self.in_flight.values().all(|count| *count >= self.rules.max_in_flight)
     }
 
     /// Makes all queued batches ready and returns the order to wait for.

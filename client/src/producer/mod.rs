@@ -17,7 +17,8 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{PartitionIndex, WallMs};
@@ -37,7 +38,6 @@ use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION, TopicView};
 use crate::shared::{Shared, known_topic};
 use accumulator::Accumulator;
 use durability::{Durability, DurabilityCache};
-use partitioner::Sticky;
 use rules::Rules;
 use sender::Sender;
 use state::ProducerState;
@@ -147,7 +147,6 @@ impl EnqueueError {
 #[derive(Clone)]
 pub struct Producer {
     core: Arc<ProducerState>,
-    sticky: Arc<Mutex<Sticky>>,
     _stop: Arc<DropGuard>,
 }
 
@@ -164,14 +163,14 @@ impl Producer {
             rules,
             wake: Notify::new(),
             resolved: Notify::new(),
-            short: std::sync::atomic::AtomicUsize::new(0),
+            short: AtomicUsize::new(0),
             durability_cache: DurabilityCache::default(),
-            closing: CancellationToken::new(),
+            closing: AtomicBool::new(false),
             shared,
         });
         let stop = CancellationToken::new();
         tokio::spawn(Sender::new(core.clone()).run(stop.clone()));
-        Producer { core, sticky: Arc::default(), _stop: Arc::new(stop.drop_guard()) }
+        Producer { core, _stop: Arc::new(stop.drop_guard()) }
     }
 
     /// Buffers a record and returns a future for its delivery. Waits up to `max.block.ms` for topic metadata
@@ -186,7 +185,7 @@ impl Producer {
         let size = self.check_size(&record)?;
         let mut view = self.core.shared.metadata_cache.view();
         let mut deadline = None;
-        if !self.is_known(&view, &record.topic) {
+        if self.known(&view, &record.topic).is_none() {
             deadline = Some(Instant::now() + self.core.shared.config.max_block);
             self.await_metadata(&record.topic).await?;
             view = self.core.shared.metadata_cache.view();
@@ -204,7 +203,11 @@ impl Producer {
             self.reserve(size, deadline).await?;
             view = self.core.shared.metadata_cache.view();
         }
-        self.append(&view, &record, size)
+        let Some(topic) = view.topic(&record.topic) else {
+            self.core.release(size);
+            return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
+        };
+        self.append(topic, &record, size)
     }
 
     /// As [`Producer::send`], without waiting.
@@ -214,19 +217,19 @@ impl Producer {
     pub fn try_send(&self, record: &Record) -> Result<Delivery, EnqueueError> {
         let size = self.check_size(record)?;
         let view = self.core.shared.metadata_cache.view();
-        if !self.is_known(&view, &record.topic) {
+        let Some(topic) = self.known(&view, &record.topic) else {
             self.core.shared.metadata_cache.track(&record.topic, Interest::Write);
             if view.topic(&record.topic).is_some() && self.core.durability_cache.claim_check(&record.topic) {
                 tokio::spawn(refresh_durability(self.core.clone(), record.topic.to_string()));
             }
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
-        }
+        };
         self.check_durability(&record.topic)?;
         if !self.reserve_now(size) {
             let limit = self.core.shared.config.buffer_memory;
             return Err(EnqueueError::BufferFull { limit, after: Duration::ZERO });
         }
-        self.append(&view, record, size)
+        self.append(topic, record, size)
     }
 
     /// Sends all buffered records, ignoring `linger.ms`, and waits until each is delivered or has failed.
@@ -246,7 +249,7 @@ impl Producer {
 
     /// Stops accepting records, flushes for up to `within` and fails the rest. Returns the total counts.
     pub async fn close(self, within: Duration) -> CloseReport {
-        self.core.closing.cancel();
+        self.core.closing.store(true, Ordering::Release);
         // After a timeout, the remaining records are counted as given up.
         let _ = tokio::time::timeout(within, self.flush()).await;
         let view = self.core.shared.metadata_cache.view();
@@ -266,7 +269,7 @@ impl Producer {
     }
 
     fn check_size(&self, record: &Record) -> Result<usize, EnqueueError> {
-        if self.core.closing.is_cancelled() {
+        if self.core.closing.load(Ordering::Acquire) {
             return Err(EnqueueError::Closed);
         }
         let size = record.size();
@@ -284,12 +287,14 @@ impl Producer {
         Ok(size)
     }
 
-    fn is_known(&self, view: &ClusterView, topic: &str) -> bool {
+    /// Returns a topic's metadata if everything that a write needs is known.
+    fn known<'a>(&self, view: &'a ClusterView, topic: &str) -> Option<&'a TopicView> {
         let config = &self.core.shared.config;
-        view.topic(topic).is_some()
-            && (config.acks != Acks::All
+        view.topic(topic).filter(|_| {
+            config.acks != Acks::All
                 || config.require_min_insync_replicas.is_none()
-                || self.core.durability_cache.get(topic).is_some())
+                || self.core.durability_cache.get(topic).is_some()
+        })
     }
 
     /// Waits for a topic's metadata and, if required, its min ISR.
@@ -370,13 +375,13 @@ impl Producer {
         let deadline = deadline.unwrap_or_else(|| Instant::now() + shared.config.max_block);
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
         /// Decrements the waiter count even if the future is dropped.
-        struct Short<'a>(&'a std::sync::atomic::AtomicUsize);
+        struct Short<'a>(&'a AtomicUsize);
         impl Drop for Short<'_> {
             fn drop(&mut self) {
-                self.0.fetch_sub(1, std::sync::atomic::Ordering::Relaxed);
+                self.0.fetch_sub(1, Ordering::Relaxed);
             }
         }
-        short.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        short.fetch_add(1, Ordering::Relaxed);
         let _short = Short(short);
         wake.notify_one();
         match tokio::time::timeout_at(deadline, memory.acquire_many(permits)).await {
@@ -392,15 +397,13 @@ impl Producer {
         }
     }
 
-    fn append(&self, view: &ClusterView, record: &Record, size: usize) -> Result<Delivery, EnqueueError> {
-        let partition = match view.topic(&record.topic) {
-            Some(topic) => self.partition(record, topic, size),
-            None => Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() }),
-        };
-        let partition = partition.inspect_err(|_| self.core.release(size))?;
+    fn append(&self, topic: &TopicView, record: &Record, size: usize) -> Result<Delivery, EnqueueError> {
+        let partition = self.fixed_partition(record, topic).inspect_err(|_| self.core.release(size))?;
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
-        let (delivery, wake_sender) =
-            self.core.accumulator().append(record, partition, timestamp, size, Instant::now);
+        let mut accumulator = self.core.accumulator();
+        let partition = partition.unwrap_or_else(|| accumulator.sticky_partition(record, topic, size));
+        let (delivery, wake_sender) = accumulator.append(record, partition, timestamp, size, Instant::now);
+        drop(accumulator);
         if wake_sender {
             self.core.wake.notify_one();
             // Check once per batch rather than per record.
@@ -411,30 +414,23 @@ impl Producer {
         Ok(delivery)
     }
 
-    fn partition(
+    /// Returns the partition that the record names or that its key selects, if any.
+    fn fixed_partition(
         &self,
         record: &Record,
         topic: &TopicView,
-        size: usize,
-    ) -> Result<PartitionIndex, EnqueueError> {
-        let config = &self.core.shared.config;
+    ) -> Result<Option<PartitionIndex>, EnqueueError> {
         let count = topic.partitions.len();
         if let Some(partition) = record.partition {
             return if topic.partitions.contains_key(&partition) {
-                Ok(partition)
+                Ok(Some(partition))
             } else {
                 self.core.shared.metadata_cache.refresh();
                 Err(EnqueueError::NoSuchPartition { topic: topic.name.clone(), partition, count })
             };
         }
-        if let Some(key) = &record.key
-            && !config.partitioner_ignore_keys
-        {
-            return Ok(partition_of_key(key, i32::try_from(count).unwrap_or(i32::MAX)));
-        }
-        let mut sticky = self.sticky.lock().unwrap_or_else(PoisonError::into_inner);
-        let backlog = |partition| self.core.accumulator().backlog(&record.topic, partition, size);
-        Ok(sticky.choose(topic, size, config.batch_size, backlog, |below| fastrand::usize(0..below)))
+        let key = record.key.as_ref().filter(|_| !self.core.shared.config.partitioner_ignore_keys);
+        Ok(key.map(|key| partition_of_key(key, i32::try_from(count).unwrap_or(i32::MAX))))
     }
 }
 

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode, ProducerEpoch, ProducerId};
 use minikafka_wire::init_producer_id::InitProducerIdRequest;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::accumulator::{Identity, Job, Plan};
@@ -20,6 +21,9 @@ use crate::error::{BrokerError, Error};
 
 /// The capacity of the queue of completed requests.
 const MAX_REPORTS: usize = 1024;
+/// How long new batches may go unnoticed while no broker can take another request. Planning visits every
+/// partition, so it is not repeated for each of them.
+const SATURATED_INTERVAL: Duration = Duration::from_millis(5);
 
 type Identifying = Pin<Box<dyn Future<Output = Result<Identity, Error>> + Send>>;
 
@@ -54,6 +58,7 @@ impl Sender {
         let mut last = None;
         loop {
             let wake_at = self.send();
+            let saturated = self.core.accumulator().is_saturated();
             if last.is_some_and(|last| self.core.accumulator().is_resolved(last)) {
                 break;
             }
@@ -61,6 +66,12 @@ impl Sender {
                 match wake_at {
                     Some(moment) => sleep_until(moment).await,
                     None => std::future::pending().await,
+                }
+            };
+            let appended = async {
+                self.core.wake.notified().await;
+                if saturated {
+                    sleep(SATURATED_INTERVAL).await;
                 }
             };
             let identified = async {
@@ -74,7 +85,7 @@ impl Sender {
                 () = stop.cancelled(), if last.is_none() => last = Some(self.core.accumulator().flush()),
                 Some(report) = self.reports.recv() => self.take(report),
                 result = identified => self.identified(result),
-                () = self.core.wake.notified() => {}
+                () = appended => {}
                 _ = known.changed() => {}
                 () = timer => {}
             }
@@ -97,14 +108,15 @@ impl Sender {
             if plan.needs_identity && self.identifying.is_none() {
                 self.identifying = Some(Box::pin(identify(self.core.clone(), self.identity_failures)));
             }
-            if jobs.is_empty() {
+            let is_idle = jobs.is_empty();
+            for job in jobs {
+                self.dispatch(job);
+            }
+            if is_idle || self.core.accumulator().is_saturated() {
                 if needs_leader {
                     self.core.shared.metadata_cache.refresh();
                 }
                 return wake_at;
-            }
-            for job in jobs {
-                self.dispatch(job);
             }
         }
     }
@@ -162,7 +174,7 @@ impl Sender {
 /// Requests a producer id from any broker, after the retry backoff.
 async fn identify(core: Arc<ProducerState>, failures: u32) -> Result<Identity, Error> {
     if failures > 0 {
-        tokio::time::sleep(core.rules.backoff.pause(failures - 1)).await;
+        sleep(core.rules.backoff.pause(failures - 1)).await;
     }
     let request = InitProducerIdRequest {
         transactional_id: None,

@@ -34,7 +34,11 @@ impl Producer {
     pub(crate) async fn choose_partition(&self, record: &Record) -> Result<PartitionIndex, EnqueueError> {
         loop {
             if let Some(topic) = self.core.shared.metadata_cache.view().topic(&record.topic) {
-                return record.partition.map_or_else(|| self.partition(record, topic, record.size()), Ok);
+                let fixed = record
+                    .partition
+                    .map_or_else(|| self.fixed_partition(record, topic), |it| Ok(Some(it)))?;
+                let sticky = || self.core.accumulator().sticky_partition(record, topic, record.size());
+                return Ok(fixed.unwrap_or_else(sticky));
             }
             self.await_metadata(&record.topic).await?;
         }

@@ -1,9 +1,9 @@
 //! The state that producer handles share with the sender task.
 
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, Semaphore};
-use tokio_util::sync::CancellationToken;
 
 use super::accumulator::Accumulator;
 use super::durability::DurabilityCache;
@@ -22,9 +22,9 @@ pub(crate) struct ProducerState {
     /// Signals that a batch has completed.
     pub(super) resolved: Notify,
     /// The number of callers waiting for buffer memory.
-    pub(super) short: std::sync::atomic::AtomicUsize,
+    pub(super) short: AtomicUsize,
     pub(super) durability_cache: DurabilityCache,
-    pub(super) closing: CancellationToken,
+    pub(super) closing: AtomicBool,
 }
 
 impl ProducerState {
@@ -39,6 +39,6 @@ impl ProducerState {
     }
 
     pub(super) fn is_short_of_memory(&self) -> bool {
-        self.short.load(std::sync::atomic::Ordering::Relaxed) > 0
+        self.short.load(Ordering::Relaxed) > 0
     }
 }
