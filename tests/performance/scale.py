@@ -273,7 +273,7 @@ def growth(sizes: dict[str, int], config: dict[str, Any], repeat: int, seconds: 
         rounds += 1
         if (time.monotonic() - started) * (rounds + 1) / rounds > seconds:
             break
-    report: dict[str, Any] = {"rounds": rounds}
+    report: dict[str, Any] = {"schema": 1, "bench": "growth", "rounds": rounds}
     for name, size in sizes.items():
         smaller, larger = samples[name, size // GROWTH], samples[name, size]
         figures = {key: compare([it[key] for it in smaller], [it[key] for it in larger]) for key in larger[0]}

@@ -479,9 +479,13 @@ pub struct Compare {
         value_name = "SETTING,..",
         value_enum,
         value_delimiter = ',',
-        conflicts_with_all = ["systems", "only", "workloads", "segment_mib", "warmup", "save"]
+        conflicts_with_all = ["systems", "only", "workloads", "segment_mib", "producers", "warmup", "save"]
     )]
     pub(crate) costs: Vec<Cost>,
+    /// Concurrent producers at full speed; Kafka serves one request at a time per connection, so it is
+    /// slower with one
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=32))]
+    pub(crate) producers: u16,
     /// Segment size; each system stores about 10 times this, plus 1.2 GB
     #[arg(
         long,
@@ -499,7 +503,7 @@ pub struct Compare {
     )]
     pub(crate) volume: u64,
     /// Duration of the writes that warm up Kafka's JVMs
-    #[arg(long, value_name = "TIME", default_value = "75s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "180s", value_parser = duration)]
     pub(crate) warmup: Duration,
     /// Set a config on all nodes of both systems
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]

@@ -180,6 +180,24 @@ pub(crate) async fn send(producer: &Producer, load: &Load, collector: &Collector
     result.map(|()| started.at.elapsed())
 }
 
+/// Like [`send`], with one task for each producer. Each of them sends the whole workload.
+pub(crate) async fn send_each(
+    producers: &[Producer],
+    load: &Load,
+    collector: &Collector,
+) -> Outcome<Duration> {
+    let mut tasks = JoinSet::new();
+    for producer in producers {
+        let (producer, load, collector) = (producer.clone(), load.clone(), collector.clone());
+        tasks.spawn(async move { send(&producer, &load, &collector).await });
+    }
+    let mut longest = Duration::ZERO;
+    while let Some(took) = tasks.join_next().await {
+        longest = longest.max(took.map_err(Failure::error)??);
+    }
+    Ok(longest)
+}
+
 /// Sends the workload, and fails unless every record is stored.
 pub(crate) async fn send_all(producer: &Producer, load: &Load) -> Outcome<Results> {
     let collector = Collector::default();

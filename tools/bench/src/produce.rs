@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::args::Produce;
 use crate::brokers::BrokerProcesses;
-use crate::load::{Amount, Collector, Load, Results, Values, send};
+use crate::load::{Amount, Collector, Load, Results, Values, send, send_each};
 use crate::metrics::{CpuClock, LatencyMs, Metrics, format_metric, spread};
 use crate::{topic, warmup};
 
@@ -111,7 +111,7 @@ async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Va
             send(&producer, &warmup, &Collector::default()).await?;
         }
         let mut progress = Progress::new(args, load);
-        let metrics = one_run(client, &producer, load, Some(&mut progress)).await?;
+        let metrics = one_run(client, std::slice::from_ref(&producer), load, Some(&mut progress)).await?;
         let line = summary_line(&metrics);
         if args.target.json {
             eprintln!("{line}");
@@ -123,10 +123,10 @@ async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Va
     Ok(runs)
 }
 
-/// Runs the workload once and returns its metrics.
+/// Runs the workload once on each producer, concurrently, and returns the combined metrics.
 pub(crate) async fn one_run(
     client: &Client,
-    producer: &Producer,
+    producers: &[Producer],
     load: &Load,
     mut progress: Option<&mut Progress>,
 ) -> Outcome<Metrics> {
@@ -134,7 +134,7 @@ pub(crate) async fn one_run(
     let cpu = CpuClock::start(&processes);
     let collector = Collector::default();
     let mut all = Results::default();
-    let sending = send(producer, load, &collector);
+    let sending = send_each(producers, load, &collector);
     tokio::pin!(sending);
     let took = match &mut progress {
         None => sending.await?,

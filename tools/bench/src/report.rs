@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::args::Report;
 use crate::metrics::format_metric;
+use crate::paired::Summary;
 use crate::table::{Table, optional};
 use crate::{chart, compare, fetchers, groups, transactions};
 
@@ -24,8 +25,17 @@ results in [performance/](performance/).
 ";
 
 /// The kinds of results, in the order of their sections.
-const KINDS: [&str; 8] =
-    ["compare", "compare-tls", "stock-client", "fetchers", "costs", "groups", "transactions", "failover"];
+const KINDS: [&str; 9] = [
+    "compare",
+    "compare-tls",
+    "stock-client",
+    "fetchers",
+    "costs",
+    "growth",
+    "groups",
+    "transactions",
+    "failover",
+];
 
 #[derive(Default)]
 struct Page {
@@ -79,6 +89,7 @@ impl Page {
             "transactions" => {
                 self.sections.push(transactions::markdown(&Deserialize::deserialize(results).ok()?));
             }
+            "growth" => self.sections.push(growth(results)?),
             "stock-client" => self.sections.push(stock_client(results)),
             "fetchers" => self.add_fetchers(results)?,
             "failover" => self.add_failover(results)?,
@@ -179,4 +190,31 @@ fn stock_client(results: &Value) -> String {
         results["repeat"],
         results["seconds"],
     )
+}
+
+fn growth(results: &Value) -> Option<String> {
+    let mut rows = Vec::new();
+    for (key, unit) in
+        [("partitions", "partitions"), ("data", "MB of records"), ("connections", "connections")]
+    {
+        let Some(result) = results.get(key) else { continue };
+        let mut row = vec![format!("{} to {} {unit}", result["sizes"][0], result["sizes"][1])];
+        for (figure, digits) in [("seconds", 2), ("cpu_seconds", 2), ("peak_mb", 0)] {
+            let [small, large] =
+                ["small", "large"].map(|size| Summary::deserialize(&result[figure][size]).ok());
+            let ratio = optional(result[figure]["ratio"].as_f64(), 1);
+            row.push(format!("{:.digits$} to {:.digits$}: {ratio} times", small?, large?));
+        }
+        rows.push(row);
+    }
+    Some(format!(
+        "## Scale\n\n\
+         `tests/performance/scale.py --growth` ran each size {} times on new clusters, with three replicas\n\
+         and at most 4,096 open files. It creates, writes, reads, fails over, recovers and deletes the\n\
+         partitions. It writes and reads the records, and recovers them after a crash. The connections send\n\
+         Metadata requests.\n\n{}",
+        results["rounds"],
+        Table { header: vec!["size", "seconds", "broker CPU seconds", "peak MB of a broker"], rows }
+            .markdown()
+    ))
 }

@@ -60,6 +60,8 @@ async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
         repeat: args.repeat,
         seconds: args.duration.as_secs_f64(),
         segment_mib: Some(args.segment_mib),
+        producers: Some(args.producers),
+        warmup_seconds: Some(args.warmup.as_secs_f64()),
         kafka_version: kafka::VERSION.to_owned(),
         ..Results::default()
     };

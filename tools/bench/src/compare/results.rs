@@ -28,6 +28,9 @@ pub(crate) struct Results {
     pub(super) seconds: f64,
     /// Absent from results whose runs did not alternate.
     pub(super) segment_mib: Option<u64>,
+    /// Absent from results with one producer.
+    pub(super) producers: Option<u16>,
+    pub(super) warmup_seconds: Option<f64>,
     pub(super) kafka_version: String,
     pub(super) systems: BTreeMap<String, SystemResults>,
 }
@@ -162,6 +165,11 @@ impl Results {
 
     pub(crate) fn markdown(&self, plot: &str) -> String {
         let Results { repeat, seconds, kafka_version, .. } = self;
+        let producers = match self.producers {
+            None | Some(1) => "one producer".to_owned(),
+            Some(count) => format!("{count} producers at full speed and\n  from one otherwise"),
+        };
+        let warmup = self.warmup_seconds.map_or(String::new(), |seconds| format!("for {seconds} s "));
         let method = match self.segment_mib {
             None => format!(
                 "- The systems ran one after the other, {repeat} times for {seconds} s, with \
@@ -173,19 +181,21 @@ impl Results {
                  64 KiB batches runs four\n  times as long, and its latency counts from each record's \
                  scheduled time. Start-up is measured once.\n\
                  - Kafka has a 1 GiB heap, the JVM flags of its start script, WARN logging and kernel-sized \
-                 socket\n  buffers. It is warmed up at the start and again for each workload of our client.\n\
+                 socket\n  buffers. It is warmed up {warmup}at the start and again for each workload of \
+                 our client.\n\
                  - Both use {mib} MiB segments and a short retention to bound the data\n  \
                  ([reasons](decisions/0008-what-a-benchmark-measures.md)). The backlog \
                  is in the page cache.\n\
-                 - `ProducerPerformance` cross-checks our load generator, with 1 KiB records \
-                 in 64 KiB batches."
+                 - `ProducerPerformance` cross-checks our load generator, with one producer and 1 KiB \
+                 records in 64 KiB batches."
             ),
         };
         format!(
             "## Compared with Apache Kafka {kafka_version}\n\n\
              {plot}\n{}\n\
-             - Each cluster has three controllers and three brokers. One client uses six partitions with \
-             three\n  replicas, acks=all and min.insync.replicas=2. CPU time is given as minikafka / Kafka.\n\
+             - Each cluster has three controllers and three brokers. The topic has six partitions, \
+             three\n  replicas and min.insync.replicas=2. Writes use acks=all, from {producers}. \
+             CPU time is given as minikafka / Kafka.\n\
              {method}\n",
             self.table().markdown()
         )

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use minikafka_client::{Client, Record, Start};
+use minikafka_client::{Client, Producer, Record, Start};
 use minikafka_command::{Failure, Kind, Outcome, explained};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -35,6 +35,8 @@ const NODE_SETTINGS: [(&str, &str); 3] = [
 const IDLE: Duration = Duration::from_secs(3);
 /// Unmeasured writes before each run, which open the connections and obtain a producer id.
 const LEAD_IN: Duration = Duration::from_millis(100);
+/// The default of `buffer.memory`.
+const BUFFER_MEMORY: usize = 32 << 20;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Serialize)]
@@ -49,6 +51,7 @@ pub(super) struct Subject {
     running: Running,
     tls: Tls,
     backlog_records: u64,
+    producers: u16,
 }
 
 impl Subject {
@@ -71,7 +74,7 @@ impl Subject {
         };
         let startup = explained(prepare.await, running.bootstrap()).await?;
         let backlog_records = args.volume * 1_000_000 / TOP_RATE.record_bytes as u64;
-        Ok(Subject { system, startup, running, tls, backlog_records })
+        Ok(Subject { system, startup, running, tls, backlog_records, producers: args.producers })
     }
 
     fn client(&self, workload: &Workload) -> Outcome<Client> {
@@ -104,14 +107,26 @@ impl Subject {
         let (client, bootstrap) = (self.client(workload)?, self.running.bootstrap());
         let load = Load::new(TOPIC, workload.values(), Amount::For(time));
         let measured = match workload.mode {
-            Mode::FullSpeed | Mode::HalfRate => write(&client, &load).await,
-            Mode::OneAtATime => write(&client, &Load { window: Some(1), ..load }).await,
-            Mode::Paced(rate) => write(&client, &Load { rate: Some(rate), ..load }).await,
+            Mode::FullSpeed | Mode::HalfRate => self.write(workload, self.producers, &load).await,
+            Mode::OneAtATime => self.write(workload, 1, &Load { window: Some(1), ..load }).await,
+            Mode::Paced(rate) => self.write(workload, 1, &Load { rate: Some(rate), ..load }).await,
             Mode::JavaProducer => java::produce(&client, bootstrap, &self.tls, TOPIC, workload, time).await,
             Mode::Backlog => self.read_backlog(&client, time).await,
             Mode::EndToEnd => self.end_to_end(&client, workload, time).await,
         };
         explained(measured, bootstrap).await
+    }
+
+    /// Writes with `count` producers, which have their own connections and share the default buffer memory.
+    async fn write(&self, workload: &Workload, count: u16, load: &Load) -> Outcome<Metrics> {
+        let memory = (BUFFER_MEMORY / usize::from(count)).to_string();
+        let settings = [workload.client, &[("buffer.memory", &memory)]].concat();
+        let client = client(self.running.bootstrap(), &self.tls.client(&settings))?;
+        let producers: Vec<Producer> = (0..count).map(|_| client.producer()).collect();
+        let lead_in =
+            Load { amount: Amount::For(LEAD_IN), window: load.window.or(Some(1024)), ..load.clone() };
+        one_run(&client, &producers, &lead_in, None).await?;
+        one_run(&client, &producers, load, None).await
     }
 
     async fn read_backlog(&self, client: &Client, time: Duration) -> Outcome<Metrics> {
@@ -150,13 +165,6 @@ impl Subject {
         let metrics = Metrics::new(records, records * workload.record_bytes as u64, started.elapsed());
         Ok(Metrics { latency_ms: Some(LatencyMs::from(&latencies)), ..metrics })
     }
-}
-
-async fn write(client: &Client, load: &Load) -> Outcome<Metrics> {
-    let producer = client.producer();
-    let lead_in = Load { amount: Amount::For(LEAD_IN), window: load.window.or(Some(1024)), ..load.clone() };
-    send_all(&producer, &lead_in).await?;
-    one_run(client, &producer, load, None).await
 }
 
 /// Creates the topic at its steady size, with each partition at a different position in its segment.

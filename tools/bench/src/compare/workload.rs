@@ -38,12 +38,13 @@ pub(super) struct Workload {
 
 pub(super) type Settings = &'static [(&'static str, &'static str)];
 
-const BATCH_16K: Settings = &[("batch.size", "16384"), ("linger.ms", "2")];
-const BATCH_64K: Settings = &[("batch.size", "65536"), ("linger.ms", "2")];
-const BATCH_256K: Settings = &[("batch.size", "262144"), ("linger.ms", "2")];
-const LZ4: Settings = &[("batch.size", "65536"), ("linger.ms", "2"), ("compression.type", "lz4")];
+/// The linger is the default of Kafka 4.
+const BATCH_16K: Settings = &[("batch.size", "16384"), ("linger.ms", "5")];
+const BATCH_64K: Settings = &[("batch.size", "65536"), ("linger.ms", "5")];
+const BATCH_256K: Settings = &[("batch.size", "262144"), ("linger.ms", "5")];
+const LZ4: Settings = &[("batch.size", "65536"), ("linger.ms", "5"), ("compression.type", "lz4")];
 /// Near the end of a pass, a long poll for a finished partition would delay the broker's other partition.
-const BACKLOG: Settings = &[("batch.size", "65536"), ("linger.ms", "2"), ("fetch.max.wait.ms", "10")];
+const BACKLOG: Settings = &[("batch.size", "65536"), ("linger.ms", "5"), ("fetch.max.wait.ms", "10")];
 const NO_LINGER: Settings = &[("linger.ms", "0")];
 const LEADER_ACK: Settings = &[("linger.ms", "0"), ("acks", "1")];
 const PACED: Settings = &[("linger.ms", "1")];
