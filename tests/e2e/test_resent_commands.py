@@ -136,3 +136,18 @@ def test_create_partitions_succeeds_only_where_partitions_were_missing(setup):
     body = {"Topics": topics, "TimeoutMs": 25000}
     response = setup.resend("CreatePartitions", 3, body, lambda: len(setup.topic("grows")["Partitions"]) == 3)
     assert [it["ErrorCode"] for it in response["Results"]] == [0, INVALID_PARTITIONS]
+
+
+def test_create_partitions_fails_if_the_topic_has_grown_beyond_the_request(setup):
+    def growth(count):
+        return {"Topics": [{"Name": "t", "Count": count, "Assignments": None}], "TimeoutMs": 25000}
+
+    setup.create("t")
+    response = setup.resend(
+        "CreatePartitions",
+        3,
+        growth(3),
+        lambda: len(setup.topic("t")["Partitions"]) == 3,
+        lambda: ask(setup.cluster.brokers[1], "CreatePartitions", 3, growth(8)),
+    )
+    assert response["Results"][0]["ErrorCode"] == INVALID_PARTITIONS

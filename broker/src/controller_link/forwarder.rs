@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::ErrorCode;
+use minikafka_model::{ErrorCode, NOT_EXECUTED};
 use minikafka_proto::cluster::{AdminRequest, AdminResponse, admin_request};
 use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
 use tokio::sync::{mpsc, oneshot};
@@ -42,7 +42,7 @@ pub(crate) enum ForwardError {
 pub(crate) struct Forward {
     name: &'static str,
     command: admin_request::Command,
-    /// Replaces `command` in the attempts after the first.
+    /// Replaces `command` once an attempt may have taken effect.
     retry: Option<admin_request::Command>,
     within: Duration,
     reply: oneshot::Sender<Result<Forwarded<AdminResponse>, CallError>>,
@@ -52,7 +52,7 @@ pub(crate) struct Forward {
 #[derive(Debug)]
 pub(crate) struct Forwarded<T> {
     pub(crate) response: T,
-    /// The command was sent more than once, so an earlier attempt may have taken effect.
+    /// An earlier attempt may have taken effect. A redirect to the active controller does not count.
     pub(crate) resent: bool,
 }
 
@@ -155,20 +155,25 @@ pub(crate) async fn forward_all(
 async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnostics) {
     let Forward { name, command, retry, within, reply } = it;
     let timeout_ms = i64::try_from(within.as_millis()).unwrap_or(i64::MAX);
-    let (request_id, attempts) = (rand::random::<u64>(), Cell::new(0_u32));
+    let request_id = rand::random::<u64>();
+    // Whether any attempt so far, and any attempt before the latest one, may have taken effect.
+    let (executed, resent) = (Cell::new(false), Cell::new(false));
     let call = async |mut client: Client| {
-        let resent = attempts.replace(attempts.get() + 1) > 0;
-        let command = Some(retry.as_ref().filter(|_| resent).unwrap_or(&command).clone());
+        resent.set(executed.get());
+        let command = Some(retry.as_ref().filter(|_| resent.get()).unwrap_or(&command).clone());
         let message = AdminRequest { caller: controllers.caller(), timeout_ms, command };
         let mut request = with_deadline(message, within);
         request.metadata_mut().insert(REQUEST_ID_HEADER, request_id.into());
-        client.administer(request).await
+        let response = client.administer(request).await;
+        let status = response.as_ref().ok().and_then(|response| response.get_ref().status.as_ref());
+        executed.set(resent.get() || !status.is_some_and(|status| status.message.ends_with(NOT_EXECUTED)));
+        response
     };
     let outcome = controllers.call(None, Instant::now() + within, call).await;
     if let Err(CallError::TimedOut { last }) = &outcome {
         diagnostics.emit(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
     }
-    let _client_gone = reply.send(outcome.map(|response| Forwarded { response, resent: attempts.get() > 1 }));
+    let _client_gone = reply.send(outcome.map(|response| Forwarded { response, resent: resent.get() }));
 }
 
 impl HasErrorCode for ForwardError {

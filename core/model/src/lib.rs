@@ -18,7 +18,7 @@ pub mod scram;
 mod time;
 mod trace;
 
-pub use error_code::ErrorCode;
+pub use error_code::{ErrorCode, NOT_EXECUTED};
 pub use ids::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,
     Offset, ParseUuidError, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Term,

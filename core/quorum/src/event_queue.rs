@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use minikafka_control::{Command, Control, ControlEvent, Decision, DecisionContext, Response};
 use minikafka_metadata::{Image, Position, encode_records};
-use minikafka_model::{ErrorCode, MetadataOffset, Mono, Now, Term};
+use minikafka_model::{ErrorCode, MetadataOffset, Mono, NOT_EXECUTED, Now, Term};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -34,7 +34,7 @@ pub struct CommandError {
 
 impl CommandError {
     pub(crate) fn not_done(code: ErrorCode, cause: &str) -> CommandError {
-        CommandError { code, message: format!("{cause}; nothing was done") }
+        CommandError { code, message: format!("{cause}; {NOT_EXECUTED}") }
     }
 
     fn unknown(code: ErrorCode, cause: &str) -> CommandError {

@@ -1,6 +1,6 @@
 //! CreatePartitions: forwarded to the active controller.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
@@ -22,7 +22,9 @@ pub(crate) async fn handle(
 ) -> CreatePartitionsResponse {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let growing = request.topics.iter().filter(|topic| !request.validate_only && may_grow(topic, &image));
-    let growing: BTreeSet<String> = growing.map(|topic| topic.name.clone()).collect();
+    // The refusal that each of them gets if it has exactly the requested count.
+    let reached = |topic: &PartitionsTopic| format!("Topic already has {} partition(s).", topic.count);
+    let growing: BTreeMap<_, _> = growing.map(|topic| (topic.name.clone(), reached(topic))).collect();
     let command = CreatePartitions {
         topics: request.topics.into_iter().map(to_grow).collect(),
         validate_only: request.validate_only,
@@ -30,8 +32,10 @@ pub(crate) async fn handle(
     let results = match forwarder.forward_with_retry(command, None, request.timeout_ms).await {
         Ok(Forwarded { response, resent }) => {
             let topic_result = |it: TopicOutcome| match of_item(it.outcome) {
-                // The topic had too few partitions before the first attempt, and has enough now.
-                (ErrorCode::InvalidPartitions, _) if resent && growing.contains(&it.topic) => {
+                // The topic had too few partitions before the first attempt, and has the count now.
+                (ErrorCode::InvalidPartitions, Some(why))
+                    if resent && growing.get(&it.topic) == Some(&why) =>
+                {
                     result(it.topic, (ErrorCode::None, None))
                 }
                 outcome => result(it.topic, outcome),
