@@ -323,9 +323,15 @@ impl File for CachedFile {
         self.descriptor()?.allocate(len)
     }
 
-    fn expect_appends(&self, range: Range<u64>) {
+    fn allocate_ahead(&self, range: Range<u64>) {
         if let Ok(file) = self.descriptor() {
-            file.expect_appends(range);
+            file.allocate_ahead(range);
+        }
+    }
+
+    fn release_ahead(&self) {
+        if let Ok(file) = self.descriptor() {
+            file.release_ahead();
         }
     }
 

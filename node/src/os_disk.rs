@@ -146,8 +146,13 @@ impl File for OsFile {
         crate::platform::preallocate(&self.0, len)
     }
 
-    fn expect_appends(&self, range: Range<u64>) {
+    fn allocate_ahead(&self, range: Range<u64>) {
         crate::platform::allocate_ahead(&self.0, range);
+    }
+
+    fn release_ahead(&self) {
+        // Truncating to the current size frees the blocks beyond it. A failure only wastes them.
+        let _ = self.size().and_then(|size| self.set_len(size));
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -178,7 +183,7 @@ mod tests {
         assert_eq!(&file.read_bytes_at(6, 3).expect("read")[..], b"WOR");
         assert_eq!(file.read_at(&mut [0; 4], 100).expect("the end"), 0);
         file.allocate(1 << 16).expect("a hint");
-        file.expect_appends(1 << 16..1 << 20);
+        file.allocate_ahead(1 << 16..1 << 20);
         assert_eq!(file.size().expect("a size"), 12);
         file.set_len(5).expect("cut");
         assert_eq!(&file.read_bytes_at(0, 100).expect("read")[..], b"hello");
@@ -190,6 +195,18 @@ mod tests {
         disk.remove_file(&dir.join("other")).expect("removed");
         disk.remove_dir(&temp.path().join("a")).expect("removed");
         assert!(!disk.exists(&dir).expect("known"));
+    }
+
+    #[test]
+    fn blocks_allocated_ahead_are_released() {
+        use std::os::unix::fs::MetadataExt;
+
+        let file = OsFile(tempfile::tempfile().expect("a file"));
+        file.write_at(b"records", 0).expect("written");
+        file.allocate_ahead(7..4 << 20);
+        file.release_ahead();
+        assert_eq!(&file.read_bytes_at(0, 100).expect("read")[..], b"records");
+        assert!(file.0.metadata().expect("metadata").blocks() * 512 < 1 << 20);
     }
 
     #[test]

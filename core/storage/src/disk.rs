@@ -166,9 +166,12 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Returns the operating system's I/O error.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// Announces that `range`, which lies beyond the end of the file, will be appended soon. A file system
+    /// A hint that `range`, which lies beyond the end of the file, will be appended soon. A file system
     /// that appends faster to allocated blocks may allocate them. Neither size nor content changes.
-    fn expect_appends(&self, _range: Range<u64>) {}
+    fn allocate_ahead(&self, _range: Range<u64>) {}
+
+    /// Frees what [`File::allocate_ahead`] has allocated beyond the end. No write may run concurrently.
+    fn release_ahead(&self) {}
 
     /// Makes content and size durable.
     ///

@@ -36,7 +36,7 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Does nothing, for the same reason.
+/// Does nothing: POSIX cannot allocate blocks without growing the file.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
 

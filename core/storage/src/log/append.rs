@@ -232,8 +232,8 @@ impl Log {
             self.unsynced_records += header.count.max(0) as u64;
         }
         self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))?;
-        if let Some(range) = self.tail.announce(newest.size(), self.config.segment_bytes) {
-            newest.log.expect_appends(range);
+        if let Some(range) = self.tail.next_allocation(newest.size(), self.config.segment_bytes) {
+            newest.log.allocate_ahead(range);
         }
         if aborts { newest.save_aborted() } else { Ok(()) }
     }
@@ -254,6 +254,7 @@ impl Log {
         Arc::make_mut(&mut self.segments).push(segment);
         self.activate(Tail::new(now))?;
         old.seal()?;
+        Tail::release_allocation(&old, self.config.segment_bytes);
         if old.size() == 0 {
             // Its base was too far from the batch.
             let mut removal = Removal::default();

@@ -18,10 +18,10 @@ use crate::log::GuardedDir;
 
 /// Index entries are written in groups of this size. Those lost in a crash are rebuilt by recovery.
 const INDEX_BACKLOG: usize = 128;
-/// Appends are announced ahead by this fraction of the segment's size, which bounds the space that an idle
+/// Blocks are allocated ahead by this fraction of the segment's size, which bounds the space that an idle
 /// log can waste.
 const AHEAD_DIVISOR: u64 = 8;
-/// The bounds of that distance. Below the lower one, nothing is announced.
+/// The bounds of that distance. Below the lower one, nothing is allocated.
 const AHEAD_BYTES: Range<u64> = 512 << 10..4 << 20;
 const PREPARED_LOG: &str = "prepared.log";
 
@@ -106,8 +106,8 @@ pub(crate) struct Tail {
     pub(crate) created: WallMs,
     /// The file has bytes of a failed write after its last batch.
     pub(crate) partial_write: bool,
-    /// The position up to which appends have been announced to the file.
-    announced: u64,
+    /// The position up to which blocks were requested ahead of the appends.
+    allocated: u64,
 }
 
 impl Tail {
@@ -119,7 +119,7 @@ impl Tail {
             first_timestamp: None,
             created: now,
             partial_write: false,
-            announced: 0,
+            allocated: 0,
         }
     }
 
@@ -129,17 +129,26 @@ impl Tail {
         Ok(Tail { first_timestamp: segment.first_timestamp()?, ..Tail::new(now) })
     }
 
-    /// Returns the range for [`File::expect_appends`] after a write that has ended at `size`, if one is due.
-    pub(crate) fn announce(&mut self, size: u64, segment_bytes: u32) -> Option<Range<u64>> {
+    /// Returns the range for [`File::allocate_ahead`] after a write that has ended at `size`, if one is due.
+    pub(crate) fn next_allocation(&mut self, size: u64, segment_bytes: u32) -> Option<Range<u64>> {
         let ahead = (size / AHEAD_DIVISOR).min(AHEAD_BYTES.end);
         let end = (size + ahead).min(u64::from(segment_bytes));
-        let start = self.announced.max(size);
-        // Renewing at half the distance keeps the next writes within the announced range.
+        let start = self.allocated.max(size);
+        // Renewing at half the distance keeps the next writes within the allocated range.
         let is_due = ahead >= AHEAD_BYTES.start && start < (size + ahead / 2).min(end);
         is_due.then(|| {
-            self.announced = end;
+            self.allocated = end;
             start..end
         })
+    }
+
+    /// Frees the blocks allocated ahead when a segment rolls before it is full, also those from before a
+    /// restart.
+    pub(crate) fn release_allocation(segment: &Segment, segment_bytes: u32) {
+        let size = segment.size();
+        if size / AHEAD_DIVISOR >= AHEAD_BYTES.start && size + AHEAD_BYTES.start < u64::from(segment_bytes) {
+            segment.log.release_ahead();
+        }
     }
 
     /// Indexes batches that were just written at the end of the segment, and makes them visible to readers.
@@ -198,11 +207,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn announcements_are_contiguous_and_bounded_by_the_size_and_the_segment() {
+    fn allocations_are_contiguous_and_bounded_by_the_size_and_the_segment() {
         const SEGMENT: u32 = 100 << 20;
         let (mut tail, mut ranges) = (Tail::new(WallMs(0)), Vec::new());
         for size in (0..u64::from(SEGMENT) + (1 << 20)).step_by(60_000) {
-            if let Some(range) = tail.announce(size, SEGMENT) {
+            if let Some(range) = tail.next_allocation(size, SEGMENT) {
                 assert!(size >= 4 << 20 && size <= range.start && range.end - size <= size / 8, "{range:?}");
                 ranges.push(range);
             }
