@@ -59,6 +59,10 @@ impl<S> IdleTimeout<S> {
         // The timer is moved only when it fires, which keeps it off the path of a busy connection.
         loop {
             ready!(self.timer.as_mut().poll(context));
+            if self.timer.deadline().elapsed() > self.limit / 2 {
+                // This process was paused, so it could not ping the peer and the silence proves nothing.
+                self.last_progress = Instant::now();
+            }
             let remaining = self.limit.saturating_sub(self.last_progress.elapsed());
             if remaining.is_zero() {
                 let message = format!("no traffic for {} ms", self.limit.as_millis());
@@ -133,6 +137,16 @@ mod tests {
         let mut stream = IdleTimeout::new(stream, LIMIT);
         assert_eq!(stream.read_u8().await.expect_err("silent").kind(), io::ErrorKind::TimedOut);
         assert_eq!(stream.write_all(b"ab").await.expect_err("full").kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
+    async fn a_pause_of_this_process_restarts_the_timeout() {
+        let (_peer, stream) = tokio::io::duplex(1);
+        let mut stream = IdleTimeout::new(stream, LIMIT);
+        std::thread::sleep(LIMIT * 2);
+        let resumed = Instant::now();
+        stream.read_u8().await.expect_err("silent");
+        assert!(resumed.elapsed() >= LIMIT);
     }
 
     #[tokio::test]
