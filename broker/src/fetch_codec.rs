@@ -3,7 +3,7 @@
 //! tonic copies each message into one buffer at both ends, which is four copies of every record at
 //! replication factor 3. The bytes on the wire are the same as tonic's.
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_proto::replica::FetchResponse;
 use minikafka_wire::Frame;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -73,8 +73,13 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    pub(crate) fn push(&mut self, bytes: bytes::Bytes) {
+    pub(crate) fn push(&mut self, bytes: Bytes) {
         self.received.push(bytes);
+    }
+
+    /// Whether part of a message has been received.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.length.is_some() || !self.received.is_empty()
     }
 
     /// Returns the next message if it is complete.
@@ -92,7 +97,6 @@ impl Decoder {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use minikafka_proto::replica::{Diverging, PartitionData, TracedBatch};
 
     use super::*;
@@ -156,6 +160,9 @@ mod tests {
         assert!(matches!(decode(&[1, 0, 0, 0, 0]), Err(CodecError::Compressed(1))));
         // The partition claims bytes of the next message.
         assert!(matches!(decode(&[0, 0, 0, 0, 2, 0x12, 5, 0, 0, 0, 0, 0]), Err(CodecError::Protobuf(_))));
-        assert!(decode(&[0, 255, 255, 255, 255, 8]).expect("incomplete").is_empty());
+        let mut decoder = Decoder::default();
+        assert!(!decoder.is_incomplete());
+        decoder.push(Bytes::from_static(&[0, 255, 255, 255, 255]));
+        assert!(matches!(decoder.decode(), Ok(None)) && decoder.is_incomplete());
     }
 }

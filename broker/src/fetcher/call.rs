@@ -54,7 +54,13 @@ impl FetchResponses {
             {
                 return Ok(Some(message));
             }
-            let Some(frame) = self.body.frame().await else { return Ok(None) };
+            let frame = match self.body.frame().await {
+                Some(frame) => frame,
+                None if self.decoder.is_incomplete() => {
+                    return Err(Status::internal("it ended within a message"));
+                }
+                None => return Ok(None),
+            };
             match frame?.into_data() {
                 Ok(bytes) => self.decoder.push(bytes),
                 Err(frame) => frame.trailers_ref().map_or(Ok(()), check_status)?,

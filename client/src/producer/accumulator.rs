@@ -265,7 +265,7 @@ impl Accumulator {
         queued.iter().map(|batch| batch.reserved).sum()
     }
 
-    /// Plans at most one request per broker. Call it repeatedly until it returns no jobs.
+    /// Plans at most one request per broker. Repeat it until it has no jobs or the brokers are saturated.
     pub(crate) fn plan(&mut self, view: &ClusterView, now: Instant, short_of_memory: bool) -> Plan {
         let mut plan = Plan::default();
         let waiting = self.unresolved.len();
