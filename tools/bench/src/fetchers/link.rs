@@ -4,11 +4,12 @@
 
 use std::io;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -21,6 +22,7 @@ type Delay = Option<Duration>;
 pub(super) struct Link {
     pub(super) port: u16,
     delay: watch::Sender<Delay>,
+    disconnect: Arc<Notify>,
 }
 
 impl Link {
@@ -31,17 +33,24 @@ impl Link {
         listener.set_nonblocking(true)?;
         let port = listener.local_addr()?.port();
         let (delay, receiver) = watch::channel(Some(Duration::ZERO));
+        let disconnect = Arc::new(Notify::new());
+        let closing = Arc::clone(&disconnect);
         std::thread::spawn(move || {
-            if let Err(error) = runtime.block_on(accept(listener, target, receiver)) {
+            if let Err(error) = runtime.block_on(accept(listener, target, receiver, closing)) {
                 eprintln!("the proxy for port {target} failed: {error}");
             }
         });
-        Ok(Link { port, delay })
+        Ok(Link { port, delay, disconnect })
     }
 
     /// Holds requests until the next call to `set_rtt`.
     pub(super) fn hold(&self) {
         self.delay.send_replace(None);
+    }
+
+    /// Closes the current connections, with the requests that they hold.
+    pub(super) fn disconnect(&self) {
+        self.disconnect.notify_waiters();
     }
 
     pub(super) fn set_rtt(&self, millis: u64) {
@@ -53,11 +62,21 @@ async fn accept(
     listener: std::net::TcpListener,
     target: u16,
     mut delay: watch::Receiver<Delay>,
+    disconnect: Arc<Notify>,
 ) -> io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
     loop {
         tokio::select! {
-            accepted = listener.accept() => drop(tokio::spawn(forward(accepted?.0, target, delay.clone()))),
+            accepted = listener.accept() => {
+                let forwarding = forward(accepted?.0, target, delay.clone());
+                let closed = Arc::clone(&disconnect).notified_owned();
+                tokio::spawn(async move {
+                    tokio::select! {
+                        _ = forwarding => {}
+                        () = closed => {}
+                    }
+                });
+            }
             changed = delay.changed() => if changed.is_err() {
                 return Ok(());
             },

@@ -238,6 +238,10 @@ impl Subject {
         })
         .await?;
         tokio::time::sleep(SETTLE).await;
+        // A stream that gained partitions after its first request keeps two requests in flight until it has
+        // caught up, which would double the rate of some runs. New streams start with all partitions.
+        self.links.iter().for_each(Link::disconnect);
+        tokio::time::sleep(SETTLE).await;
         let (threads_before, machine_before) = (self.threads().await?, machine_cpu());
         let started = Instant::now();
         self.links.iter().zip(rtt_ms).for_each(|(link, rtt)| link.set_rtt(rtt));
