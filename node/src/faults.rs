@@ -303,6 +303,11 @@ impl Faults {
         self.changed.notified()
     }
 
+    /// Whether a fault of this kind is active. Unlike applying it, this counts no hit.
+    pub fn has(&self, kind: FaultKind) -> bool {
+        self.any.load(Ordering::Acquire) && self.list().iter().any(|fault| fault.spec.kind == kind)
+    }
+
     /// How much longer an append takes.
     pub fn disk_delay(&self) -> Option<Duration> {
         if !self.any.load(Ordering::Acquire) {

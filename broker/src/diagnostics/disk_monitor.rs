@@ -6,7 +6,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(crate) struct DiskMonitor {
     /// The duration of the last append if it was slow, or 0.
     slow_ms: AtomicU64,
     slow_until: AtomicU64,
-    fault_injected: AtomicBool,
+    faults: Arc<Faults>,
     threads: Semaphore,
 }
 
@@ -43,13 +43,13 @@ impl Wake for NotifyWaker {
 }
 
 impl DiskMonitor {
-    pub(crate) fn new(clock: Clock) -> DiskMonitor {
+    pub(crate) fn new(clock: Clock, faults: Arc<Faults>) -> DiskMonitor {
         DiskMonitor {
             clock,
             started: AtomicU64::new(0),
             slow_ms: AtomicU64::new(0),
             slow_until: AtomicU64::new(0),
-            fault_injected: AtomicBool::new(false),
+            faults,
             threads: Semaphore::new(MAX_THREADS as usize),
         }
     }
@@ -83,16 +83,17 @@ impl DiskMonitor {
     }
 
     fn is_slow(&self) -> bool {
-        self.fault_injected.load(Relaxed) || self.slow_append_ms().is_some()
+        self.faults.has(FaultKind::Disk) || self.slow_append_ms().is_some()
     }
 
-    /// Treats the disk as slow for exactly as long as a disk fault is injected.
-    pub(crate) async fn follow_faults(self: Arc<Self>, faults: Arc<Faults>) {
+    /// Forgets the slow appends of an injected disk fault when it ends.
+    pub(crate) async fn follow_faults(self: Arc<Self>) {
+        let (faults, mut injected) = (&self.faults, false);
         loop {
             let changed = faults.changed();
             let on_disk = faults.list().into_iter().filter(|fault| fault.spec.kind == FaultKind::Disk);
             let expires_in_ms = on_disk.map(|fault| fault.expires_in_ms).max();
-            if self.fault_injected.swap(expires_in_ms.is_some(), Relaxed) && expires_in_ms.is_none() {
+            if std::mem::replace(&mut injected, expires_in_ms.is_some()) && expires_in_ms.is_none() {
                 self.slow_ms.store(0, Relaxed);
             }
             match expires_in_ms {
@@ -148,8 +149,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_task_leaves_its_thread_as_soon_as_a_disk_fault_is_injected() {
+        let faults = Arc::new(Faults::new());
+        let monitor = Arc::new(DiskMonitor::new(Clock::new(), Arc::clone(&faults)));
+        let spec = r#"{"kind": "disk", "action": "slow", "delay_ms": 1000, "for_ms": 60000}"#;
+        faults.set(serde_json::from_str(spec).expect("a fault")).expect("valid");
+        let thread = monitor.isolate(async { std::thread::current().id() }).await;
+        assert_ne!(thread, std::thread::current().id());
+    }
+
+    #[tokio::test]
     async fn a_task_leaves_its_thread_after_a_slow_append_and_returns_when_that_is_old() {
-        let monitor = Arc::new(DiskMonitor::new(Clock::new()));
+        let monitor = Arc::new(DiskMonitor::new(Clock::new(), Arc::default()));
         let disk = Arc::clone(&monitor);
         let home = std::thread::current().id();
         let at_home = move || async move {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode};
-use minikafka_node::{Clock, EventOrder, EventRing};
+use minikafka_node::{Clock, EventOrder, EventRing, Faults};
 use tokio::sync::Semaphore;
 
 use crate::event::{Event, NodeEvent, SilentControllers};
@@ -39,13 +39,13 @@ pub(crate) struct Diagnostics {
 }
 
 impl Diagnostics {
-    pub(crate) fn new(id: BrokerId, clock: Clock, order: EventOrder) -> Diagnostics {
+    pub(crate) fn new(id: BrokerId, clock: Clock, order: EventOrder, faults: Arc<Faults>) -> Diagnostics {
         Diagnostics {
             events: EventRing::new(EventRing::<Event>::CAPACITY, order),
             metrics: BrokerMetrics::default(),
             tracer: tracer::Tracer::new(id, clock),
             followers: followers::Followers::default(),
-            disk: Arc::new(disk_monitor::DiskMonitor::new(clock)),
+            disk: Arc::new(disk_monitor::DiskMonitor::new(clock, faults)),
             queries: Semaphore::new(MAX_QUERIES),
             limiter: write_failures::FailureLimiter::default(),
             clock,

@@ -53,7 +53,8 @@ impl Components {
         let (id, identity) = (settings.id, logs.identity());
         let faults = Arc::clone(&settings.fault_table);
         let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
-        let diagnostics = Arc::new(Diagnostics::new(id, clock, settings.event_order.clone()));
+        let diagnostics =
+            Arc::new(Diagnostics::new(id, clock, settings.event_order.clone(), Arc::clone(&faults)));
         let replicas = Arc::new(ReplicaManager::new(
             clock,
             Arc::clone(&logs),

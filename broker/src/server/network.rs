@@ -40,7 +40,7 @@ pub(super) fn start_network(
     let (service, explainer) = (components.replica_service(), components.explainer());
     let open = open_listeners(bound, dispatch, service, explainer, metadata_ready, sender, stop.clone());
     let (replicas, fetchers) = (Arc::clone(&components.replicas), Arc::clone(&components.fetchers));
-    let (disk, faults) = (Arc::clone(&components.diagnostics.disk), Arc::clone(&components.faults));
+    let disk = Arc::clone(&components.diagnostics.disk);
     let stop = stop.clone();
     let groups = Arc::clone(&components.groups);
     let transactions = Arc::clone(&components.transactions);
@@ -50,7 +50,7 @@ pub(super) fn start_network(
         tokio::spawn(fetchers.retry_unassigned());
         tokio::spawn(Arc::clone(&replicas).run_flushes());
         tokio::spawn(open);
-        tokio::spawn(Arc::clone(&disk).follow_faults(faults));
+        tokio::spawn(Arc::clone(&disk).follow_faults());
         disk.isolate(async move { replicas.run_timers(&stop).await }).await;
         disk.drain().await;
     })?;
