@@ -63,10 +63,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// Removes a malformed `-X` setting from an error, because it may hold a secret.
+/// Removes a malformed KEY=VALUE setting from an error, because it may hold a secret.
 fn hide_setting(mut error: clap::Error) -> clap::Error {
     let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-    if error.kind() == ErrorKind::ValueValidation && flag.starts_with("-X") {
+    if error.kind() == ErrorKind::ValueValidation && flag.contains("<KEY=VALUE>") {
         error.insert(ContextKind::InvalidValue, ContextValue::String(HIDDEN.to_owned()));
     }
     error

@@ -72,6 +72,8 @@ def test_dynamic_secrets_are_not_shown(c):
     texts = {"set": output(*change, "--broker=1", "ssl.key.password=hunter3", "vendor.license=hunter3")}
     for flags in [["--broker=1"], [], ["--broker=1", "a=b", "-X"]]:
         texts[str(flags)] = output(*change, *flags, "ssl.key.password:hunter3", code=2)
+    for flag in ["produce --command-property", "compare --node-config"]:
+        texts[flag] = output("bench", *flag.split(), "ssl.key.password:hunter3", code=2)
     for node in c.nodes:
         texts |= {(node, path): str(node.get(path)) for path in ["/v1/events", "/v1/state", "/v1/config"]}
         texts[node] = node.log()
