@@ -128,27 +128,30 @@ impl Chart {
 pub(crate) fn ratio_bars(label: &str, bars: &[(String, Ratio)]) -> String {
     const NAMES: f64 = 350.0;
     const ROW: f64 = 22.0;
-    let scale = (WIDTH - NAMES - 50.0) / bars.iter().map(|(_, ratio)| ratio.0.max).fold(1.0, f64::max);
+    // The axis is logarithmic, so that one large ratio does not flatten the others.
+    let lowest = bars.iter().map(|(_, ratio)| ratio.0.min).fold(0.5, f64::min).max(f64::EPSILON);
+    let highest = bars.iter().map(|(_, ratio)| ratio.0.max).fold(2.0, f64::max);
+    let x = |value: f64| NAMES + (WIDTH - NAMES - 50.0) * (value.max(lowest) / lowest).log(highest / lowest);
+    let equal = x(1.0);
     let (label, height) = (escape(label), TOP + ROW * bars.len() as f64);
     let mut out = format!(
         "<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{label}\">\
-         <text x=\"{NAMES}\" y=\"14\">{label} (dashed: equal)</text>"
+         <text x=\"{NAMES}\" y=\"14\">{label}, logarithmic</text>"
     );
     for (row, (name, ratio)) in bars.iter().enumerate() {
         let Summary { median, min, max } = ratio.0;
         let (color, mark) = if ratio.is_inconclusive() { ("#c4c9d0", "?") } else { ("#56b4e9", "") };
-        let [end, from, to] = [median, min, max].map(|value| NAMES + value * scale);
+        let [end, from, to] = [median, min, max].map(x);
         let y = TOP + ROW * row as f64 + 6.0;
         let _ = write!(
             out,
             "<text x=\"{NAMES}\" y=\"{y}\" dx=\"-8\" dy=\"4\" text-anchor=\"end\">{}</text>\
-             <path d=\"M{NAMES} {y}H{end:.1}\" stroke=\"{color}\" stroke-width=\"14\"/>\
+             <path d=\"M{equal:.1} {y}H{end:.1}\" stroke=\"{color}\" stroke-width=\"14\"/>\
              <path d=\"M{from:.1} {y}H{to:.1}\" stroke=\"#334\"/>\
              <text x=\"{to:.1}\" y=\"{y}\" dx=\"6\" dy=\"4\">{median:.1}{mark}</text>",
             escape(name)
         );
     }
-    let equal = NAMES + scale;
     out + &format!("<path d=\"M{equal:.1} 22V{height}\" stroke=\"#334\" stroke-dasharray=\"3\"/></svg>")
 }
 
