@@ -393,7 +393,7 @@ def test_the_hints_of_a_denied_command_allow_it(node, admin, command):
     # A command needs permissions on at most two types of resource.
     while (result := run(node, *command.split(), user="alice", answer="value\n")).returncode:
         results.append(result)
-        hint = re.search(r"`(kafka-acls.sh .*)`", result.stderr)
+        hint = re.search(r"`minikafka (kafka-acls.sh .*)`", result.stderr)
         assert hint and len(results) <= 2, results
         assert run(node, *shlex.split(hint[1].replace("User:NAME", "User:alice"))).returncode == 0
         settle(admin)

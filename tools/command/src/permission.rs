@@ -67,9 +67,9 @@ pub(crate) fn denial_hint(code: ErrorCode, needed: &[Permission]) -> Option<Stri
     };
     let operations: Vec<String> = needed.iter().map(|it| it.operation.to_string()).collect();
     Some(format!(
-        "this needs {} on {resources}; an administrator grants it with `kafka-acls.sh --add \
-         --allow-principal User:NAME --operation {} {selection}`; the broker's log names the denied user and \
-         any Deny ACL",
+        "this needs {} on {resources}; an administrator grants it with `minikafka kafka-acls.sh --add \
+         --allow-principal User:NAME --operation {} {selection}` and their own --bootstrap-server and \
+         --command-config; the broker's log names the denied user and any Deny ACL",
         operations.join(" and "),
         operations.join(" --operation "),
     ))
