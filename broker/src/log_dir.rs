@@ -63,6 +63,7 @@ pub(crate) fn open<H: Clone>(
     }
     // The other half is left for connections.
     let disk = Arc::new(DescriptorCache::new(platform::open_file_limit() / 2));
+    let disk = settings.fault_table.disk(disk, path, settings.faults);
     Ok((LogManager::open(disk, path, expected.as_ref(), config(settings), now)?, lock))
 }
 

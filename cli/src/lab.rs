@@ -42,6 +42,9 @@ struct Status<'a> {
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: &Lab) -> Outcome {
+    if let LabCommand::Disk(disk) = &args.command {
+        return crate::lab_disk::run(disk, args.output);
+    }
     let url = url(args)?;
     let (base, key) = url.split_once("#key=").unwrap_or((&url, ""));
     let address = crate::ui::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
@@ -81,7 +84,7 @@ fn url(args: &Lab) -> Outcome<String> {
 fn action(command: &LabCommand) -> Option<(Action, &Target)> {
     let (mut peer, mut delay_ms) = (None, None);
     let (action, target, duration) = match command {
-        LabCommand::Status => return None,
+        LabCommand::Status | LabCommand::Disk(_) => return None,
         LabCommand::Kill(target) => (ActionKind::Kill, target, None),
         LabCommand::Stop(target) => (ActionKind::Stop, target, None),
         LabCommand::Resume(target) => (ActionKind::Resume, target, None),

@@ -9,6 +9,7 @@ mod combined;
 mod commands;
 mod container;
 mod lab;
+mod lab_disk;
 mod permissions;
 mod role;
 mod ui;

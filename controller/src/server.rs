@@ -290,7 +290,8 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
 }
 
 fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
-    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+    let disk: Arc<dyn Disk> =
+        settings.fault_table.disk(Arc::new(OsDisk), &settings.directory, settings.faults);
     let path = settings.directory.clone();
     let mut reported = false;
     let opened = loop {

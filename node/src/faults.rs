@@ -1,12 +1,17 @@
 //! Fault injection: delays, drops or holds traffic by peer and direction, stops fetching or slows the disk.
 //! Every fault expires. With no faults set, a check costs one atomic load.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use minikafka_storage::Disk;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+
+use crate::disk_faults::{self, Volumes};
 
 /// The activity that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +150,7 @@ pub struct Faults {
     any: AtomicBool,
     table: Mutex<Table>,
     changed: Notify,
+    volumes: Volumes,
 }
 
 #[derive(Debug, Default)]
@@ -164,6 +170,23 @@ impl Faults {
     /// Creates an empty table.
     pub fn new() -> Faults {
         Faults::default()
+    }
+
+    /// Returns the disk for a locked data directory: `disk` itself or, if fault injection is `enabled`, a
+    /// layer around it that [`DiskFaults`](crate::DiskFaults) controls.
+    pub fn disk(&self, disk: Arc<dyn Disk>, directory: &Path, enabled: bool) -> Arc<dyn Disk> {
+        if enabled {
+            match self.volumes.wrap(Arc::clone(&disk), directory) {
+                Ok(layer) => return layer,
+                Err(error) => {
+                    tracing::warn!("disk faults are unavailable in {}: {error}", directory.display())
+                }
+            }
+        }
+        if let Err(error) = disk_faults::disable(directory) {
+            tracing::warn!("cannot remove the disk faults of {}: {error}", directory.display());
+        }
+        disk
     }
 
     /// Activates a fault and returns its id.
@@ -400,7 +423,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_delay_delays_and_a_hold_lasts_until_it_is_lifted() {
-        let faults = std::sync::Arc::new(Faults::new());
+        let faults = Arc::new(Faults::new());
         faults.set(spec(FaultKind::Metadata, Action::Delay)).expect("fits");
         let begun = Instant::now();
         assert_eq!(faults.pass(FaultKind::Metadata, 2, Direction::Out).await, Ok(()));

@@ -13,11 +13,15 @@ pub struct VolumeSpace {
 }
 
 impl VolumeSpace {
-    /// Returns the capacity of the volume that contains `directory`.
+    /// Returns the capacity of the volume that contains `directory`, or the limit that an injected fault has set.
     ///
     /// # Errors
     /// An I/O operation fails.
     pub fn of(directory: &Path) -> io::Result<VolumeSpace> {
+        crate::disk_faults::limited_space(directory).map_or_else(|| Self::of_file_system(directory), Ok)
+    }
+
+    pub(crate) fn of_file_system(directory: &Path) -> io::Result<VolumeSpace> {
         let facts = rustix::fs::statvfs(directory)?;
         let bytes = |blocks: u64| blocks.saturating_mul(facts.f_frsize);
         Ok(VolumeSpace { total: bytes(facts.f_blocks), usable: bytes(facts.f_bavail) })

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use minikafka_command::{Output, duration};
 
 /// Break and heal the nodes of a cluster started with `up --lab`
@@ -69,6 +69,44 @@ pub(crate) enum LabCommand {
     },
     /// Resume or start nodes and clear their faults (all nodes by default)
     Heal(Target),
+    /// Limit the disk of a local node, or drop what a killed node has not synced
+    Disk(LabDisk),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka lab disk minikafka-data/broker-1 --free 1000000
+  minikafka lab disk minikafka-data/broker-1 --unlimited
+  minikafka lab kill 1 && minikafka lab disk minikafka-data/broker-1 --power-loss all")]
+pub(crate) struct LabDisk {
+    /// Data directory of the node (log.dirs)
+    #[arg(value_name = "NODE_DIR")]
+    pub(crate) directory: PathBuf,
+    /// Limit the disk to this size
+    #[arg(long, value_name = "BYTES", group = "limit")]
+    pub(crate) capacity: Option<u64>,
+    /// Limit the disk so that this much is free now
+    #[arg(long, value_name = "BYTES", group = "limit")]
+    pub(crate) free: Option<u64>,
+    /// Lift the limit
+    #[arg(long, group = "limit")]
+    pub(crate) unlimited: bool,
+    /// Drop changes that were not synced; the node must be down
+    #[arg(long, value_name = "LOSS", value_enum)]
+    pub(crate) power_loss: Option<Loss>,
+    /// Seed for --power-loss random
+    #[arg(long, default_value_t = 0, requires = "power_loss")]
+    pub(crate) seed: u64,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Loss {
+    /// Cut every unsynced tail, and undo unsynced creations, renames and removals
+    All,
+    /// Zero one page in the middle of each unsynced tail
+    ZeroedPage,
+    /// Choose for each file and directory
+    Random,
 }
 
 #[derive(Debug, Args)]

@@ -23,7 +23,7 @@ pub(crate) use admin::{
 pub(crate) use chaos::Chaos;
 pub(crate) use explain::{Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
-pub(crate) use lab::{Down, Lab, LabCommand, Target, Ui};
+pub(crate) use lab::{Down, Lab, LabCommand, LabDisk, Loss, Target, Ui};
 pub(crate) use partition::{Partition, PartitionReassign};
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position};

@@ -1,0 +1,62 @@
+//! The capacity of a data directory, and the space that its files take.
+
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+
+use super::{FileId, STATE_DIRECTORY, walk};
+use crate::{LOCK_FILE, VolumeSpace};
+
+const FILE: &str = "capacity";
+/// The file has a fixed size, so that one write replaces its content.
+const WIDTH: usize = 20;
+
+/// The file that holds the capacity. A node reads it before each change that needs space.
+#[derive(Debug)]
+pub(super) struct Capacity(File);
+
+impl Capacity {
+    pub(super) fn open(directory: &Path) -> io::Result<Capacity> {
+        let path = directory.join(STATE_DIRECTORY).join(FILE);
+        File::options().read(true).write(true).create(true).truncate(false).open(path).map(Capacity)
+    }
+
+    pub(super) fn get(&self) -> Option<u64> {
+        let mut text = [0; WIDTH];
+        self.0.read_exact_at(&mut text, 0).ok()?;
+        str::from_utf8(&text).ok()?.trim().parse().ok()
+    }
+
+    pub(super) fn set(&self, bytes: Option<u64>) -> io::Result<()> {
+        let text = bytes.map_or_else(|| "unlimited".to_owned(), |bytes| bytes.to_string());
+        self.0.write_all_at(format!("{text:WIDTH$}").as_bytes(), 0)
+    }
+}
+
+/// The space of a directory whose capacity is limited.
+pub(crate) fn limited_space(directory: &Path) -> Option<VolumeSpace> {
+    let total = Capacity(File::open(directory.join(STATE_DIRECTORY).join(FILE)).ok()?).get()?;
+    Some(VolumeSpace { total, usable: total.saturating_sub(used(directory).ok()?) })
+}
+
+pub(super) fn used(directory: &Path) -> io::Result<u64> {
+    used_by(directory, |_| true)
+}
+
+/// The space of the selected files. The lock file and the output of the process (`*.log`) are free.
+pub(super) fn used_by(directory: &Path, selected: impl Fn(FileId) -> bool) -> io::Result<u64> {
+    let mut used = 0;
+    walk(directory, &mut |path, metadata| {
+        let is_free = path.parent() == Some(directory)
+            && (path.ends_with(LOCK_FILE) || path.extension().is_some_and(|it| it == "log"));
+        if !is_free && selected(FileId::of(metadata)) {
+            used += allocated(metadata);
+        }
+    })?;
+    Ok(used)
+}
+
+pub(super) fn allocated(metadata: &Metadata) -> u64 {
+    metadata.blocks() * 512
+}

@@ -1,0 +1,228 @@
+//! Records which changes of a data directory a power loss may drop.
+//!
+//! A change is recorded before it is made, and a sync before it returns, so the process can be killed at any
+//! point. Whatever the journal does not mention is durable, and forgetting a change is therefore always
+//! safe: the kernel may write anything back at any time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::{FileId, STATE_DIRECTORY, if_found, walk};
+use crate::VolumeSpace;
+
+const FILE: &str = "journal";
+/// The journal is rewritten after this many records.
+const REWRITE_AFTER: usize = 20_000;
+/// Older changes to names become durable, which bounds the removed files that are kept.
+const MAX_NAME_CHANGES: usize = 256;
+/// Removed files are kept only while they take less than this share of the real disk's free space.
+const KEPT_SHARE: u64 = 16 * MAX_NAME_CHANGES as u64;
+
+/// A change to the entries of one directory. Paths are relative to the data directory.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct NameChange {
+    /// Also names the link that keeps a removed or replaced file.
+    pub(super) id: u64,
+    pub(super) path: PathBuf,
+    pub(super) kind: NameChangeKind,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum NameChangeKind {
+    Created,
+    Removed,
+    Renamed { from: PathBuf, file: FileId },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Record {
+    /// The bytes of a file from this position on are not synced. `None` if all are.
+    Tail(FileId, Option<u64>),
+    Name(NameChange),
+    NamesSynced(Vec<u64>),
+}
+
+#[derive(Debug)]
+pub(super) struct Journal {
+    directory: PathBuf,
+    file: File,
+    appended: usize,
+    next_id: u64,
+    /// Where the unsynced part of each file begins.
+    pub(super) tails: BTreeMap<FileId, u64>,
+    /// The unsynced changes to names, oldest first.
+    pub(super) names: VecDeque<NameChange>,
+}
+
+impl Journal {
+    /// Continues the journal of earlier processes: what they did not sync is still unsynced.
+    pub(super) fn open(directory: &Path) -> io::Result<Journal> {
+        let path = directory.join(STATE_DIRECTORY).join(FILE);
+        let bytes = if_found(fs::read(&path))?.unwrap_or_default();
+        let mut journal = Journal {
+            directory: directory.to_owned(),
+            file: File::options().create(true).append(true).open(path)?,
+            appended: 0,
+            next_id: 0,
+            tails: BTreeMap::new(),
+            names: VecDeque::new(),
+        };
+        // A kill can leave an incomplete line, whose change was never made.
+        let lines = bytes.split(|byte| *byte == b'\n');
+        lines.filter_map(|line| serde_json::from_slice(line).ok()).for_each(|record| journal.apply(record));
+        if journal.rewrite().is_err() {
+            journal.clear();
+        }
+        Ok(journal)
+    }
+
+    fn apply(&mut self, record: Record) {
+        match record {
+            Record::Tail(file, Some(start)) => drop(self.tails.insert(file, start)),
+            Record::Tail(file, None) => drop(self.tails.remove(&file)),
+            Record::Name(change) => {
+                self.next_id = change.id + 1;
+                self.names.push_back(change);
+            }
+            Record::NamesSynced(ids) => self.names.retain(|change| !ids.contains(&change.id)),
+        }
+    }
+
+    fn append(&mut self, record: Record) {
+        if self.appended >= REWRITE_AFTER {
+            // The old journal stays valid if this fails.
+            let _ = self.rewrite();
+        }
+        self.appended += 1;
+        match line(&record).and_then(|line| self.file.write_all(&line)) {
+            Ok(()) => self.apply(record),
+            Err(_) => self.clear(),
+        }
+    }
+
+    fn rewrite(&mut self) -> io::Result<()> {
+        self.appended = 0;
+        let kept = self.names.iter().filter_map(|change| FileId::at(&self.kept_file(change.id)));
+        let mut existing: BTreeSet<FileId> = kept.collect();
+        walk(&self.directory, &mut |_, metadata| {
+            existing.insert(FileId::of(metadata));
+        })?;
+        self.tails.retain(|file, _| existing.contains(file));
+        let tails = self.tails.iter().map(|(file, start)| Record::Tail(*file, Some(*start)));
+        let records = tails.chain(self.names.iter().cloned().map(Record::Name));
+        let lines = records.map(|record| line(&record)).collect::<io::Result<Vec<_>>>()?;
+        let path = self.directory.join(STATE_DIRECTORY).join(FILE);
+        let temporary = path.with_extension("tmp");
+        if_found(fs::remove_file(&temporary))?;
+        let mut file = File::options().create_new(true).append(true).open(&temporary)?;
+        file.write_all(&lines.concat())?;
+        fs::rename(temporary, path)?;
+        self.file = file;
+        Ok(())
+    }
+
+    /// Makes everything durable.
+    pub(super) fn clear(&mut self) {
+        if let Err(error) = self.file.set_len(0) {
+            tracing::error!("cannot truncate the fault journal in {}: {error}", self.directory.display());
+        }
+        self.tails.clear();
+        for change in std::mem::take(&mut self.names) {
+            let _ = fs::remove_file(self.kept_file(change.id));
+        }
+    }
+
+    pub(super) fn set_tail(&mut self, file: FileId, start: Option<u64>) {
+        if self.tails.get(&file).copied() != start {
+            self.append(Record::Tail(file, start));
+        }
+    }
+
+    /// The link that keeps the file which a change has removed or replaced.
+    pub(super) fn kept_file(&self, id: u64) -> PathBuf {
+        self.directory.join(STATE_DIRECTORY).join(format!("removed-{id}"))
+    }
+
+    pub(super) fn creating(&mut self, path: &Path) {
+        self.changing(path, NameChangeKind::Created);
+    }
+
+    pub(super) fn removing(&mut self, path: &Path) {
+        self.changing(path, NameChangeKind::Removed);
+    }
+
+    pub(super) fn renaming(&mut self, from: &Path, to: &Path) {
+        // Changes are recorded by path, so none may remain below a directory that moves.
+        self.sync_below(from);
+        self.sync_below(to);
+        match (FileId::at(from), from.strip_prefix(&self.directory)) {
+            (Some(file), Ok(relative)) if from.parent() == to.parent() => {
+                self.changing(to, NameChangeKind::Renamed { from: relative.to_owned(), file });
+            }
+            _ => [from, to].iter().filter_map(|path| path.parent()).for_each(|dir| self.sync_dir(dir)),
+        }
+    }
+
+    fn changing(&mut self, path: &Path, kind: NameChangeKind) {
+        let (Ok(relative), Some(parent)) = (path.strip_prefix(&self.directory), path.parent()) else {
+            return;
+        };
+        if self.names.len() >= MAX_NAME_CHANGES {
+            let oldest = self.names[0].id;
+            self.sync_names(|change| change.id == oldest);
+        }
+        let id = self.next_id;
+        let kept = self.kept_file(id);
+        let _ = fs::remove_file(&kept);
+        if let Ok(old) = fs::metadata(path) {
+            let has_space = |space: VolumeSpace| old.len() < space.usable / KEPT_SHARE;
+            let may_keep = old.is_file() && VolumeSpace::of_file_system(parent).is_ok_and(has_space);
+            if !may_keep || fs::hard_link(path, kept).is_err() {
+                // This change cannot be undone, so neither can those that came before it.
+                self.sync_below(path);
+                return self.sync_dir(parent);
+            }
+        }
+        self.append(Record::Name(NameChange { id, path: relative.to_owned(), kind }));
+    }
+
+    pub(super) fn sync_dir(&mut self, dir: &Path) {
+        self.sync_dir_before(dir, u64::MAX);
+    }
+
+    /// The id that the next change to a name will get.
+    pub(super) fn next_id(&self) -> u64 {
+        self.next_id
+    }
+
+    /// Makes the changes in a directory durable whose ids are below `end`.
+    pub(super) fn sync_dir_before(&mut self, dir: &Path, end: u64) {
+        if let Ok(dir) = dir.strip_prefix(&self.directory) {
+            self.sync_names(|change| change.id < end && change.path.parent() == Some(dir));
+        }
+    }
+
+    fn sync_below(&mut self, dir: &Path) {
+        if let Ok(dir) = dir.strip_prefix(&self.directory) {
+            self.sync_names(|change| change.path != dir && change.path.starts_with(dir));
+        }
+    }
+
+    fn sync_names(&mut self, selected: impl Fn(&NameChange) -> bool) {
+        let ids: Vec<u64> = self.names.iter().filter(|change| selected(change)).map(|it| it.id).collect();
+        if !ids.is_empty() {
+            self.append(Record::NamesSynced(ids.clone()));
+            ids.into_iter().for_each(|id| drop(fs::remove_file(self.kept_file(id))));
+        }
+    }
+}
+
+fn line(record: &Record) -> io::Result<Vec<u8>> {
+    let mut line = serde_json::to_vec(record)?;
+    line.push(b'\n');
+    Ok(line)
+}

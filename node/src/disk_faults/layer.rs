@@ -1,0 +1,351 @@
+//! The [`Disk`] that enforces the capacity and writes the journal.
+//!
+//! Space is counted in blocks. Files are assumed to be filled from the front, as all of a node's files are.
+//! Lock order: the length of a file, then the state of the volume.
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use std::{fs, mem};
+
+use bytes::Bytes;
+use minikafka_model::WallMs;
+use minikafka_storage::{DirEntry, Disk, File, OpenMode};
+use parking_lot::Mutex;
+use rustix::io::Errno;
+
+use super::capacity::{Capacity, allocated, used_by};
+use super::journal::Journal;
+use super::{BLOCK, FileId, STATE_DIRECTORY};
+
+/// How soon a full disk notices files that another process has deleted.
+const RECOUNT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The data directories of one node. Roles that use the same directory share its capacity and journal.
+#[derive(Debug, Default)]
+pub(crate) struct Volumes(Mutex<BTreeMap<PathBuf, Weak<Volume>>>);
+
+impl Volumes {
+    pub(crate) fn wrap(&self, inner: Arc<dyn Disk>, directory: &Path) -> io::Result<Arc<dyn Disk>> {
+        let mut volumes = self.0.lock();
+        let volume = match volumes.get(directory).and_then(Weak::upgrade) {
+            Some(volume) => volume,
+            None => Arc::new(Volume::open(directory)?),
+        };
+        volumes.insert(directory.to_owned(), Arc::downgrade(&volume));
+        Ok(Arc::new(FaultyDisk { inner, volume }))
+    }
+}
+
+#[derive(Debug)]
+struct Volume {
+    directory: PathBuf,
+    capacity: Capacity,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    journal: Journal,
+    open: BTreeMap<FileId, Weak<Inode>>,
+    /// The space in use at the last count, plus what was taken since.
+    used: u64,
+    counted_at: Option<Instant>,
+    freed_since_count: bool,
+}
+
+/// What the handles of one file share.
+#[derive(Debug)]
+struct Inode {
+    id: FileId,
+    /// Changed only with the state of the volume locked.
+    allocated: AtomicU64,
+    /// Locked while the file is changed.
+    length: Mutex<Length>,
+    /// Locked during a sync.
+    syncing: Mutex<()>,
+}
+
+#[derive(Debug)]
+struct Length {
+    current: u64,
+    /// The lowest length since the last sync began, which is the part that this sync covers.
+    lowest: u64,
+}
+
+impl Volume {
+    fn open(directory: &Path) -> io::Result<Volume> {
+        fs::create_dir_all(directory.join(STATE_DIRECTORY))?;
+        let state = State {
+            journal: Journal::open(directory)?,
+            open: BTreeMap::new(),
+            used: 0,
+            counted_at: None,
+            freed_since_count: false,
+        };
+        let capacity = Capacity::open(directory)?;
+        Ok(Volume { directory: directory.to_owned(), capacity, state: Mutex::new(state) })
+    }
+
+    /// How many of the wanted bytes are free, in whole blocks.
+    fn available(&self, state: &mut State, wanted: u64) -> u64 {
+        let Some(capacity) = self.capacity.get() else {
+            state.counted_at = None;
+            return wanted;
+        };
+        let is_short = state.used.saturating_add(wanted) > capacity;
+        let is_stale = |at: Instant| state.freed_since_count || at.elapsed() > RECOUNT_INTERVAL;
+        if state.counted_at.is_none_or(|at| is_short && is_stale(at)) {
+            // An open file keeps its blocks, even if it has been removed.
+            let open = state.open.iter().filter_map(|(id, inode)| Some((*id, inode.upgrade()?)));
+            let open: BTreeMap<_, _> =
+                open.map(|(id, it)| (id, it.allocated.load(Ordering::Relaxed))).collect();
+            if let Ok(closed) = used_by(&self.directory, |id| !open.contains_key(&id)) {
+                state.used = closed + open.values().sum::<u64>();
+                (state.counted_at, state.freed_since_count) = (Some(Instant::now()), false);
+            }
+        }
+        wanted.min(capacity.saturating_sub(state.used) / BLOCK * BLOCK)
+    }
+
+    /// A new name takes no space, but needs a free block.
+    fn create(&self, state: &mut State, path: &Path) -> io::Result<()> {
+        if self.available(state, BLOCK) == 0 {
+            return Err(Errno::NOSPC.into());
+        }
+        state.journal.creating(path);
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct FaultyDisk {
+    inner: Arc<dyn Disk>,
+    volume: Arc<Volume>,
+}
+
+impl FaultyDisk {
+    fn remove(&self, path: &Path, remove: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let mut state = self.volume.state.lock();
+        if path.exists() {
+            state.journal.removing(path);
+            state.freed_since_count = true;
+        }
+        remove()
+    }
+}
+
+impl Disk for FaultyDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        let mut state = self.volume.state.lock();
+        let is_new = matches!(mode, OpenMode::Create | OpenMode::CreateNew) && !fs::exists(path)?;
+        if is_new {
+            self.volume.create(&mut state, path)?;
+        }
+        let truncates = mode == OpenMode::Create && !is_new;
+        let inner = self.inner.open(path, if truncates { OpenMode::ReadWrite } else { mode })?;
+        let metadata = fs::metadata(path)?;
+        let id = FileId::of(&metadata);
+        if is_new {
+            state.journal.set_tail(id, None);
+        }
+        let inode = state.open.get(&id).and_then(Weak::upgrade).filter(|_| !is_new).unwrap_or_else(|| {
+            Arc::new(Inode {
+                id,
+                allocated: AtomicU64::new(allocated(&metadata)),
+                length: Mutex::new(Length { current: metadata.len(), lowest: metadata.len() }),
+                syncing: Mutex::new(()),
+            })
+        });
+        state.open.insert(id, Arc::downgrade(&inode));
+        drop(state);
+        let file = FaultyFile { inner, inode: Some(inode), volume: Arc::clone(&self.volume) };
+        if truncates {
+            file.set_len(0)?;
+        }
+        Ok(Arc::new(file))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        let mut entries = self.inner.list(dir)?;
+        entries.retain(|entry| entry.name != STATE_DIRECTORY);
+        Ok(entries)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.inner.exists(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.volume.state.lock();
+        state.journal.renaming(from, to);
+        state.freed_since_count |= to.exists();
+        self.inner.rename(from, to)
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.remove(path, || self.inner.remove_file(path))
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        let mut state = self.volume.state.lock();
+        let missing =
+            path.ancestors().take_while(|it| it.starts_with(&self.volume.directory) && !it.exists());
+        for directory in missing.collect::<Vec<_>>().into_iter().rev() {
+            self.volume.create(&mut state, directory)?;
+        }
+        self.inner.create_dir(path)
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.remove(path, || self.inner.remove_dir(path))
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        let end = self.volume.state.lock().journal.next_id();
+        self.inner.sync_dir(dir)?;
+        self.volume.state.lock().journal.sync_dir_before(dir, end);
+        Ok(())
+    }
+
+    fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
+        self.inner.modified(path)
+    }
+
+    fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.inner.copy_modified(from, to)
+    }
+}
+
+/// Ignores [`File::allocate_ahead`], like a real disk that has little space.
+#[derive(Debug)]
+struct FaultyFile {
+    inner: Arc<dyn File>,
+    /// `None` only during the drop.
+    inode: Option<Arc<Inode>>,
+    volume: Arc<Volume>,
+}
+
+impl FaultyFile {
+    fn inode(&self) -> &Inode {
+        self.inode.as_ref().expect("the file is open")
+    }
+
+    /// Allocates blocks up to `end`, or as many as are free if `partly`. Returns how far the blocks reach.
+    fn reserve(&self, state: &mut State, end: u64, partly: bool) -> u64 {
+        let held = self.inode().allocated.load(Ordering::Relaxed);
+        let wanted = end.next_multiple_of(BLOCK).saturating_sub(held);
+        let free = if wanted == 0 { 0 } else { self.volume.available(state, wanted) };
+        let taken = if partly || free == wanted { free } else { 0 };
+        state.used += taken;
+        self.inode().allocated.store(held + taken, Ordering::Relaxed);
+        held + taken
+    }
+
+    /// Records that the file is about to grow, unless an earlier part is unsynced already.
+    fn growing(&self, state: &mut State, from: u64) {
+        if !state.journal.tails.contains_key(&self.inode().id) {
+            state.journal.set_tail(self.inode().id, Some(from));
+        }
+    }
+}
+
+impl Drop for FaultyFile {
+    fn drop(&mut self) {
+        let mut state = self.volume.state.lock();
+        if let Some(inode) = mem::take(&mut self.inode).and_then(Arc::into_inner) {
+            if state.open.get(&inode.id).is_some_and(|known| known.strong_count() == 0) {
+                state.open.remove(&inode.id);
+            }
+            state.freed_since_count |= inode.allocated.into_inner() > 0;
+        }
+    }
+}
+
+impl File for FaultyFile {
+    fn size(&self) -> io::Result<u64> {
+        self.inner.size()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.inner.read_at(buffer, at)
+    }
+
+    fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
+        self.inner.read_bytes_at(at, len)
+    }
+
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.write_vectored_at(&mut [IoSlice::new(bytes)], at)
+    }
+
+    fn write_vectored_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
+        let end = at + parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        if end == at {
+            return Ok(());
+        }
+        let mut length = self.inode().length.lock();
+        let mut state = self.volume.state.lock();
+        let written = self.reserve(&mut state, end, true).min(end);
+        if written > at.max(length.current) {
+            self.growing(&mut state, length.current);
+            length.current = written;
+        }
+        drop(state);
+        if written == end {
+            return self.inner.write_vectored_at(parts, at);
+        }
+        let fitting = parts.iter().flat_map(|part| part.iter().copied());
+        let fitting: Vec<u8> = fitting.take(written.saturating_sub(at) as usize).collect();
+        self.inner.write_at(&fitting, at)?;
+        Err(Errno::NOSPC.into())
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        let inode = self.inode();
+        let mut length = inode.length.lock();
+        let mut state = self.volume.state.lock();
+        if len > length.current {
+            self.growing(&mut state, length.current);
+        }
+        self.inner.set_len(len)?;
+        if len <= length.current {
+            // A truncation is durable at once, and frees the blocks beyond the end.
+            if state.journal.tails.get(&inode.id).is_some_and(|start| len <= *start) {
+                state.journal.set_tail(inode.id, None);
+            }
+            let kept = len.next_multiple_of(BLOCK);
+            state.freed_since_count |= inode.allocated.fetch_min(kept, Ordering::Relaxed) > kept;
+        }
+        *length = Length { current: len, lowest: length.lowest.min(len) };
+        Ok(())
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        let _length = self.inode().length.lock();
+        if self.reserve(&mut self.volume.state.lock(), len, false) < len {
+            return Err(Errno::NOSPC.into());
+        }
+        self.inner.allocate(len)
+    }
+
+    fn release_ahead(&self) {
+        let _ = self.size().and_then(|size| self.set_len(size));
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let inode = self.inode();
+        let _syncing = inode.syncing.lock();
+        let mut length = inode.length.lock();
+        length.lowest = length.current;
+        drop(length);
+        self.inner.sync()?;
+        let length = inode.length.lock();
+        let unsynced = (length.lowest < length.current).then_some(length.lowest);
+        self.volume.state.lock().journal.set_tail(inode.id, unsynced);
+        Ok(())
+    }
+}

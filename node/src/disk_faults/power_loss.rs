@@ -1,0 +1,109 @@
+//! Turns the data directory of a stopped node into what a power loss could have left of it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use serde::Serialize;
+
+use super::journal::{Journal, NameChange, NameChangeKind};
+use super::{BLOCK, FileId, if_found, walk};
+use crate::DirLock;
+
+/// What becomes of the changes that were not synced. Truncations and overwrites always survive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PowerLoss {
+    /// Every unsynced tail is cut, and every unsynced change to a name is undone.
+    All,
+    /// In each unsynced tail the middle page reads as zeros. Later pages and all names survive.
+    ZeroedPage,
+    /// Each tail survives, is cut somewhere or gets a zeroed page. Each directory keeps its oldest changes.
+    Random {
+        /// Determines the choices.
+        seed: u64,
+    },
+}
+
+/// What a power loss has dropped.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct PowerLossReport {
+    /// The files that were cut or have a zeroed page.
+    pub files: usize,
+    /// The bytes that were cut or zeroed.
+    pub bytes: u64,
+    /// The creations, renames and removals that were undone.
+    pub names: usize,
+}
+
+pub(super) fn apply(directory: &Path, loss: PowerLoss) -> io::Result<PowerLossReport> {
+    let _lock = DirLock::take(directory).map_err(|error| {
+        io::Error::new(io::ErrorKind::ResourceBusy, format!("{error}; kill the node first"))
+    })?;
+    let mut journal = Journal::open(directory)?;
+    let mut random = fastrand::Rng::with_seed(if let PowerLoss::Random { seed } = loss { seed } else { 0 });
+    let mut report = PowerLossReport::default();
+
+    let mut by_directory: BTreeMap<Option<&Path>, Vec<&NameChange>> = BTreeMap::new();
+    journal.names.iter().for_each(|it| by_directory.entry(it.path.parent()).or_default().push(it));
+    // A directory comes after those below it, because their paths hold only until its own name changes.
+    for changes in by_directory.values().rev() {
+        let surviving = match loss {
+            PowerLoss::All => 0,
+            PowerLoss::ZeroedPage => changes.len(),
+            PowerLoss::Random { .. } => random.usize(..=changes.len()),
+        };
+        for change in changes[surviving..].iter().rev() {
+            undo(directory, change, &journal.kept_file(change.id))?;
+            report.names += 1;
+        }
+    }
+
+    let mut tails = BTreeMap::new();
+    walk(directory, &mut |path, metadata| {
+        if let Some(&start) = journal.tails.get(&FileId::of(metadata)).filter(|it| **it < metadata.len()) {
+            tails.insert(path.to_owned(), start..metadata.len());
+        }
+    })?;
+    for (path, tail) in tails {
+        let (zeroes, at) = match loss {
+            PowerLoss::All => (false, tail.start),
+            PowerLoss::ZeroedPage => (true, tail.start.midpoint(tail.end)),
+            PowerLoss::Random { .. } => match random.u8(..4) {
+                0 => continue,
+                1 => (false, tail.start),
+                choice => (choice == 2, random.u64(tail.clone())),
+            },
+        };
+        let file = File::options().write(true).open(path)?;
+        let page = at / BLOCK * BLOCK;
+        let lost = if zeroes { page.max(tail.start)..(page + BLOCK).min(tail.end) } else { at..tail.end };
+        if zeroes {
+            file.write_all_at(&vec![0; (lost.end - lost.start) as usize], lost.start)?;
+        } else {
+            file.set_len(lost.start)?;
+        }
+        report.files += 1;
+        report.bytes += lost.end - lost.start;
+    }
+    journal.clear();
+    Ok(report)
+}
+
+/// The change may have failed, or the process may have been killed before it was made.
+fn undo(directory: &Path, change: &NameChange, kept: &Path) -> io::Result<()> {
+    let path = directory.join(&change.path);
+    match &change.kind {
+        NameChangeKind::Created if path.is_dir() => fs::remove_dir_all(&path)?,
+        NameChangeKind::Created => drop(if_found(fs::remove_file(&path))?),
+        NameChangeKind::Renamed { from, file } if FileId::at(&path) == Some(*file) => {
+            fs::rename(&path, directory.join(from))?;
+        }
+        NameChangeKind::Renamed { .. } | NameChangeKind::Removed => {}
+    }
+    if !fs::exists(&path)? {
+        if_found(fs::rename(kept, &path))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,37 @@
+"""Full disks and power loss for a node with fault injection: `Cluster("--lab")`, or any `Standalone`."""
+
+import json
+import subprocess
+from typing import Any, Literal
+
+from cluster import BINARY, Node
+
+
+def _disk(node: Node, *flags: object) -> Any:
+    command = [BINARY, "lab", "disk", node.data, "-o", "json", *map(str, flags)]
+    return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+
+
+def limit(node: Node, free: int = 0) -> None:
+    """Shrinks the disk so that `free` bytes are left. The node may be down, and the limit survives restarts."""
+    _disk(node, "--free", free)
+
+
+def unlimit(node: Node) -> None:
+    _disk(node, "--unlimited")
+
+
+def used_bytes(node: Node) -> int:
+    return int(_disk(node)["used_bytes"])
+
+
+def free_bytes(node: Node) -> int:
+    """The free space of a limited disk."""
+    return int(_disk(node)["free_bytes"])
+
+
+def power_loss(node: Node, loss: Literal["all", "zeroed-page", "random"] = "all", seed: int = 0) -> int:
+    """Kills the node if it runs, drops unsynced changes and returns the bytes lost. The node stays down."""
+    if node.alive():
+        node.kill()
+    return int(_disk(node, "--power-loss", loss, "--seed", seed)["lost"]["bytes"])

@@ -1,0 +1,47 @@
+"""The injected disk faults act on real nodes as a full disk and a power loss would."""
+
+import contextlib
+import subprocess
+
+import cluster as lab
+import disk_faults
+from clients import Raw, read_all
+from standalone import Standalone
+from test_exhaustion import STORAGE_ERROR, write_until_refused
+
+
+def test_a_limited_disk_stays_full_across_a_restart(tmp_path):
+    with Standalone(tmp_path) as c:
+        c.add("controller")
+        broker = c.add("broker")
+        c.create("full", [[2]])
+        disk_faults.limit(broker, free=100_000)
+        with contextlib.closing(Raw(broker)) as raw:
+            written = write_until_refused(raw, "full")
+        assert 50 < written < 100
+        broker.kill()
+        broker.start()
+        lab.eventually("the broker listens", lambda: c.metadata("full"), 30)
+        assert disk_faults.free_bytes(broker) < 50_000
+        with contextlib.closing(Raw(broker)) as raw:
+            lab.eventually("a refusal", lambda: raw.produce("full", b"x" * 50_000)[0] == STORAGE_ERROR, 30)
+            disk_faults.unlimit(broker)
+            lab.eventually("a write", lambda: raw.produce("full", b"x" * 50_000)[0] == 0, 30)
+        assert len(read_all(broker.kafka, "full")) == written + 1
+
+
+def test_a_power_loss_drops_only_unsynced_records():
+    with lab.Cluster("--lab", "--combined", "--brokers", "1") as c:
+        node = c.brokers[1]
+        c.create("synced", [[1]], flush_messages=1)
+        c.create("unsynced", [[1]])
+        with contextlib.closing(Raw(node)) as raw:
+            assert [raw.produce(topic, b"record")[0] for topic in ("synced", "unsynced")] == [0, 0]
+        command = [lab.BINARY, "lab", "disk", node.data, "--power-loss", "all"]
+        refused = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert refused.returncode == 1 and "kill the node first" in refused.stderr
+        assert disk_faults.power_loss(node) > 0
+        node.start()
+        node.ready()
+        assert len(read_all(c.bootstrap, "synced")) == 1
+        assert len(read_all(c.bootstrap, "unsynced")) == 0
