@@ -315,11 +315,20 @@ impl Online {
         let known = self.log.last_epoch();
         let ready = received.batches.iter().take_while(|batch| batch.header().leader_epoch <= known).count();
         let ready: Vec<Batch<Replicated>> = received.batches.drain(..ready).collect();
+        let end = self.log.end_offset();
         match self.log.append_fetched(&ready, received.high_watermark, now.wall) {
             Ok(appended) => self.after_append(appended, out)?,
             Err(error) if error.reach() == Reach::Call => {
                 let (reason, at) = (error.to_string(), self.log.end_offset());
                 out.push(Effect::Emit(ReplicaEvent::BadReplicaData { reason, at }));
+                if !self.context.config.has(SeededBug::FailedAppendIgnoresOffsets) {
+                    // The log was restarted at the base of a batch that spans the leader's log start.
+                    if at < end {
+                        self.restart_log_at(end, now.wall, out)?;
+                    }
+                    // The leader's log start is what frees a full disk.
+                    self.adopt_marks(received.high_watermark, received.log_start, out)?;
+                }
                 return Ok(self.back_off(now.mono));
             }
             Err(error) => return Err(error),

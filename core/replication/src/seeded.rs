@@ -38,10 +38,12 @@ pub enum SeededBug {
     ReadAboveHighWatermark,
     /// Producer sequences are not checked.
     SequenceNotChecked,
+    /// After a failed append a follower neither restores its log end nor adopts the leader's log start.
+    FailedAppendIgnoresOffsets,
 }
 
 impl SeededBug {
-    /// All seeded bugs.
+    /// The seeded bugs that need no full disk to show.
     pub const ALL: &[SeededBug] = &[
         SeededBug::HighWatermarkOverCommittedIsr,
         SeededBug::HighWatermarkBelowMinIsr,

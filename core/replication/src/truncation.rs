@@ -88,10 +88,25 @@ impl Online {
             && self.high_watermark < leader_start
             && self.log.last_epoch() < Some(self.leader_epoch())
         {
-            let cut = self.log.truncate_fully_at(leader_start, now)?;
-            self.after_cut(cut, out);
-            self.high_watermark = leader_start;
+            self.restart_log_at(leader_start, now, out)?;
         }
+        Ok(())
+    }
+
+    /// Empties the log and restarts it at an offset below which the leader has deleted everything.
+    pub(crate) fn restart_log_at(
+        &mut self,
+        at: Offset,
+        now: WallMs,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), LogError> {
+        // The truncation needs a new file. If it fails, the committed segments can still be deleted.
+        out.extend(
+            self.log.advance_start(self.high_watermark.min(self.log.end_offset()))?.map(Effect::SaveEpochs),
+        );
+        let cut = self.log.truncate_fully_at(at, now)?;
+        self.after_cut(cut, out);
+        self.high_watermark = at;
         Ok(())
     }
 
@@ -134,9 +149,7 @@ impl Online {
         if bounds.log_end < end {
             self.truncate(bounds.log_end, now.wall, Reason::LeaderEndsEarlier, out)?;
         } else if bounds.log_start > end {
-            let cut = self.log.truncate_fully_at(bounds.log_start, now.wall)?;
-            self.after_cut(cut, out);
-            self.high_watermark = bounds.log_start;
+            self.restart_log_at(bounds.log_start, now.wall, out)?;
             out.push(Effect::Emit(ReplicaEvent::StartedAnew { from: end, at: bounds.log_start }));
         } else {
             // The offset is in range, or the leader does not know the epoch. Back off, as the error may

@@ -1,0 +1,136 @@
+//! A follower that lacks space or descriptors keeps its offsets in order and still follows the log start.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use minikafka_model::batch::{Batch, BatchBuilder, CheckRules, CompressionType};
+use minikafka_model::{
+    BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, PartitionEpoch, PartitionIndex, TopicId,
+    TopicPartition, Uuid, WallMs,
+};
+use minikafka_replication::{
+    Brokers, Effect, FetchResponse, Fetched, LeaderBounds, Next, PartitionMetadata, Recovery, Replica,
+    ReplicaConfig,
+};
+use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk, SimFault, SimOp};
+
+const NOW: Now = Now { mono: Mono(0), wall: WallMs(1_000_000) };
+const EPOCH: LeaderEpoch = LeaderEpoch(1);
+
+/// A batch of ten records.
+fn batch(base: i64) -> Bytes {
+    let mut builder = BatchBuilder::new();
+    (0..10).for_each(|_| builder.push(NOW.wall.0, None, Some(b"value"), &[]));
+    let received = Batch::from_client(builder.finish(CompressionType::None, None).expect("encoded"));
+    let checked = received.and_then(|it| it.check(&CheckRules::default(), NOW.wall)).expect("valid");
+    checked.assign(Offset(base), EPOCH, None).bytes().clone()
+}
+
+struct Follower {
+    disk: SimDisk,
+    replica: Replica,
+}
+
+impl Follower {
+    /// A follower that has the committed offsets 0 to 19.
+    fn new() -> Follower {
+        let (disk, me, leader) = (SimDisk::new(), BrokerId(2), BrokerId(1));
+        let opening = Opening {
+            clean: true,
+            recovery_point: None,
+            start_offset: None,
+            high_watermark: None,
+            now: NOW.wall,
+        };
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let config = LogConfig { flush_messages: Some(1), ..LogConfig::default() };
+        let (log, _) = Log::open(&shared, Path::new("/data/t-0"), config, opening).expect("a new log");
+        let at = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(0) };
+        let mut replica = Replica::new(at, me, log, None, ReplicaConfig::default());
+        let metadata = PartitionMetadata {
+            replicas: vec![leader, me],
+            isr: [leader].into(),
+            leader: Some(leader),
+            leader_epoch: EPOCH,
+            partition_epoch: PartitionEpoch(1),
+            recovery: Recovery::Recovered,
+        };
+        replica.metadata(NOW, &metadata, &Brokers::new(), &mut Vec::new());
+        let mut follower = Follower { disk, replica };
+        follower.fetch(0);
+        follower.fetch(0);
+        assert_eq!(follower.bounds(), (0, 20, 20));
+        follower
+    }
+
+    /// Fetches one batch from a leader whose log runs from `log_start` to 100.
+    fn fetch(&mut self, log_start: i64) {
+        let (log_start, log_end, out) = (Offset(log_start), Offset(100), &mut Vec::new());
+        let Some(fetch) = self.replica.ask() else { return };
+        let answer = if fetch.position < log_start {
+            FetchResponse::Error(ErrorCode::OffsetOutOfRange)
+        } else {
+            let records = vec![batch(fetch.position.0 / 10 * 10)];
+            FetchResponse::Data { records, high_watermark: log_end, log_start }
+        };
+        let next = self.replica.fetched(NOW, Fetched { generation: fetch.generation, answer }, out);
+        if let Next::AskBounds { generation, .. } = next {
+            self.replica.leader_bounds(NOW, generation, Ok(LeaderBounds { log_start, log_end }), out);
+        }
+        if out.iter().any(|effect| matches!(effect, Effect::WriteEpochs { .. })) {
+            self.replica.epochs_written(NOW, EPOCH, out);
+        }
+    }
+
+    fn bounds(&self) -> (i64, i64, i64) {
+        let bounds = self.replica.bounds().expect("online");
+        (bounds.log_start.0, bounds.high_watermark.0, bounds.log_end.0)
+    }
+}
+
+#[test]
+fn a_follower_waits_at_a_log_start_inside_a_batch_that_does_not_fit() {
+    let mut follower = Follower::new();
+    follower.fetch(55);
+    for _ in 0..2 {
+        follower.disk.fail_next(SimOp::Write, SimFault::NoSpace);
+        follower.fetch(55);
+        assert_eq!(follower.bounds(), (55, 55, 55));
+    }
+    follower.fetch(55);
+    assert_eq!(follower.bounds(), (55, 60, 60));
+}
+
+#[test]
+fn a_follower_reaches_a_log_start_inside_a_batch_whichever_call_meets_exhaustion() {
+    for fault in [SimFault::NoSpace, SimFault::NoDescriptors] {
+        let mut retried = 0;
+        for nth in 1..100 {
+            let mut follower = Follower::new();
+            follower.disk.fail_op(nth, fault);
+            (0..2).for_each(|_| follower.fetch(55));
+            retried += usize::from(follower.replica.bounds().is_some_and(|it| it.log_end < Offset(60)));
+            follower.disk.clear_faults();
+            (0..3).for_each(|_| follower.fetch(55));
+            // A failed sync of records takes the log offline, whatever its cause.
+            if let Some(reason) = follower.replica.status().offline_reason {
+                assert!(reason.starts_with("cannot sync"), "{fault:?} at call {nth}: {reason}");
+                continue;
+            }
+            let (start, high_watermark, end) = follower.bounds();
+            assert!(start == 55 && high_watermark == end && end >= 70, "{fault:?} at call {nth}");
+        }
+        assert!(retried > 10, "{retried}");
+    }
+}
+
+#[test]
+fn a_full_follower_adopts_the_log_start() {
+    for (log_start, expected) in [(15, 15), (20, 20), (55, 20)] {
+        let mut follower = Follower::new();
+        follower.disk.set_exhausted(Some(SimFault::NoSpace));
+        follower.fetch(log_start);
+        assert_eq!(follower.bounds(), (expected, 20, 20));
+    }
+}
