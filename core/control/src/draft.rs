@@ -71,12 +71,11 @@ impl<'a> Draft<'a> {
         self.config.rules.topic_value(key, own, cluster)
     }
 
-    /// The effective min ISR of a topic: no more than its replicas.
+    /// The effective min ISR of a partition: no more than its own replicas, as its leader counts it.
     pub(crate) fn min_isr(&self, at: TopicPartition) -> usize {
         let configured =
             self.topic_value(at.topic, MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1);
-        let first = TopicPartition { partition: minikafka_model::PartitionIndex::ZERO, ..at };
-        self.image.partition(first).map_or(configured, |state| configured.min(state.replicas.len()))
+        self.image.partition(at).map_or(configured, |state| configured.min(state.replicas.len()))
     }
 
     /// Whether the topic enables unclean leader election.
