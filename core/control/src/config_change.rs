@@ -1,6 +1,7 @@
 //! Dynamic configuration changes (KIP-226, KIP-339). Each resource is changed atomically.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record};
 use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys, check_compaction_lags, redacted};
@@ -12,6 +13,7 @@ use crate::command::{
 use crate::draft::{Draft, MIN_ISR};
 use crate::event::ControlEvent;
 use crate::response::{Refusal, ResourceResult, Response};
+use crate::size_limits::check_config;
 use crate::topic_name::check_topic_name;
 
 /// The new values of one resource; none deletes a key.
@@ -116,6 +118,7 @@ impl Draft<'_> {
             ConfigOp::Append(value) => ("append", value.unwrap_or_default(), true),
             ConfigOp::Subtract(value) => ("subtract", value.unwrap_or_default(), false),
         };
+        check_config(key, &value)?;
         let Some(default) = self.config.rules.default_list(resource, key) else {
             let text = match resource {
                 NamedResource::Topic(_) => {
@@ -132,12 +135,13 @@ impl Draft<'_> {
         // Split as Java does: trailing commas are dropped, but an empty string is one empty element, which
         // some lists reject.
         let given = value.trim_end_matches(',');
-        for part in given.split(',').filter(|_| !given.is_empty() || value.is_empty()) {
-            if !append {
-                parts.retain(|known| *known != part);
-            } else if !parts.contains(&part) {
-                parts.push(part);
-            }
+        let given = given.split(',').filter(|_| !given.is_empty() || value.is_empty());
+        if append {
+            let mut present: BTreeSet<&str> = parts.iter().copied().collect();
+            parts.extend(given.filter(|part| present.insert(part)));
+        } else {
+            let removed: BTreeSet<&str> = given.collect();
+            parts.retain(|part| !removed.contains(part));
         }
         Ok(Some(parts.join(",")))
     }
@@ -176,7 +180,8 @@ impl Draft<'_> {
     /// Clears the ELRs after a change of the minimum ISR. A partition without a leader keeps its candidates,
     /// or it could never elect one again.
     fn clear_elr(&mut self, topic: Option<TopicId>) {
-        let leaderless = self.partitions_where(|state| state.leader.is_none());
+        let leaderless = self.image.partitions_of(topic).filter(|(_, state)| state.leader.is_none());
+        let leaderless: Vec<_> = leaderless.map(|(at, state)| (at, Arc::clone(state))).collect();
         self.put(Record::ClearElr { topic });
         for (at, before) in leaderless {
             let cleared = self.image.partition(at).filter(|it| it.partition_epoch != before.partition_epoch);
@@ -192,6 +197,7 @@ impl Draft<'_> {
     }
 
     fn check_value(&self, target: &NamedResource, key: &str, value: Option<&str>) -> Result<(), Refusal> {
+        value.map_or(Ok(()), |value| check_config(key, value))?;
         let rules = &self.config.rules;
         let refused = match (target, value) {
             (NamedResource::Topic(_), Some(value)) => rules.check_topic(key, value),

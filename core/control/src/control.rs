@@ -12,6 +12,7 @@ use crate::event::ControlEvent;
 use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
+use crate::size_limits::SnapshotSize;
 
 /// The time, log position and random seed for one decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +58,7 @@ pub(crate) struct Active {
     /// Committed metadata and what was decided on top of it.
     pub(crate) image: Image,
     pub(crate) sessions: Sessions,
+    snapshot_size: SnapshotSize,
     pub(crate) next_sweep: Mono,
     pub(crate) next_unclean: Mono,
     pub(crate) next_rebalance: Mono,
@@ -81,6 +83,7 @@ impl Control {
                 Sessions::fresh(&image, now)
             },
             image,
+            snapshot_size: SnapshotSize::default(),
             next_sweep: now.after(self.sweep_period()),
             next_unclean: now.after(self.config.unclean_interval),
             next_rebalance: now.after(self.config.rebalance_interval),
@@ -157,7 +160,10 @@ impl Control {
         }
         let mut draft = Draft::new(&self.config, at, active.image.clone());
         let answer = draft.decide(&mut active.sessions, command);
-        active.settle(at, draft, answer)
+        match active.snapshot_size.admit(&active.image, &draft) {
+            Ok(()) => active.settle(at, draft, answer),
+            Err(refusal) => Decision::refused(refusal),
+        }
     }
 }
 

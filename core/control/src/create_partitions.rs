@@ -1,6 +1,6 @@
 //! CreatePartitions. Error codes and messages match Kafka 4.4.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_metadata::{PartitionState, Record, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
@@ -24,10 +24,11 @@ impl Draft<'_> {
             *count.entry(&topic.topic).or_default() += 1;
         }
         let mut results: Vec<TopicResult> = Vec::new();
+        let mut repeated = BTreeSet::new();
         let mut left = MAX_PARTITIONS_PER_REQUEST;
         for topic in &it.topics {
             if count[topic.topic.as_str()] > 1 {
-                if !results.iter().any(|done| done.name == topic.topic) {
+                if repeated.insert(&topic.topic) {
                     let refusal = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
                     results.push(TopicResult { name: topic.topic.clone(), outcome: Err(refusal) });
                 }

@@ -35,6 +35,7 @@ mod rng;
 mod scram;
 mod seeded;
 mod session;
+mod size_limits;
 mod topic_create;
 mod topic_delete;
 mod topic_name;

@@ -1,6 +1,7 @@
 //! Partition reassignment (KIP-455). During a reassignment the replica list is the target followed by the
 //! replicas being removed. It completes as a side effect of an ISR change (see `election`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_metadata::PartitionState;
@@ -137,8 +138,10 @@ impl Draft<'_> {
     }
 
     pub(crate) fn list_reassignments(&self, which: Option<&[PartitionName]>) -> Response {
+        let which: Option<BTreeSet<_>> =
+            which.map(|list| list.iter().map(|at| (at.topic.clone(), at.partition)).collect());
         let wanted = |topic: &str, partition| {
-            which.is_none_or(|list| list.iter().any(|at| at.topic == topic && at.partition == partition))
+            which.as_ref().is_none_or(|set| set.contains(&(topic.to_owned(), partition)))
         };
         let ongoing = self
             .image

@@ -1,5 +1,6 @@
 //! CreateTopics. Error codes and messages match Kafka 4.4.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use crate::draft::Draft;
 use crate::event::ControlEvent;
 use crate::placement::{Candidate, place};
 use crate::response::{CreatedTopic, NewTopicMetadata, Refusal, Response};
+use crate::size_limits::check_config;
 use crate::topic_name::{METADATA_TOPIC, check_topic_name, collision_key};
 
 /// Partitions that one request may create.
@@ -55,8 +57,17 @@ impl Draft<'_> {
         }
         // Names are checked only against existing topics, so two colliding names in one request are both
         // created.
+        let existing = LazyCell::new(|| {
+            let mut names = BTreeMap::new();
+            for name in self.image.topics_by_name().map(|topic| &*topic.name) {
+                if let Some(key) = collision_key(name) {
+                    names.entry(key).or_insert(name);
+                }
+            }
+            names
+        });
         let verdicts: Vec<Result<(), Refusal>> =
-            once.iter().map(|topic| self.check_name(&topic.name)).collect();
+            once.iter().map(|topic| self.check_name(&topic.name, |key| existing.get(key).copied())).collect();
         for (topic, verdict) in once.into_iter().zip(verdicts) {
             let name = topic.name.clone();
             let outcome = match request_id.and_then(|id| self.created_by(id, &name)) {
@@ -106,7 +117,8 @@ impl Draft<'_> {
         }
     }
 
-    fn check_name(&self, name: &str) -> Result<(), Refusal> {
+    /// `colliding` looks up an existing topic by its collision key.
+    fn check_name<'a>(&self, name: &str, colliding: impl Fn(&str) -> Option<&'a str>) -> Result<(), Refusal> {
         if name == METADATA_TOPIC {
             return Err(Refusal::bare(ErrorCode::TopicAuthorizationFailed));
         }
@@ -117,13 +129,10 @@ impl Draft<'_> {
                 format!("Topic '{name}' already exists."),
             ));
         }
-        let Some(key) = collision_key(name) else { return Ok(()) };
-        let other =
-            self.image.topics_by_name().find(|topic| collision_key(&topic.name).as_ref() == Some(&key));
-        match other {
+        match collision_key(name).and_then(|key| colliding(&key)) {
             Some(other) => Err(Refusal::new(
                 ErrorCode::InvalidTopicException,
-                format!("Topic '{name}' collides with existing topic: {}", other.name),
+                format!("Topic '{name}' collides with existing topic: {other}"),
             )),
             None => Ok(()),
         }
@@ -172,7 +181,9 @@ impl Draft<'_> {
         // The last value of a repeated key wins.
         let overrides: Overrides =
             configs.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())).collect();
-        for (key, _) in configs {
+        let mut checked = BTreeSet::new();
+        for (key, _) in configs.iter().filter(|(key, _)| checked.insert(key)) {
+            check_config(key, &overrides[key])?;
             self.config
                 .rules
                 .check_topic(key, &overrides[key])

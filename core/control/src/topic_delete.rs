@@ -1,6 +1,6 @@
 //! DeleteTopics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use minikafka_metadata::Record;
@@ -30,6 +30,7 @@ impl Draft<'_> {
             }
         }
         let mut results: Vec<DeletedTopic> = Vec::new();
+        let mut repeated = BTreeSet::new();
         for topic in &it.topics {
             let twice = match (&topic.name, topic.id) {
                 (Some(name), None) => by_name[&**name] > 1,
@@ -37,7 +38,7 @@ impl Draft<'_> {
                 (Some(_), Some(_)) | (None, None) => false,
             };
             // A duplicate gets a single result.
-            if twice && results.iter().any(|done| done.name == topic.name && done.id == topic.id) {
+            if twice && !repeated.insert((&topic.name, topic.id)) {
                 continue;
             }
             let outcome = if twice { Err(duplicate(topic)) } else { self.find(topic) };

@@ -280,8 +280,7 @@ impl Image {
             self.known_topic(offset, "ClearElrRecord", id)?;
         }
         let affected: Vec<(TopicPartition, PartitionState)> = self
-            .partitions()
-            .filter(|(at, _)| only.is_none_or(|id| id == at.topic))
+            .partitions_of(only)
             .filter(|(_, state)| !state.elr.is_empty() || state.last_known_elr.is_some())
             .map(|(at, state)| (at, PartitionState::clone(state)))
             .collect();

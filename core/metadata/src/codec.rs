@@ -13,7 +13,7 @@ use crate::record::{BrokerChange, ConfigResource, Record, RegisterBroker, type_n
 /// The newest version of every record type that this program writes and reads.
 const VERSION: u8 = 1;
 const HEADER: usize = 2 + 1 + 4;
-/// The longest payload of one record.
+/// The longest payload that a request can add. Earlier releases wrote longer ones, so readers accept any.
 pub const MAX_RECORD_BYTES: usize = 16 << 20;
 
 /// Bytes that are not a list of records this program understands.
@@ -74,6 +74,11 @@ pub fn encode_records(records: &[Record]) -> Bytes {
     out.freeze()
 }
 
+/// The number of bytes that a record takes in an entry or a snapshot.
+pub fn encoded_len(record: &Record) -> usize {
+    HEADER + payload(record).len()
+}
+
 fn bytes_of(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("writing plain data to memory")
 }
@@ -111,7 +116,7 @@ pub fn decode_records(bytes: &Bytes) -> Result<Vec<Record>, CodecError> {
             return Err(CodecError::Truncated { position });
         }
         let (number, version, length) = (rest.get_u16(), rest.get_u8(), rest.get_u32() as usize);
-        if length > MAX_RECORD_BYTES || rest.len() < length {
+        if rest.len() < length {
             return Err(CodecError::Truncated { position });
         }
         let (payload, after) = rest.split_at(length);
@@ -200,6 +205,15 @@ mod tests {
         assert!(error.to_string().contains("ClientQuotaRecord (type 14)"), "{error}");
         let error = decode_records(&Bytes::from_static(&[9, 9, 1, 0, 0, 0, 0])).unwrap_err();
         assert!(error.to_string().contains("type 2313"), "{error}");
+    }
+
+    #[test]
+    fn a_record_above_the_write_limit_is_readable() {
+        let (resource, value) = (ConfigResource::ClusterDefault, Some("x".repeat(MAX_RECORD_BYTES + 1)));
+        let records = [Record::Config { resource, key: "key".into(), value }];
+        let bytes = encode_records(&records);
+        assert_eq!(bytes.len(), encoded_len(&records[0]));
+        assert!(decode_records(&bytes).is_ok_and(|decoded| decoded == records));
     }
 
     #[test]

@@ -156,7 +156,16 @@ impl Image {
 
     /// Every partition, in the order of topic id and index.
     pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &Arc<PartitionState>)> {
-        self.topics.values().flat_map(|topic| {
+        self.partitions_of(None)
+    }
+
+    /// The partitions of one topic, or of all topics for `None`.
+    pub fn partitions_of(
+        &self,
+        topic: Option<TopicId>,
+    ) -> impl Iterator<Item = (TopicPartition, &Arc<PartitionState>)> {
+        let topics = topic.map_or_else(|| self.topics.range(..), |id| self.topics.range(id..=id));
+        topics.flat_map(|(_, topic)| {
             topic
                 .partitions
                 .iter()

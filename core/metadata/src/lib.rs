@@ -21,7 +21,7 @@ mod snapshot;
 
 pub use authorizer::{Acls, Denial, Requester};
 pub use broker::{BrokerRegistration, Listener};
-pub use codec::{CodecError, MAX_RECORD_BYTES, decode_records, encode_records};
+pub use codec::{CodecError, MAX_RECORD_BYTES, decode_records, encode_records, encoded_len};
 pub use delta::{BrokerDelta, Delta, PartitionDelta};
 pub use error::{ApplyError, Violation};
 pub use image::{Image, Position, TopicImage};
@@ -31,4 +31,4 @@ pub use record::{
     BrokerChange, ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record, RegisterBroker,
     TRANSACTION_TOPIC, TRANSACTION_VERSION,
 };
-pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot};
+pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot, snapshot_len};

@@ -6,7 +6,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use minikafka_model::{BrokerEpoch, BrokerId, ClusterId, MetadataOffset, ProducerId, Term, TopicPartition};
 
-use crate::codec::{CodecError, decode_records, encode_records};
+use crate::codec::{CodecError, decode_records, encode_records, encoded_len};
 use crate::error::ApplyError;
 use crate::image::{Image, Position};
 use crate::record::{Record, RegisterBroker};
@@ -43,7 +43,9 @@ pub enum SnapshotError {
 /// term 0.
 pub fn encode_snapshot(image: &Image) -> Bytes {
     let at = image.position().unwrap_or(Position { offset: MetadataOffset(0), term: Term::ZERO });
-    let body = encode_records(&records_of(image));
+    let mut records = Vec::new();
+    for_each_record(image, |record| records.push(record));
+    let body = encode_records(&records);
     let cluster = image.cluster().0.as_bytes();
     let mut out = BytesMut::with_capacity(FIXED + cluster.len() + body.len() + CHECKSUM);
     out.put_slice(MAGIC);
@@ -56,6 +58,13 @@ pub fn encode_snapshot(image: &Image) -> Bytes {
     let checksum = crc32fast::hash(&out);
     out.put_u32(checksum);
     out.freeze()
+}
+
+/// The length of [`encode_snapshot`]'s result.
+pub fn snapshot_len(image: &Image) -> usize {
+    let mut length = FIXED + image.cluster().0.len() + CHECKSUM;
+    for_each_record(image, |record| length += encoded_len(&record));
+    length
 }
 
 /// Reads what [`encode_snapshot`] wrote.
@@ -89,14 +98,13 @@ pub fn decode_snapshot(bytes: &Bytes) -> Result<Image, SnapshotError> {
     Ok(image)
 }
 
-/// The records that make this image out of an empty one.
-fn records_of(image: &Image) -> Vec<Record> {
-    let mut records = Vec::new();
+/// Visits the records that make this image out of an empty one.
+fn for_each_record(image: &Image, mut visit: impl FnMut(Record)) {
     for (name, level) in image.features() {
-        records.push(Record::FeatureLevel { name: name.clone(), level: *level });
+        visit(Record::FeatureLevel { name: name.clone(), level: *level });
     }
     for (id, broker) in image.brokers() {
-        records.push(Record::RegisterBroker(RegisterBroker {
+        visit(Record::RegisterBroker(RegisterBroker {
             broker: *id,
             epoch: broker.epoch,
             incarnation: broker.incarnation,
@@ -108,33 +116,28 @@ fn records_of(image: &Image) -> Vec<Record> {
         }));
     }
     for (id, topic) in image.topics() {
-        records.push(Record::Topic { id: *id, name: topic.name.to_string() });
+        visit(Record::Topic { id: *id, name: topic.name.to_string() });
         for (index, state) in &topic.partitions {
             let at = TopicPartition { topic: *id, partition: *index };
-            records.push(Record::Partition { at, state: state.as_ref().clone() });
+            visit(Record::Partition { at, state: state.as_ref().clone() });
         }
     }
     for (resource, values) in image.configs.iter() {
         for (key, value) in values.iter() {
-            records.push(Record::Config {
-                resource: *resource,
-                key: key.clone(),
-                value: Some(value.clone()),
-            });
+            visit(Record::Config { resource: *resource, key: key.clone(), value: Some(value.clone()) });
         }
     }
     if image.next_producer_id() > ProducerId(0) {
-        records.push(Record::ProducerIds {
+        visit(Record::ProducerIds {
             broker: BrokerId(0),
             epoch: BrokerEpoch(0),
             next: image.next_producer_id(),
         });
     }
-    records.extend(image.acls().iter().cloned().map(Record::Acl));
+    image.acls().iter().cloned().map(Record::Acl).for_each(&mut visit);
     for (user, credentials) in image.scram_users() {
         for (mechanism, credential) in credentials.clone() {
-            records.push(Record::ScramCredential { user: user.clone(), mechanism, credential });
+            visit(Record::ScramCredential { user: user.clone(), mechanism, credential });
         }
     }
-    records
 }

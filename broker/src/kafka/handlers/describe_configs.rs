@@ -1,6 +1,6 @@
 //! DescribeConfigs: lists the configs of topics, groups and this broker, with their sources (KIP-226).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::ErrorCode;
@@ -22,6 +22,11 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
+/// How often one request may name a resource again. Each few bytes of it cause up to hundreds of entries.
+const MAX_REPEATS: usize = 100;
+/// The longest string that Kafka's clients decode.
+const MAX_STRING_BYTES: usize = i16::MAX as usize;
+
 type Refused = (ErrorCode, String);
 
 /// The optional parts of the response.
@@ -41,9 +46,20 @@ pub(crate) fn handle(
     // As in Kafka, an unknown resource type fails the entire request.
     let known = |kind| matches!(kind, TOPIC | BROKER | BROKER_LOGGER | CLIENT_METRICS | GROUP);
     let all_known = request.resources.iter().all(|resource| known(resource.resource_type));
+    let (mut seen, mut repeats) = (BTreeSet::new(), 0);
     let response = |resource: wire::ConfigResource| {
+        let name = match (resource.resource_type, resource.resource_name.parse::<i32>()) {
+            (BROKER, Ok(id)) => id.to_string(),
+            _ => resource.resource_name.clone(),
+        };
+        let repeated = !seen.insert((resource.resource_type, name));
+        repeats += usize::from(repeated);
         let entries = match resource.resource_type {
             _ if !all_known => Err((ErrorCode::InvalidRequest, INVALID_REQUEST_MESSAGE.to_owned())),
+            _ if repeated && repeats > MAX_REPEATS => Err((
+                ErrorCode::InvalidRequest,
+                "The request repeats this resource. Name it once.".to_owned(),
+            )),
             TOPIC => of_topic(&resource.resource_name, image, settings, extras),
             BROKER => of_broker(&resource.resource_name, image, settings, extras),
             BROKER_LOGGER => loggers(&resource.resource_name, settings),
@@ -63,7 +79,12 @@ pub(crate) fn handle(
             Err((code, message)) => (code, message, Vec::new()),
         };
         if let Some(wanted) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
+            let wanted: BTreeSet<&String> = wanted.iter().collect();
             configs.retain(|entry| wanted.contains(&entry.name));
+        }
+        for ConfigEntry { name, value, synonyms, .. } in &mut configs {
+            let synonyms = synonyms.iter_mut().flat_map(|it| it.value.iter_mut().chain([&mut it.name]));
+            synonyms.chain(value).chain([name]).for_each(abbreviate);
         }
         ConfigResult {
             error_code: code.code(),
@@ -76,6 +97,13 @@ pub(crate) fn handle(
     DescribeConfigsResponse {
         results: request.resources.into_iter().map(response).collect(),
         ..DescribeConfigsResponse::default()
+    }
+}
+
+/// Shortens a name or value that an earlier release stored and that would make the response unreadable.
+fn abbreviate(text: &mut String) {
+    if text.len() > MAX_STRING_BYTES {
+        *text = format!("{text:.255}... ({} bytes)", text.len());
     }
 }
 

@@ -1,0 +1,38 @@
+//! Many legal changes cannot add up to a snapshot that nodes refuse.
+
+mod world;
+
+use minikafka_control::{Command, ConfigOp, Faults, IncrementalAlterConfigs, NamedResource, Response};
+use minikafka_metadata::{encode_snapshot, snapshot_len};
+use minikafka_model::{BrokerId, ErrorCode};
+use world::World;
+
+fn alter(world: &mut World, broker: i32, op: &ConfigOp) -> Result<(), ErrorCode> {
+    let ops = (0..500).map(|index| (format!("key{index}"), op.clone())).collect();
+    let resources = vec![(NamedResource::Broker(BrokerId(broker)), ops)];
+    let command = IncrementalAlterConfigs { resources, validate_only: false };
+    match world.command(Command::IncrementalAlterConfigs(command)).answer {
+        Response::Refused(refusal) => Err(refusal.code),
+        Response::AlteredConfigs(results) => results[0].outcome.clone().map_err(|refusal| refusal.code),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn full_metadata_refuses_only_what_makes_it_grow() {
+    let mut world = World::new(Faults::default());
+    let set = |letter: &str| ConfigOp::Set(Some(letter.repeat(32_000)));
+    assert_eq!(alter(&mut world, 0, &set("a")), Ok(()));
+    assert_eq!(snapshot_len(&world.image), encode_snapshot(&world.image).len());
+    for broker in 1..8 {
+        assert_eq!(alter(&mut world, broker, &set("a")), Ok(()));
+    }
+    assert_eq!(alter(&mut world, 8, &set("a")), Err(ErrorCode::PolicyViolation));
+    world.take_over();
+    assert_eq!(alter(&mut world, 8, &set("a")), Err(ErrorCode::PolicyViolation));
+    assert_eq!(alter(&mut world, 0, &set("b")), Ok(()), "a replacement of the same size");
+    let registration = world.registration(BrokerId(1), true);
+    assert!(matches!(world.command(Command::RegisterBroker(registration)).answer, Response::Registered(_)));
+    assert_eq!(alter(&mut world, 0, &ConfigOp::Delete), Ok(()));
+    assert_eq!(alter(&mut world, 8, &set("a")), Ok(()));
+}
