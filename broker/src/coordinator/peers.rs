@@ -14,6 +14,7 @@ use minikafka_proto::replica::transactions_client::TransactionsClient;
 use minikafka_proto::replica::{Hello, TransactionCall, TransactionCalls};
 use minikafka_proto::{PROTOCOL_LEVEL, PeerBroker};
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
@@ -24,6 +25,16 @@ use crate::grpc_limits::{CALLS_PER_MESSAGE, MAX_PENDING_CALLS};
 
 /// Longer than a working peer takes to report a timeout of its own.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Calls share a message only up to this size, which is far below what the receiver accepts.
+const MAX_SHARED_BYTES: usize = 1 << 20;
+
+fn split_if_large(calls: Vec<TransactionCall>) -> Vec<Vec<TransactionCall>> {
+    if calls.iter().map(Message::encoded_len).sum::<usize>() <= MAX_SHARED_BYTES {
+        return vec![calls];
+    }
+    calls.into_iter().map(|call| vec![call]).collect()
+}
 
 struct Link {
     calls: mpsc::UnboundedSender<TransactionCall>,
@@ -102,7 +113,9 @@ impl Peers {
             fetcher: 0,
         });
         let first = TransactionCalls { hello: Some(hello), generation, calls: Vec::new() };
-        let calls = UnboundedReceiverStream::new(queue).ready_chunks(CALLS_PER_MESSAGE);
+        let calls = UnboundedReceiverStream::new(queue)
+            .ready_chunks(CALLS_PER_MESSAGE)
+            .flat_map(|calls| stream::iter(split_if_large(calls)));
         let messages =
             stream::iter([first]).chain(calls.map(|calls| TransactionCalls { calls, ..Default::default() }));
         let channel =

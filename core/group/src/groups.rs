@@ -7,10 +7,11 @@ use minikafka_coordinator::{Outcome, StateMachine};
 use minikafka_metadata::{Image, TopicImage};
 use minikafka_model::batch::{BatchHeader, Marker, Record};
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, Rebalance};
-use minikafka_model::{Mono, Offset, Ticket, Uuid};
+use minikafka_model::{Mono, Offset, Ticket, Uuid, WallMs};
 use minikafka_wire::consumer_offsets::OffsetCommit;
 use minikafka_wire::{consumer_group_describe, describe_groups};
 
+use crate::clock::SteadyClock;
 use crate::config::GroupConfig;
 use crate::group::{Group, not_found};
 use crate::limits::EXPIRY_STEP;
@@ -35,6 +36,7 @@ pub struct Groups {
     entries: BTreeMap<Arc<str>, Entry>,
     offsets: Offsets,
     timers: BTreeSet<(Mono, Arc<str>)>,
+    clock: SteadyClock,
     next_expiry: Mono,
     /// The groups that the running expiry pass has yet to visit.
     expiring: Vec<Arc<str>>,
@@ -135,7 +137,7 @@ impl Groups {
     }
 
     /// Continues the expiry pass until it has deleted about [`EXPIRY_STEP`] offsets.
-    fn expire_some(&mut self, cx: &mut GroupContext) {
+    fn expire_some(&mut self, cx: &mut GroupContext, now: WallMs) {
         if self.expiring.is_empty() {
             self.expiring = self.entries.keys().cloned().collect();
         }
@@ -143,7 +145,7 @@ impl Groups {
         while count < EXPIRY_STEP
             && let Some(id) = self.expiring.pop()
         {
-            count += self.with_group(cx, &id, expire);
+            count += self.with_group(cx, &id, |op, group, offsets| expire(op, group, offsets, now));
         }
         cx.emit(GroupEvent::OffsetsExpired(count));
         if self.expiring.is_empty() {
@@ -204,6 +206,7 @@ impl StateMachine for Groups {
             entries: BTreeMap::new(),
             offsets,
             timers: BTreeSet::new(),
+            clock: SteadyClock::new(cx.now),
             next_expiry: cx.now.mono.after(config.retention_check_interval),
             image: cx.image.clone(),
             topics_version: 0,
@@ -221,6 +224,7 @@ impl StateMachine for Groups {
 
     fn handle(&mut self, ticket: Ticket, request: Request, cx: &mut GroupContext) -> Reply {
         request.validate(&self.config)?;
+        (_, cx.now.wall) = self.clock.observe(cx.now);
         self.follow_metadata(cx);
         let Request { group_id, caller, body } = request;
         self.with_group(cx, &group_id.into(), |op, group, offsets| match body {
@@ -248,6 +252,8 @@ impl StateMachine for Groups {
     }
 
     fn tick(&mut self, cx: &mut GroupContext) {
+        let (earliest, latest) = self.clock.observe(cx.now);
+        cx.now.wall = latest;
         self.follow_metadata(cx);
         let now = cx.now.mono;
         // One group at a time keeps each group's records in one batch, and lets requests run in between.
@@ -257,7 +263,7 @@ impl StateMachine for Groups {
                 group.tick(op);
             });
         } else if self.next_expiry <= now {
-            self.expire_some(cx);
+            self.expire_some(cx, earliest);
         }
     }
 

@@ -8,9 +8,10 @@
 //! 1. `groups`: routes requests and timers, and loads the log.
 //! 2. `group`, `migration`, `offset_requests`: what applies to both kinds of group.
 //! 3. `classic`, `consumer`, `offsets`: the two rebalance protocols and the offset table.
-//! 4. `operation`, `pending`, `record`, `session`, `config`, `message`: shared types.
+//! 4. `operation`, `pending`, `record`, `session`, `clock`, `config`, `message`: shared types.
 
 mod classic;
+mod clock;
 mod config;
 mod consumer;
 mod group;

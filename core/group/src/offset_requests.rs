@@ -7,7 +7,7 @@ use minikafka_coordinator::Outcome;
 use minikafka_metadata::Image;
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::group::GroupState;
-use minikafka_model::{ErrorCode, TopicId, Uuid};
+use minikafka_model::{ErrorCode, TopicId, Uuid, WallMs};
 use minikafka_wire::consumer_offsets::OffsetCommit;
 use minikafka_wire::consumer_protocol::PROTOCOL_TYPE;
 use minikafka_wire::offset_commit::{CommitPartition, OffsetCommitRequest};
@@ -291,7 +291,7 @@ pub(crate) fn delete_group(op: &mut Operation, group: &mut Group, offsets: &mut 
 
 /// Deletes old offsets of topics that no member subscribes to, and then the group if nothing is left
 /// (KIP-211).
-pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offsets) -> usize {
+pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offsets, now: WallMs) -> usize {
     let empty_since = match &*group {
         Group::Classic(it) if it.state == GroupState::Empty && it.pending.is_empty() => it.state_since,
         // Subscriptions are incomplete during a rebalance (KAFKA-13636).
@@ -300,7 +300,7 @@ pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offset
         _ => 0,
     };
     let Some(subscribed) = group.subscribed_topics() else { return 0 };
-    let (now, retention) = (op.cx.now.wall.0, op.config.retention_ms);
+    let (now, retention) = (now.0, op.config.retention_ms);
     let expiry = |value: &OffsetCommit| match value.expire_timestamp {
         -1 => value.commit_timestamp.max(empty_since).saturating_add(retention),
         explicit => explicit,

@@ -52,7 +52,8 @@ impl Online {
             }
         };
         let (size, limit) = (batch.header().size, self.log.config().segment_bytes as usize);
-        if size > limit {
+        // A coordinator has already applied its records, so an oversized batch gets a segment of its own.
+        if check_producer && size > limit {
             return Ok(Produced::Refused(ProduceRefusal::LargerThanSegment { size, limit }));
         }
         let verdict = if !check_producer || self.context.config.has(SeededBug::SequenceNotChecked) {

@@ -33,9 +33,14 @@ pub(crate) fn validate_heartbeat(
     let mut names = [&request.member_id, &caller.client_id]
         .into_iter()
         .chain(&request.instance_id)
-        .chain(&request.server_assignor);
+        .chain(&request.rack_id)
+        .chain(&request.server_assignor)
+        .chain(request.subscribed_topic_names.iter().flatten());
     if names.any(|name| name.len() > MAX_NAME_BYTES) {
-        return Err((ErrorCode::InvalidRequest, format!("Ids can't be longer than {MAX_NAME_BYTES} bytes.")));
+        return Err((
+            ErrorCode::InvalidRequest,
+            format!("Names can't be longer than {MAX_NAME_BYTES} bytes."),
+        ));
     }
     if let Some(name) = &request.server_assignor {
         let supported: Vec<_> = op.config.assignors.iter().map(|it| it.name()).collect();

@@ -10,7 +10,7 @@ use minikafka_model::{ErrorCode, TopicId, Uuid};
 use minikafka_wire::consumer_offsets::ResolvedRegex;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::limits::{MAX_COMPILED_REGEX_BYTES, MAX_REGEX_BYTES, REGEX_STEP_BYTES};
+use crate::limits::{MAX_COMPILED_REGEX_BYTES, MAX_REGEX_BYTES, MAX_UNICODE_REGEX_BYTES, REGEX_STEP_BYTES};
 use crate::message::Rejection;
 use crate::operation::Operation;
 use crate::record::{Key, REGEX};
@@ -24,6 +24,9 @@ pub fn compile(source: &str) -> Result<Regex, Rejection> {
     if source.len() > MAX_REGEX_BYTES {
         return Err(invalid(format!("is longer than {MAX_REGEX_BYTES} bytes")));
     }
+    if source.len() > MAX_UNICODE_REGEX_BYTES && has_unicode_flag(source) {
+        return Err(invalid(format!("has the flag u and is longer than {MAX_UNICODE_REGEX_BYTES} bytes")));
+    }
     let build =
         |source: &str| RegexBuilder::new(source).unicode(false).size_limit(MAX_COMPILED_REGEX_BYTES).build();
     let expanded = expand_quotes(source);
@@ -31,6 +34,15 @@ pub fn compile(source: &str) -> Result<Regex, Rejection> {
     build(&expanded)
         .and_then(|_| build(&format!("^(?:{expanded})$")))
         .map_err(|error| invalid(format!("`{source}` is not a valid regular expression: {error}")))
+}
+
+/// Whether a group sets the flag `u`, as in `(?u)` or `(?iu:a)`. With the flag `x`, blanks and comments may
+/// precede the question mark.
+fn has_unicode_flag(source: &str) -> bool {
+    source.split('?').skip(1).any(|rest| {
+        let flags = rest.split_once([')', ':']).map_or("", |(flags, _)| flags);
+        flags.contains('u') && flags.chars().all(|flag| "imsUuRx-".contains(flag))
+    })
 }
 
 /// Rewrites RE2's `\Q...\E`, which Java's `Pattern.quote` produces and the regex crate lacks.
@@ -130,5 +142,19 @@ impl Pattern {
         }
         (self.topics, self.matched) = (pass.found, Some((pass.version, pass.image)));
         changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_short_expression_may_turn_on_unicode() {
+        let classes = r"[\w\W]".repeat(30);
+        assert!(compile(&format!("(?i)(a?users:){classes}")).is_ok() && compile(r"(?u)\d").is_ok());
+        for flags in ["(?u)", "(?iu:a)", "(?x)( ?u)"] {
+            assert!(compile(&format!("{flags}{classes}")).is_err_and(|(_, text)| text.contains("flag u")));
+        }
     }
 }

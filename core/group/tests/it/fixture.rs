@@ -97,6 +97,8 @@ pub(crate) struct Fixture {
     /// The group id and the API version of the next requests.
     pub(crate) group: String,
     pub(crate) version: i16,
+    /// How far the wall clock has jumped.
+    pub(crate) skew_ms: i64,
     clock: Mono,
     responses: Vec<Option<Result<Response, ErrorCode>>>,
 }
@@ -125,6 +127,7 @@ impl Fixture {
             image: Image::empty(ClusterId("test".into())),
             group: "g".into(),
             version: 9,
+            skew_ms: 0,
             clock: Mono(0),
             responses: Vec::new(),
         };
@@ -155,7 +158,7 @@ impl Fixture {
     }
 
     fn now(&self) -> Now {
-        Now { mono: self.clock, wall: WallMs(1000 + self.clock.0 as i64 / 1000) }
+        Now { mono: self.clock, wall: WallMs(1000 + self.clock.0 as i64 / 1000 + self.skew_ms) }
     }
 
     pub(crate) fn poll(&mut self) {

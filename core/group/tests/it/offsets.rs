@@ -31,6 +31,34 @@ fn offsets_of_subscribed_topics_expire_only_after_the_group_has_been_empty() {
 }
 
 #[test]
+fn a_clock_jump_expires_nothing_early() {
+    const MONTH_MS: i64 = 30 * 86_400_000;
+    for skew_ms in [MONTH_MS, -MONTH_MS] {
+        let mut f = Fixture::new(SHORT_RETENTION);
+        f.commit(commit("", -1, 0, 5));
+        f.skew_ms = skew_ms;
+        f.advance(2);
+        f.commit(commit("", -1, 1, 5));
+        f.skew_ms = 0;
+        f.advance(57);
+        assert_eq!(f.groups().offset_count(), 2, "{skew_ms}");
+        f.advance(1);
+        assert_eq!(f.groups().offset_count(), 1, "{skew_ms}");
+    }
+}
+
+#[test]
+fn a_clock_that_stays_ahead_for_an_hour_is_believed() {
+    let mut f = Fixture::new(&[("offsets.retention.check.interval.ms", "1000")]);
+    f.commit(commit("", -1, 0, 5));
+    f.skew_ms = 30 * 86_400_000;
+    f.advance(3599);
+    assert_eq!(f.offset(), 5);
+    f.advance(1);
+    assert_eq!(f.offset(), -1);
+}
+
+#[test]
 fn kafka_13636_nothing_expires_during_a_rebalance() {
     let mut f = Fixture::new(SHORT_RETENTION);
     let a = f.stable_member();
