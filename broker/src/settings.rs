@@ -14,6 +14,8 @@ use minikafka_replication::BatchCacheBudget;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Stands for "no limit" without overflowing any clock.
 const UNLIMITED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// The most threads that open logs, whatever `num.recovery.threads.per.data.dir` says.
+const MAX_RECOVERY_THREADS: usize = 256;
 
 /// One listener of the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -221,7 +223,7 @@ fn network_threads(config: &Resolved, cores: usize) -> usize {
 
 fn recovery_threads(config: &Resolved, cores: usize) -> usize {
     const KEY: &str = "num.recovery.threads.per.data.dir";
-    if config.is_given(KEY) { config.size(KEY) } else { cores.clamp(2, 16) }
+    if config.is_given(KEY) { config.size(KEY).min(MAX_RECOVERY_THREADS) } else { cores.clamp(2, 16) }
 }
 
 /// Kafka never checks `flush.ms` unless the scheduler's interval is set too. Here it works on its own.

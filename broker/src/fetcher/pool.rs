@@ -74,7 +74,7 @@ pub(crate) struct ReplicaFetcherManager {
 impl ReplicaFetcherManager {
     /// Creates a manager without threads. A thread starts when it gets its first partition.
     pub(crate) fn new(context: Arc<FetcherContext>) -> ReplicaFetcherManager {
-        let per_source = context.settings.replica_fetchers.max(1);
+        let per_source = context.settings.replica_fetchers.clamp(1, spread::MAX_THREADS);
         let spread = context.settings.fetcher_spread;
         ReplicaFetcherManager {
             context,
@@ -192,11 +192,11 @@ impl ReplicaFetcherManager {
     fn resize(&self, per_source: usize) {
         let mut guard = self.threads.lock();
         let (current, threads) = &mut *guard;
-        if threads.stopped || *current == per_source.max(1) {
+        let per_source = per_source.clamp(1, spread::MAX_THREADS);
+        if threads.stopped || *current == per_source {
             return;
         }
-        *current = per_source.max(1);
-        let per_source = *current;
+        *current = per_source;
         let all: Vec<(TopicPartition, Key)> = threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
         let mut of_source: BTreeMap<BrokerId, usize> = BTreeMap::new();
         all.iter().for_each(|(_, key)| *of_source.entry(key.source).or_default() += 1);

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+/// The most threads for one source, whatever `num.replica.fetchers` says. Each takes file descriptors.
+pub(crate) const MAX_THREADS: usize = 256;
+
 /// Returns the thread with the fewest partitions. The lowest index wins a tie.
 pub(crate) fn fewest(threads: usize, counts: &BTreeMap<usize, usize>) -> usize {
     (0..threads).min_by_key(|index| counts.get(index).copied().unwrap_or(0)).unwrap_or(0)

@@ -50,11 +50,13 @@ impl ConnectionQuota {
     }
 
     /// The current `max.connections`: this broker's dynamic value, the cluster's, or the static one.
+    /// Nobody could connect to undo a dynamic 0 on the only listener, so that value is skipped.
     pub(super) fn limit(&self) -> usize {
         let image = self.metadata.load();
         [ConfigResource::Broker(self.settings.id), ConfigResource::ClusterDefault]
             .into_iter()
-            .find_map(|resource| image.config(resource, "max.connections")?.trim().parse().ok())
+            .filter_map(|resource| image.config(resource, "max.connections")?.trim().parse().ok())
+            .find(|limit| *limit > 0 || self.settings.listeners.len() > 1)
             .unwrap_or(self.settings.max_connections)
     }
 

@@ -1,5 +1,5 @@
-//! AlterConfigs and IncrementalAlterConfigs. The broker checks the broker id, security settings and thread
-//! pool sizes, and applies log levels. Everything else is forwarded to the active controller.
+//! AlterConfigs and IncrementalAlterConfigs. The broker checks the broker id, security settings, the connection
+//! limit and thread pool sizes, and applies log levels. Everything else is forwarded to the active controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,6 +64,7 @@ pub(crate) async fn incremental(
             Target::Broker(of) => {
                 check_lists(&changes, |key| broker_key(key).is_some())?;
                 broker.check_security(&changes)?;
+                broker.check_reachable(&changes)?;
                 of
             }
             Target::Group => {
@@ -130,7 +131,9 @@ pub(crate) async fn replace(
         let of = match broker.resource(it.resource_type, &it.resource_name)? {
             Target::Topic(name) => Of::Topic(name),
             Target::Broker(of) => {
-                broker.check_security(&as_changes(&it.configs))?;
+                let changes = as_changes(&it.configs);
+                broker.check_security(&changes)?;
+                broker.check_reachable(&changes)?;
                 of
             }
             Target::Group => {
@@ -325,6 +328,25 @@ impl Broker<'_> {
         let mut set = changes.iter().filter(|it| it.operation() != ConfigOperation::Delete);
         set.try_for_each(|it| self.settings.config.check_dynamic_security(&it.key))
             .map_err(|text| (ErrorCode::InvalidConfig, Some(text)))
+    }
+
+    /// Rejects a connection limit that no client could undo. With several listeners, the inter-broker
+    /// listener stays open.
+    fn check_reachable(&self, changes: &[ConfigChange]) -> Result<(), ApiError> {
+        let closes = |it: &ConfigChange| {
+            it.key == "max.connections"
+                && it.operation() == ConfigOperation::Set
+                && it.value.as_deref().is_some_and(|value| value.trim().parse() == Ok(0))
+        };
+        if self.settings.listeners.len() > 1 || !changes.iter().any(closes) {
+            return Ok(());
+        }
+        let text = format!(
+            "max.connections=0 would close the only listener of broker {}, and no client could undo it. Use a \
+             higher value, or give the inter-broker traffic a listener of its own.",
+            self.settings.id
+        );
+        Err((ErrorCode::InvalidConfig, Some(text)))
     }
 
     /// Checks that `change` at most doubles or halves each thread pool.

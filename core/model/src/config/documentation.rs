@@ -162,7 +162,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("log.segment.delete.delay.ms", "The default of file.delete.delay.ms."),
     ("max.compaction.lag.ms", "The longest time that a record remains uncompacted."),
     ("max.connections",
-     "The maximum number of open client connections to a broker. Replication is not counted."),
+     "The maximum number of open client connections to a broker. Replication is not counted. A broker with \
+      only one listener refuses a dynamic value of 0, and ignores one that is stored."),
     ("max.decompressed.message.bytes", "The maximum decompressed size of a batch."),
     ("max.incremental.fetch.session.cache.slots",
      "The maximum number of client fetch sessions on a broker; 0 disables sessions."),
@@ -230,7 +231,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("num.recovery.threads.per.data.dir",
      "The number of threads that open and recover logs. If unset, the number of cores, from 2 to 16. \
       Read at start only."),
-    ("num.replica.fetchers", "The number of fetcher threads per source broker."),
+    ("num.replica.fetchers", "The number of fetcher threads per source broker. At most 256 are started."),
     ("offset.metadata.max.bytes", "The maximum length of the metadata of a committed offset."),
     ("offsets.commit.timeout.ms", "How long the group coordinator waits for a write to be replicated."),
     ("offsets.retention.check.interval.ms", "How often expired offsets and groups are deleted."),
@@ -344,6 +345,49 @@ pub fn documentation(key: &KeyDef) -> String {
     }
 }
 
+const LOCKOUTS_AND_LIMITS: &str = "
+## Undoing a setting
+
+`minikafka configs unset` removes a dynamic value. It needs only a connection to one broker and the controller
+quorum, so no topic or log setting can block it. A static value is undone in the node's file, with a restart.
+Listeners, TLS, SASL, `connections.max.idle.ms` and `socket.request.max.bytes` are always static.
+
+| Locked out by | Way back |
+|---|---|
+| A `max.connections` that is too low | Connect to the inter-broker listener, which has no limit on a broker \
+with several listeners. If it is the only one, add any second listener to `listeners` and \
+`listener.security.protocol.map`, and restart that broker. Then run \
+`minikafka configs unset --all-brokers max.connections`, or the same with `--broker ID` |
+| ACLs that deny the administrator | Add the principal to `super.users` on one broker, restart it, and correct \
+the ACLs through it |
+| A deleted or forgotten SCRAM credential | Enable [PLAIN](authentication.md) with a super user on one broker, \
+restart it, and set the credential through it |
+| A tiny `message.max.bytes`, which also stops commits, joins and transactions | Unset it, or set \
+`max.message.bytes` on `__consumer_offsets` and `__transaction_state` |
+
+## Fixed limits
+
+| Subject | Limit | Above it |
+|---|---|---|
+| A config's name or value | 32,767 bytes | INVALID_CONFIG. DescribeConfigs abbreviates a longer one that an \
+earlier release stored. Unset it as usual, or replace the resource's configs with AlterConfigs |
+| A broker's listeners and rack together | 32,767 bytes | The broker cannot register |
+| The metadata that one request adds | 16 MiB | POLICY_VIOLATION; nothing changes |
+| All metadata, as a snapshot | 128 MiB | POLICY_VIOLATION for new topics, partitions, configs, ACLs and \
+credentials. Deletions, elections and registrations continue |
+| The topics, partitions, groups or configs in one request | 200,000, or about a million topics in Metadata | \
+The connection is closed |
+| The partitions of a fetch session | 20,000 | The consumer fetches without a session |
+| A batch, decompressed | 128 MiB | UNKNOWN_SERVER_ERROR |
+| The batches of one Produce request, decompressed | 256 MiB plus 64 times their size | MESSAGE_TOO_LARGE for \
+the remaining compressed batches |
+
+A network thread decompresses at most 256 KiB for one request. Larger batches, searches by time, admin requests
+and requests above 64 KiB (Produce: 2 MiB) run on other threads. Only their own connection waits for them.
+Batches are validated as a stream. That takes the codec's window: at most 128 MiB for zstd, and one block for
+snappy and lz4.
+";
+
 const INTRODUCTION: &str = "# Configuration
 
 Generated from the tables in `core/model/src/config`:
@@ -377,6 +421,7 @@ pub fn reference() -> String {
     rows(&mut page, broker_keys().filter(works));
     page.push_str("\n## Topic keys\n\nA topic that does not set a key uses the broker's default.\n\n");
     rows(&mut page, topic_keys().filter(|key| !key.name.starts_with("internal.")));
+    page.push_str(LOCKOUTS_AND_LIMITS);
     page.push_str("\n## Kafka's keys without effect\n\nThese are accepted with a warning.\n\n");
     for key in broker_keys() {
         if let Some(reason) = no_effect(key.name).filter(|_| !key.name.starts_with("internal.")) {
