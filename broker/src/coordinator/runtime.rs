@@ -91,8 +91,9 @@ where
         let slot = self.slot(at)?;
         let (sender, receiver) = oneshot::channel();
         let mut shard = slot.shard.lock();
-        let wake = shard.next_wake();
-        shard.submit(self.clock.now(), &self.metadata.load(), sender, request);
+        let (wake, now) = (shard.next_wake(), self.clock.now());
+        shard.submit(now, &self.metadata.load(), sender, request);
+        self.replicas.diagnostics.disk.record_coordinator_operation(now.mono, self.clock.mono());
         self.deliver(at, &mut shard);
         if shard.next_wake() != wake {
             slot.wake.notify_one();
@@ -158,6 +159,9 @@ where
             let (wake, awaited) = {
                 let mut shard = slot.shard.lock();
                 shard.poll(now, &self.metadata.load(), &mut log);
+                // A slow append is the disk's doing, and counts only until the next fast one.
+                let ended = log.append_started.unwrap_or_else(|| self.clock.mono());
+                self.replicas.diagnostics.disk.record_coordinator_operation(now.mono, ended);
                 self.deliver(at, &mut shard);
                 (shard.next_wake().unwrap_or(now.mono.after(LEADER_CHECK)), shard.lagging_high_watermark())
             };

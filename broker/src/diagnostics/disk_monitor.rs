@@ -2,7 +2,7 @@
 //!
 //! Appends normally run on a network thread, because a hand-off costs ten times as much as the write. While
 //! the disk is slow, the tasks that append or wait for a replica's lock are polled on the blocking pool
-//! instead. A connection then waits only for its own requests.
+//! instead. A connection then waits only for its own requests. The same applies while a coordinator is slow.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use minikafka_node::{Clock, FaultKind, Faults};
 use tokio::sync::{Notify, Semaphore};
 
 /// An append that takes this long indicates a slow disk.
-pub(crate) const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
+const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
 /// How long a slow append counts if no other follows.
 const RELEVANCE: Duration = Duration::from_secs(10);
 /// The maximum number of tasks that are polled on the blocking pool at once.
@@ -30,6 +30,8 @@ pub(crate) struct DiskMonitor {
     /// The duration of the last append if it was slow, or 0.
     slow_ms: AtomicU64,
     slow_until: AtomicU64,
+    /// Until when a coordinator counts as slow, or 0.
+    coordinator_slow_until: AtomicU64,
     faults: Arc<Faults>,
     threads: Semaphore,
 }
@@ -49,6 +51,7 @@ impl DiskMonitor {
             started: AtomicU64::new(0),
             slow_ms: AtomicU64::new(0),
             slow_until: AtomicU64::new(0),
+            coordinator_slow_until: AtomicU64::new(0),
             faults,
             threads: Semaphore::new(MAX_THREADS as usize),
         }
@@ -82,8 +85,19 @@ impl DiskMonitor {
         so_far.filter(|ms| *ms >= SLOW_APPEND_MS).max(self.last_slow_ms())
     }
 
+    /// Records an operation under a shard's lock. Its cost grows with its group, so after a slow one more
+    /// will follow, and any task may have to wait for that lock.
+    pub(crate) fn record_coordinator_operation(&self, started: Mono, ended: Mono) {
+        if ended.since(started) >= SLOW_APPEND {
+            self.coordinator_slow_until.store(ended.after(RELEVANCE).0, Relaxed);
+        }
+    }
+
     fn is_slow(&self) -> bool {
-        self.faults.has(FaultKind::Disk) || self.slow_append_ms().is_some()
+        let until = self.coordinator_slow_until.load(Relaxed);
+        self.faults.has(FaultKind::Disk)
+            || self.slow_append_ms().is_some()
+            || (until > 0 && self.clock.mono().0 < until)
     }
 
     /// Forgets the slow appends of an injected disk fault when it ends.
@@ -108,11 +122,28 @@ impl DiskMonitor {
     where
         F: Future<Output: Send> + Send + 'static,
     {
+        self.isolate_while(task, || false)
+    }
+
+    /// Like [`DiskMonitor::isolate`], and also uses the blocking pool while `is_busy` returns true.
+    pub(crate) fn isolate_while<F, B>(
+        self: &Arc<Self>,
+        task: F,
+        is_busy: B,
+    ) -> impl Future<Output = F::Output> + use<F, B>
+    where
+        F: Future<Output: Send> + Send + 'static,
+        B: Fn() -> bool + Send + Sync,
+    {
         let (monitor, mut task) = (Arc::clone(self), Box::pin(task));
         async move {
             loop {
                 let in_place = poll_fn(|context| {
-                    if monitor.is_slow() { Poll::Ready(None) } else { task.as_mut().poll(context).map(Some) }
+                    if monitor.is_slow() || is_busy() {
+                        Poll::Ready(None)
+                    } else {
+                        task.as_mut().poll(context).map(Some)
+                    }
                 });
                 if let Some(output) = in_place.await {
                     return output;

@@ -17,7 +17,6 @@ use tokio::sync::Semaphore;
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 
-pub(crate) use disk_monitor::SLOW_APPEND;
 pub(crate) use followers::StreamTimes;
 pub(crate) use write_failures::FailedWrite;
 

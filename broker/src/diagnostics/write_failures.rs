@@ -20,15 +20,25 @@ type Key = (String, i32, ErrorCode);
 /// The time of the last event for each key, and the number of failures since.
 #[derive(Debug, Default)]
 pub(crate) struct FailureLimiter {
-    reported: Mutex<BTreeMap<Key, (Mono, u64)>>,
+    reported: Mutex<Reported>,
+}
+
+#[derive(Debug, Default)]
+struct Reported {
+    keys: BTreeMap<Key, (Mono, u64)>,
+    /// When a full table may be searched for old keys again.
+    next_sweep: Mono,
 }
 
 impl FailureLimiter {
     /// Counts a failure. If an event is due, returns the number of failures since the last one.
     pub(super) fn due(&self, topic: &str, partition: i32, code: ErrorCode, now: Mono) -> Option<u64> {
-        let mut reported = self.reported.lock();
+        let Reported { keys: reported, next_sweep } = &mut *self.reported.lock();
         if reported.len() >= MAX_KEYS {
-            reported.retain(|_, (last, _)| now.since(*last) < MIN_INTERVAL);
+            if *next_sweep <= now {
+                *next_sweep = now.after(MIN_INTERVAL / 10);
+                reported.retain(|_, (last, _)| now.since(*last) < MIN_INTERVAL);
+            }
             if reported.len() >= MAX_KEYS {
                 return None;
             }

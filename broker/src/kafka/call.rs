@@ -7,7 +7,7 @@ use futures::FutureExt;
 use minikafka_wire::RequestFrame;
 
 use super::authorization::{Access, Amendment, Authorize, Verdict};
-use super::item_limit::{Items, limited};
+use super::item_limit::{Items, MAX_DECODED_OVERHEAD, limited};
 use super::reply::{CloseReason, Reply, Responder};
 
 /// A request that has not been authorized yet. `R` is the frame, and then the decoded body.
@@ -30,7 +30,11 @@ impl<'a> Call<'a> {
 
     /// Decodes the body and drops the frame, so that a record batch in it can be modified in place.
     pub(super) fn read<R: Authorize>(self) -> Result<Call<'a, R>, CloseReason> {
-        Ok(Call { request: self.request.decode()?, responder: self.responder, access: self.access })
+        Ok(Call {
+            request: self.request.decode_within(MAX_DECODED_OVERHEAD)?,
+            responder: self.responder,
+            access: self.access,
+        })
     }
 
     /// Like [`Call::read`], with a limit on the number of items.

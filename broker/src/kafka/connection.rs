@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Buf;
 use futures::future::maybe_done;
@@ -14,8 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use super::frame_reader::{FrameEnd, FrameReader};
+use super::offload::{Offload, TIME_SLICE, Work};
 use super::reply::{CloseReason, Reply};
-use crate::diagnostics::SLOW_APPEND;
 use crate::metrics::Stopwatch;
 
 /// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
@@ -38,11 +38,12 @@ pub(crate) struct Client {
     pub(crate) software: Option<(String, String)>,
     /// The authenticated identity, such as `User:alice`.
     pub(crate) principal: Arc<str>,
+    pub(crate) offload: Offload,
 }
 
 impl Client {
-    pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>) -> Client {
-        Client { address, listener, software: None, principal: "User:ANONYMOUS".into() }
+    pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>, offload: Offload) -> Client {
+        Client { address, listener, software: None, principal: "User:ANONYMOUS".into(), offload }
     }
 }
 
@@ -57,6 +58,9 @@ impl std::fmt::Display for Client {
 
 /// Handles the requests of a connection.
 pub(crate) trait RequestHandler {
+    /// The kind of work that `frame` causes, if it is too much for a network thread.
+    fn work(&self, frame: &[u8]) -> Option<Work>;
+
     /// Runs the synchronous part of the request in `frame`.
     fn begin(&self, client: &mut Client, frame: bytes::Bytes) -> Result<Reply, CloseReason>;
 
@@ -147,6 +151,7 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
     client: &mut Client,
     handler: &'a B,
 ) -> Option<FrameEnd> {
+    let (offload, mut worked) = (client.offload.clone(), Duration::ZERO);
     loop {
         // Reserve the response slot first, so that a full queue stops reading.
         let Ok(slot) = responses.reserve().await else { return Some(FrameEnd::Closed) };
@@ -155,11 +160,19 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
             Err(end) => return Some(end),
         };
         let mut watch = handler.watch(&frame, frames.arrived());
-        let mut started = handler.begin(client, frame);
+        let begun = Instant::now();
+        let mut started = match handler.work(&frame) {
+            None => handler.begin(client, frame),
+            Some(work) => {
+                let (offloaded, _permit) = offload.start(work).await;
+                handler.begin(client, frame).map(|reply| reply.holding(offloaded))
+            }
+        };
         while let Ok(Reply::Deferred(rest)) = started {
             started = rest.await;
         }
         watch.end_local();
+        worked += begun.elapsed();
         match started {
             Ok(Reply::Now(frame)) => {
                 let frame = Counted::new(frame, handler.unsent());
@@ -175,8 +188,9 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
                 return None;
             }
         }
-        if frames.arrived().elapsed() >= SLOW_APPEND {
-            // Send the responses that are ready before the next request blocks on the disk too.
+        if worked >= TIME_SLICE {
+            // Send the responses that are ready, and let other connections run.
+            worked = Duration::ZERO;
             tokio::task::yield_now().await;
         }
     }
@@ -243,8 +257,6 @@ async fn write_frame<W: AsyncWrite + Unpin>(to: &mut W, frame: &mut Frame) -> io
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use bytes::Bytes;
     use minikafka_wire::{api_versions::ApiVersionsResponse, encode_response, metadata::MetadataResponse};
     use parking_lot::Mutex;
@@ -267,6 +279,10 @@ mod tests {
     }
 
     impl RequestHandler for MockHandler {
+        fn work(&self, _: &[u8]) -> Option<Work> {
+            None
+        }
+
         fn begin(&self, _: &mut Client, body: Bytes) -> Result<Reply, CloseReason> {
             let (kind, id) = (body[0], body[1]);
             self.started.lock().push(id);
@@ -302,7 +318,7 @@ mod tests {
     const MAX_BYTES: usize = 1000;
 
     fn client() -> Client {
-        Client::anonymous(([127, 0, 0, 1], 9).into(), "PLAINTEXT".into())
+        Client::anonymous(([127, 0, 0, 1], 9).into(), "PLAINTEXT".into(), Offload::new(Arc::default()))
     }
 
     fn request(kind: u8, id: u8) -> Vec<u8> {

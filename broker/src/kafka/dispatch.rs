@@ -1,10 +1,12 @@
 //! Routes each request to its handler.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use minikafka_group::Caller;
 use minikafka_metadata::Image;
 use minikafka_wire::{ApiKey, RequestFrame, RequestRefusal, encode_api_versions_fallback};
@@ -21,6 +23,7 @@ use super::handlers::{
     offset_for_leader_epoch, produce, reassignments, sasl, scram_credentials, transaction, transaction_admin,
     txn_offset_commit, unregister_broker, update_features,
 };
+use super::offload::{Work, Workers};
 use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
@@ -49,9 +52,14 @@ pub(crate) struct KafkaApis {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) forwarder: Forwarder,
     pub(crate) producer_ids: Arc<ProducerIds>,
+    pub(crate) workers: Arc<Workers>,
 }
 
 impl RequestHandler for KafkaApis {
+    fn work(&self, frame: &[u8]) -> Option<Work> {
+        Work::of(frame, || self.metadata.image())
+    }
+
     fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {
         let frame = match RequestFrame::parse(frame) {
             Ok(frame) => frame,
@@ -74,11 +82,11 @@ impl RequestHandler for KafkaApis {
         let (key, is_query, access) = (frame.key, diagnostics::is_query(&frame), access.as_ref());
         let call = Call::new(frame, access);
         match key {
-            ApiKey::Produce => call.read()?.reply(|it, responder| {
-                produce::handle(it, responder, &client.listener, access, &self.produce)
-            }),
+            ApiKey::Produce => call
+                .read_limited()?
+                .reply(|it, responder| produce::handle(it, responder, client, access, &self.produce)),
             ApiKey::Fetch => call
-                .read()?
+                .read_limited()?
                 .reply(|it, responder| fetch::handle(it, responder, &client.listener, access, &self.fetch)),
             ApiKey::ApiVersions if is_query => {
                 call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
@@ -120,12 +128,19 @@ impl KafkaApis {
                 call.read_limited()?
                     .now(|it| find_coordinator::handle(it, version, &view, groups, transactions, forwarder))
             }
-            ApiKey::ListOffsets => call.read()?.now(|it| list_offsets::handle(it, version, &view, replicas)),
-            ApiKey::DeleteRecords => call.read()?.later(|it| delete_records::handle(it, &view, replicas)),
-            ApiKey::OffsetForLeaderEpoch => {
-                call.read()?.now(|it| offset_for_leader_epoch::handle(it, &view, &replicas.partitions))
+            ApiKey::ListOffsets => call.read_limited()?.deferred(|it| {
+                list_offsets::handle(it, version, client.clone(), Arc::clone(&image), Arc::clone(replicas))
+                    .map(ready)
+            }),
+            ApiKey::DeleteRecords => {
+                call.read_limited()?.later(|it| delete_records::handle(it, &view, replicas))
             }
-            ApiKey::DescribeConfigs => call.read()?.now(|it| describe_configs::handle(it, &image, settings)),
+            ApiKey::OffsetForLeaderEpoch => call
+                .read_limited()?
+                .now(|it| offset_for_leader_epoch::handle(it, &view, &replicas.partitions)),
+            ApiKey::DescribeConfigs => {
+                call.read_limited()?.now(|it| describe_configs::handle(it, &image, settings))
+            }
             ApiKey::DescribeCluster => call.read()?.now(|it| describe_cluster::handle(&it, &view)),
             ApiKey::DescribeTopicPartitions => {
                 let page_limit = settings.config.size("max.request.partition.size.limit");
@@ -135,7 +150,7 @@ impl KafkaApis {
                 call.read()?.now(|it| list_config_resources::handle(&it, version, &image))
             }
             ApiKey::DescribeLogDirs => call
-                .read()?
+                .read_limited()?
                 .now(|it| describe_log_dirs::handle(it, &settings.log_dir, &self.logs, &replicas.partitions)),
             ApiKey::DescribeAcls => call.read()?.now(|it| acls::describe(it, access.is_some(), &image)),
             ApiKey::DescribeUserScramCredentials => {
@@ -182,7 +197,9 @@ impl KafkaApis {
             Caller { client_id: call.take_client_id(), address: client.address.ip(), version, requester };
         match key {
             ApiKey::JoinGroup => call.read()?.when_ready(|it| group_membership::join(it, caller, groups)),
-            ApiKey::SyncGroup => call.read()?.when_ready(|it| group_membership::sync(it, caller, groups)),
+            ApiKey::SyncGroup => {
+                call.read_limited()?.when_ready(|it| group_membership::sync(it, caller, groups))
+            }
             ApiKey::Heartbeat => {
                 call.read()?.when_ready(|it| group_membership::heartbeat(it, caller, groups))
             }
@@ -190,22 +207,24 @@ impl KafkaApis {
                 call.read_limited()?.when_ready(|it| group_membership::leave(it, caller, groups))
             }
             ApiKey::ConsumerGroupHeartbeat => {
-                call.read()?.when_ready(|it| group_membership::consumer_heartbeat(it, caller, groups))
+                call.read_limited()?.when_ready(|it| group_membership::consumer_heartbeat(it, caller, groups))
             }
             ApiKey::OffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };
-                call.read()?.later(|it| group_offsets::commit(it, caller, &view, groups))
+                call.read_limited()?.later(|it| group_offsets::commit(it, caller, &view, groups))
             }
             ApiKey::TxnOffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };
-                call.read()?.deferred(|it| {
+                call.read_limited()?.deferred(|it| {
                     txn_offset_commit::handle(it, caller, &view, &self.groups, &self.transactions)
                 })
             }
             ApiKey::OffsetFetch => {
                 call.read_limited()?.when_ready(|it| group_offsets::fetch(it, &caller, groups))
             }
-            ApiKey::OffsetDelete => call.read()?.when_ready(|it| group_offsets::delete(it, caller, groups)),
+            ApiKey::OffsetDelete => {
+                call.read_limited()?.when_ready(|it| group_offsets::delete(it, caller, groups))
+            }
             ApiKey::ListGroups => call.read()?.now(|it| group_admin::list(&it, groups)),
             ApiKey::DescribeGroups => {
                 call.read_limited()?.now(|it| group_admin::describe_classic(it, version, groups))
@@ -225,30 +244,36 @@ impl KafkaApis {
         let (forwarder, settings) = (self.forwarder.clone(), Arc::clone(&self.settings));
         let (version, has_authorizer) = (call.responder.version, self.authorizer.is_some());
         match key {
-            ApiKey::CreateTopics => call.read()?.later(|it| create_topics::handle(it, forwarder)),
-            ApiKey::DeleteTopics => call.read()?.later(|it| delete_topics::handle(it, image, forwarder)),
+            ApiKey::CreateTopics => call.read_limited()?.later(|it| create_topics::handle(it, forwarder)),
+            ApiKey::DeleteTopics => {
+                call.read_limited()?.later(|it| delete_topics::handle(it, image, forwarder))
+            }
             ApiKey::CreatePartitions => {
-                call.read()?.later(|it| create_partitions::handle(it, image, forwarder))
+                call.read_limited()?.later(|it| create_partitions::handle(it, image, forwarder))
             }
-            ApiKey::ElectLeaders => call.read()?.later(|it| elect_leaders::handle(it, image, forwarder)),
+            ApiKey::ElectLeaders => {
+                call.read_limited()?.later(|it| elect_leaders::handle(it, image, forwarder))
+            }
             ApiKey::AlterPartitionReassignments => {
-                call.read()?.later(|it| reassignments::alter(it, forwarder))
+                call.read_limited()?.later(|it| reassignments::alter(it, forwarder))
             }
-            ApiKey::ListPartitionReassignments => call.read()?.later(|it| reassignments::list(it, forwarder)),
+            ApiKey::ListPartitionReassignments => {
+                call.read_limited()?.later(|it| reassignments::list(it, forwarder))
+            }
             ApiKey::IncrementalAlterConfigs => {
-                call.read()?.later(|it| alter_configs::incremental(it, image, settings, forwarder))
+                call.read_limited()?.later(|it| alter_configs::incremental(it, image, settings, forwarder))
             }
             ApiKey::AlterConfigs => {
-                call.read()?.later(|it| alter_configs::replace(it, image, settings, forwarder))
+                call.read_limited()?.later(|it| alter_configs::replace(it, image, settings, forwarder))
             }
             ApiKey::UnregisterBroker => call.read()?.later(|it| unregister_broker::handle(it, forwarder)),
             ApiKey::UpdateFeatures => {
-                call.read()?.later(|it| update_features::handle(it, version, forwarder))
+                call.read_limited()?.later(|it| update_features::handle(it, version, forwarder))
             }
             ApiKey::DescribeQuorum => {
                 let names = settings.config.controller_listeners();
                 let listener = names.into_iter().next().unwrap_or_default();
-                call.read()?.later(|it| describe_quorum::handle(it, listener, forwarder))
+                call.read_limited()?.later(|it| describe_quorum::handle(it, listener, forwarder))
             }
             ApiKey::CreateAcls => {
                 call.read_limited()?.later(|it| acls::create(it, has_authorizer, forwarder))

@@ -12,9 +12,13 @@ use parking_lot::Mutex;
 use rand::RngExt;
 
 use super::cluster_view::TopicKey;
+use super::item_limit::{Items, weight};
 
 /// A session idle for this long may be evicted. This is a constant in Kafka too.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
+/// The most partitions in a session. A tiny request reads them all on a network thread, so a larger fetch
+/// goes without a session.
+const MAX_PARTITIONS: usize = 20_000;
 
 /// One partition of a Fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,6 +109,9 @@ impl FetchSessions {
         }
         let id = request.session_id;
         let mut sessions = self.sessions.lock();
+        if request.items() > MAX_PARTITIONS {
+            sessions.remove(&id);
+        }
         let Some(slot) = sessions.get_mut(&id) else {
             return Context::Refused(ErrorCode::FetchSessionIdNotFound);
         };
@@ -127,10 +134,14 @@ impl FetchSessions {
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
         let wanted = session.wanted();
         drop(session);
+        if is_too_large(&wanted) {
+            sessions.remove(&id);
+            return Context::Refused(ErrorCode::FetchSessionIdNotFound);
+        }
         Context::Incremental { id, session: shared, wanted }
     }
 
-    /// Opens a session after a full response. Returns its id, or 0 if the cache is full.
+    /// Opens a session after a full response. Returns its id, or 0 if it is too large or the cache is full.
     pub(crate) fn open(
         &self,
         now: Mono,
@@ -138,6 +149,9 @@ impl FetchSessions {
         wanted: &[RequestedPartition],
         responses: &[PartitionResponse],
     ) -> i32 {
+        if is_too_large(wanted) {
+            return 0;
+        }
         let mut session =
             Session { epoch: 1, by_id, partitions: BTreeMap::new(), order: BTreeMap::new(), next_place: 0 };
         for (wanted, response) in wanted.iter().zip(responses) {
@@ -170,6 +184,14 @@ impl FetchSessions {
     pub(crate) fn len(&self) -> usize {
         self.sessions.lock().len()
     }
+}
+
+fn is_too_large(wanted: &[RequestedPartition]) -> bool {
+    let weights = wanted.iter().map(|it| match &it.topic {
+        TopicKey::Name(name) => weight(name, 1),
+        TopicKey::Id(_) => 1,
+    });
+    weights.sum::<usize>() > MAX_PARTITIONS
 }
 
 /// Evicts the least recently used session if it is stale, otherwise a smaller one that is old enough.

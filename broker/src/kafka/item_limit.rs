@@ -1,27 +1,16 @@
 //! Limits the requests in which each small item causes much more work or memory.
 
-use minikafka_wire::Request;
-use minikafka_wire::add_partitions_to_txn::AddPartitionsToTxnRequest;
-use minikafka_wire::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
-use minikafka_wire::consumer_group_describe::ConsumerGroupDescribeRequest;
-use minikafka_wire::create_acls::CreateAclsRequest;
-use minikafka_wire::delete_acls::DeleteAclsRequest;
-use minikafka_wire::delete_groups::DeleteGroupsRequest;
-use minikafka_wire::describe_groups::DescribeGroupsRequest;
-use minikafka_wire::describe_producers::DescribeProducersRequest;
-use minikafka_wire::describe_transactions::DescribeTransactionsRequest;
-use minikafka_wire::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
-use minikafka_wire::find_coordinator::FindCoordinatorRequest;
-use minikafka_wire::leave_group::LeaveGroupRequest;
-use minikafka_wire::offset_fetch::OffsetFetchRequest;
-use minikafka_wire::write_txn_markers::WriteTxnMarkersRequest;
+use minikafka_wire::{self as wire, Request};
 
 use super::reply::CloseReason;
 
 const MAX_ITEMS: usize = 200_000;
+/// How much more memory than its frame any decoded request may take: about a million items.
+pub(super) const MAX_DECODED_OVERHEAD: usize = 64 << 20;
 
 pub(super) trait Items: Request {
-    /// The number of groups, transactions, members, partitions, users or ACLs that the request names.
+    /// The number of groups, transactions, members, topics, partitions, configs, users or ACLs that the
+    /// request names.
     fn items(&self) -> usize;
 }
 
@@ -35,91 +24,99 @@ pub(super) fn limited<R: Items>(request: R) -> Result<R, CloseReason> {
     }
 }
 
-impl Items for ConsumerGroupDescribeRequest {
-    fn items(&self) -> usize {
-        self.group_ids.len()
-    }
+/// Counts the items under one name. The name is copied or compared for each, so they count several times if
+/// it is longer than a topic's can be.
+pub(super) fn weight(name: &str, items: usize) -> usize {
+    items.max(1).saturating_mul(1 + name.len() / 256)
 }
 
-impl Items for AlterUserScramCredentialsRequest {
-    fn items(&self) -> usize {
-        self.deletions.len() + self.upsertions.len()
-    }
+/// Adds up [`weight`] over elements with a name field and a list field.
+macro_rules! under {
+    ($elements:expr, $name:ident, $list:ident) => {
+        $elements.map(|it| weight(&it.$name, it.$list.len())).sum::<usize>()
+    };
 }
 
-impl Items for DescribeUserScramCredentialsRequest {
-    fn items(&self) -> usize {
-        self.users.as_ref().map_or(0, Vec::len)
-    }
+macro_rules! items {
+    ($($module:ident::$request:ident => |$it:ident| $count:expr;)*) => {$(
+        impl Items for wire::$module::$request {
+            fn items(&self) -> usize {
+                let $it = self;
+                $count
+            }
+        }
+    )*};
 }
 
-impl Items for CreateAclsRequest {
-    fn items(&self) -> usize {
-        self.creations.len()
-    }
+items! {
+    add_partitions_to_txn::AddPartitionsToTxnRequest => |it| {
+        let topics = it.transactions.iter().flat_map(|it| &it.topics).chain(&it.v3_and_below_topics);
+        it.transactions.len() + under!(topics, name, partitions)
+    };
+    alter_configs::AlterConfigsRequest => |it| under!(it.resources.iter(), resource_name, configs);
+    alter_partition_reassignments::AlterPartitionReassignmentsRequest => |it| {
+        let replicas = it.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas);
+        under!(it.topics.iter(), name, partitions) + replica_lists(replicas)
+    };
+    alter_user_scram_credentials::AlterUserScramCredentialsRequest =>
+        |it| it.deletions.len() + it.upsertions.len();
+    consumer_group_describe::ConsumerGroupDescribeRequest => |it| it.group_ids.len();
+    consumer_group_heartbeat::ConsumerGroupHeartbeatRequest => |it| {
+        let owned = it.topic_partitions.iter().flatten().map(|it| it.partitions.len().max(1)).sum::<usize>();
+        owned + it.subscribed_topic_names.as_ref().map_or(0, Vec::len)
+    };
+    create_acls::CreateAclsRequest => |it| it.creations.len();
+    create_partitions::CreatePartitionsRequest => |it| {
+        let assignments = || it.topics.iter().flat_map(|it| it.assignments.iter().flatten());
+        it.topics.len() + assignments().count() + replica_lists(assignments().map(|it| &it.broker_ids))
+    };
+    create_topics::CreateTopicsRequest => |it| {
+        let assignments = || it.topics.iter().flat_map(|it| &it.assignments);
+        let replicas = replica_lists(assignments().map(|it| &it.broker_ids));
+        under!(it.topics.iter(), name, configs) + assignments().count() + replicas
+    };
+    delete_acls::DeleteAclsRequest => |it| it.filters.len();
+    delete_groups::DeleteGroupsRequest => |it| it.groups_names.len();
+    delete_records::DeleteRecordsRequest => |it| under!(it.topics.iter(), name, partitions);
+    delete_topics::DeleteTopicsRequest => |it| it.topics.len() + it.topic_names.len();
+    describe_configs::DescribeConfigsRequest => |it| it.resources.len();
+    describe_groups::DescribeGroupsRequest => |it| it.groups.len();
+    describe_log_dirs::DescribeLogDirsRequest => |it| under!(it.topics.iter().flatten(), topic, partitions);
+    describe_producers::DescribeProducersRequest => |it| under!(it.topics.iter(), name, partition_indexes);
+    describe_quorum::DescribeQuorumRequest => |it| under!(it.topics.iter(), topic_name, partitions);
+    describe_transactions::DescribeTransactionsRequest => |it| it.transactional_ids.len();
+    describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
+        |it| it.users.as_ref().map_or(0, Vec::len);
+    elect_leaders::ElectLeadersRequest =>
+        |it| under!(it.topic_partitions.iter().flatten(), topic, partitions);
+    fetch::FetchRequest => |it| {
+        under!(it.topics.iter(), topic, partitions) + under!(it.forgotten_topics_data.iter(), topic, partitions)
+    };
+    find_coordinator::FindCoordinatorRequest => |it| it.coordinator_keys.len();
+    incremental_alter_configs::IncrementalAlterConfigsRequest =>
+        |it| under!(it.resources.iter(), resource_name, configs);
+    leave_group::LeaveGroupRequest => |it| it.members.len();
+    list_offsets::ListOffsetsRequest => |it| under!(it.topics.iter(), name, partitions);
+    list_partition_reassignments::ListPartitionReassignmentsRequest =>
+        |it| under!(it.topics.iter().flatten(), name, partition_indexes);
+    offset_commit::OffsetCommitRequest => |it| under!(it.topics.iter(), name, partitions);
+    offset_delete::OffsetDeleteRequest => |it| under!(it.topics.iter(), name, partitions);
+    offset_fetch::OffsetFetchRequest => |it| {
+        let batched = it.groups.iter().flat_map(|it| it.topics.iter().flatten());
+        let single = it.topics.iter().flatten();
+        it.groups.len() + under!(batched, name, partition_indexes) + under!(single, name, partition_indexes)
+    };
+    offset_for_leader_epoch::OffsetForLeaderEpochRequest => |it| under!(it.topics.iter(), topic, partitions);
+    produce::ProduceRequest => |it| under!(it.topic_data.iter(), name, partition_data);
+    sync_group::SyncGroupRequest => |it| it.assignments.len();
+    txn_offset_commit::TxnOffsetCommitRequest => |it| under!(it.topics.iter(), name, partitions);
+    update_features::UpdateFeaturesRequest => |it| it.feature_updates.len();
+    write_txn_markers::WriteTxnMarkersRequest => |it| {
+        it.markers.len() + under!(it.markers.iter().flat_map(|it| &it.topics), name, partition_indexes)
+    };
 }
 
-impl Items for DeleteAclsRequest {
-    fn items(&self) -> usize {
-        self.filters.len()
-    }
-}
-
-impl Items for DeleteGroupsRequest {
-    fn items(&self) -> usize {
-        self.groups_names.len()
-    }
-}
-
-impl Items for DescribeGroupsRequest {
-    fn items(&self) -> usize {
-        self.groups.len()
-    }
-}
-
-impl Items for AddPartitionsToTxnRequest {
-    fn items(&self) -> usize {
-        let topics = self.transactions.iter().flat_map(|it| &it.topics).chain(&self.v3_and_below_topics);
-        self.transactions.len() + topics.map(|it| it.partitions.len().max(1)).sum::<usize>()
-    }
-}
-
-impl Items for DescribeProducersRequest {
-    fn items(&self) -> usize {
-        self.topics.iter().map(|it| it.partition_indexes.len().max(1)).sum()
-    }
-}
-
-impl Items for DescribeTransactionsRequest {
-    fn items(&self) -> usize {
-        self.transactional_ids.len()
-    }
-}
-
-impl Items for WriteTxnMarkersRequest {
-    fn items(&self) -> usize {
-        let topics = self.markers.iter().flat_map(|it| &it.topics);
-        self.markers.len() + topics.map(|it| it.partition_indexes.len().max(1)).sum::<usize>()
-    }
-}
-
-impl Items for FindCoordinatorRequest {
-    fn items(&self) -> usize {
-        self.coordinator_keys.len()
-    }
-}
-
-impl Items for LeaveGroupRequest {
-    fn items(&self) -> usize {
-        self.members.len()
-    }
-}
-
-impl Items for OffsetFetchRequest {
-    fn items(&self) -> usize {
-        let single = self.topics.iter().flatten().map(|it| &it.partition_indexes);
-        let batched =
-            self.groups.iter().flat_map(|it| it.topics.iter().flatten()).map(|it| &it.partition_indexes);
-        self.groups.len() + single.chain(batched).map(|indexes| indexes.len().max(1)).sum::<usize>()
-    }
+/// Replica lists count only if they are longer than any real one.
+fn replica_lists<'a>(lists: impl Iterator<Item = &'a Vec<i32>>) -> usize {
+    lists.map(|brokers| brokers.len() / 16).sum()
 }

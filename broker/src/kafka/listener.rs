@@ -20,6 +20,7 @@ use super::connection::{Client, ConnectionEnd, serve};
 use super::connection_quota::{ConnectionQuota, Permit};
 use super::dispatch::KafkaApis;
 use super::frame_reader::FrameEnd;
+use super::offload::Offload;
 use crate::settings::ListenerSettings;
 
 /// How many pairs of client host and reason a listener warns about in one period of its [`WarningLimiter`].
@@ -93,13 +94,15 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
         // A secured listener bounds its handshakes itself, and counts only authenticated clients.
         let permit = if acceptor.security.is_none() { acceptor.quota.try_acquire() } else { None };
         let (acceptor, stop) = (Arc::clone(&acceptor), stop.clone());
-        let client = Client::anonymous(address, Arc::clone(&name));
-        tokio::spawn(disk.isolate(async move {
+        let offload = Offload::new(Arc::clone(&acceptor.dispatch.workers));
+        let client = Client::anonymous(address, Arc::clone(&name), offload.clone());
+        let connection = async move {
             tokio::select! {
                 () = acceptor.handle(stream, client, permit) => {}
                 () = stop.wait() => {}
             }
-        }));
+        };
+        tokio::spawn(disk.isolate_while(connection, move || offload.is_active()));
     }
 }
 

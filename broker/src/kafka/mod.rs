@@ -2,6 +2,7 @@
 
 mod authentication;
 mod authorization;
+mod batch_budget;
 mod call;
 mod cluster_view;
 mod connection;
@@ -12,6 +13,7 @@ mod frame_reader;
 mod handlers;
 mod item_limit;
 mod listener;
+mod offload;
 mod payload;
 mod reply;
 

@@ -6,6 +6,8 @@ use std::pin::Pin;
 use futures::FutureExt;
 use minikafka_wire::{Frame, Response, WireError, encode_response};
 
+use super::offload::Offloaded;
+
 /// How the broker responds to a request.
 pub(crate) enum Reply {
     /// The response is ready.
@@ -16,6 +18,19 @@ pub(crate) enum Reply {
     Deferred(Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>),
     /// The client expects no response (Produce with acks=0).
     Nothing,
+}
+
+impl Reply {
+    /// Keeps the connection off its network thread until the response is encoded.
+    pub(super) fn holding(self, offloaded: Offloaded) -> Reply {
+        match self {
+            Reply::Later(wait) => Reply::Later(Box::pin(wait.inspect(|_| drop(offloaded)))),
+            Reply::Deferred(rest) => {
+                Reply::Deferred(Box::pin(rest.map(|reply| Ok(reply?.holding(offloaded)))))
+            }
+            Reply::Now(_) | Reply::Nothing => self,
+        }
+    }
 }
 
 /// Why the broker closes a connection. The reason is logged.

@@ -1,12 +1,12 @@
 //! Appends producers' batches to the leader's log.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use minikafka_explain::StepKind;
-use minikafka_model::batch::{Batch, BatchRefusal, CheckRules, Checked, Marker, ProducerStamp, Received};
-use minikafka_model::{ErrorCode, Mono, Ticket, TopicPartition, WallMs};
+use minikafka_model::batch::{Batch, BatchRefusal, Checked, Marker, ProducerStamp};
+use minikafka_model::{ErrorCode, Mono, Ticket, TopicPartition};
 use minikafka_replication::{
     Acks, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, TransactionRefusal, VerificationGuard,
     WriteMarker, Written,
@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use super::replicas::ReplicaManager;
 use crate::error_code::HasErrorCode;
+use crate::partition::Partition;
 
 /// The state of a write after the append attempt.
 #[derive(Debug)]
@@ -64,20 +65,17 @@ impl ReplicaManager {
         hosted.lock().replica.begin_verification(stamp, v2)
     }
 
-    /// Validates and appends one batch. Expensive validation runs before the lock is taken, but its error is
-    /// reported under the lock so that errors keep Kafka's precedence.
+    /// Appends one batch. It was validated without the lock, but its error is reported under the lock so that
+    /// errors keep Kafka's precedence.
     pub(crate) fn write_verified(
         &self,
-        at: TopicPartition,
-        records: Bytes,
+        hosted: &Arc<Partition>,
+        batch: Result<Batch<Checked>, BatchRefusal>,
         acks: Acks,
         timeout: Duration,
         guard: Option<VerificationGuard>,
     ) -> WriteStart {
-        let Some(hosted) = self.partitions.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
         let now = self.clock.now();
-        let settings = hosted.settings();
-        let batch = check(&settings.rules, records, now.wall);
         let started = self.start_append();
         let ticket = self.purgatory.ticket();
         let receiver = (acks != Acks::None).then(|| self.purgatory.write(ticket));
@@ -85,19 +83,19 @@ impl ReplicaManager {
         let size = batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
         if let Some(trace) = trace {
             self.diagnostics.tracer.record(
-                &hosted,
+                hosted,
                 trace,
                 StepKind::Received { bytes: size.1, records: size.0 },
             );
         }
         let produce = Produce { batch, acks, ticket, deadline: now.mono.after(timeout) };
         let (produced, effects) =
-            self.input(&hosted, |replica, out| replica.produce_verified(now, produce, guard, out));
+            self.input(hosted, |replica, out| replica.produce_verified(now, produce, guard, out));
         self.diagnostics.disk.end_append(started);
         if let (Some(trace), Ok(produced)) = (trace, &produced) {
-            self.diagnostics.tracer.record_produce(&hosted, trace, produced, ticket);
+            self.diagnostics.tracer.record_produce(hosted, trace, produced, ticket);
         }
-        self.perform(&hosted, effects);
+        self.perform(hosted, effects);
         match &produced {
             Ok(produced) => hosted.traffic.wrote(produced, size),
             Err(_) => hosted.traffic.writes.one(),
@@ -148,11 +146,6 @@ impl ReplicaManager {
         self.purgatory.forget_write(ticket);
         WriteStart::Done(outcome)
     }
-}
-
-/// Validates the batch against the topic's rules.
-fn check(rules: &CheckRules, records: Bytes, now: WallMs) -> Result<Batch<Checked>, BatchRefusal> {
-    Batch::<Received>::from_client(records)?.check(rules, now)
 }
 
 impl HasErrorCode for WriteOutcome {

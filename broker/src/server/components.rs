@@ -134,6 +134,7 @@ impl Components {
             transactions: Arc::clone(&self.transactions),
             forwarder,
             producer_ids,
+            workers: Arc::default(),
         }
     }
 

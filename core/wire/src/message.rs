@@ -111,8 +111,20 @@ impl RequestFrame {
     /// # Panics
     /// If `R` is not the request of [`RequestFrame::key`]: a mistake of the caller.
     pub fn decode<R: Request>(&self) -> Result<R, WireError> {
+        self.decode_within(usize::MAX)
+    }
+
+    /// Like [`RequestFrame::decode`], but the body may take at most `overhead` bytes more than its frame.
+    ///
+    /// # Errors
+    /// The body is malformed or has too many elements.
+    ///
+    /// # Panics
+    /// As [`RequestFrame::decode`].
+    pub fn decode_within<R: Request>(&self, overhead: usize) -> Result<R, WireError> {
         assert_eq!(R::KEY, self.key, "decoded as another API than its header says");
-        read_body(self.key.api(), self.version, &self.frame, self.body_at)
+        let memory = self.frame.len().saturating_add(overhead);
+        read_body_within(self.key.api(), self.version, &self.frame, self.body_at, memory)
     }
 }
 
@@ -184,8 +196,18 @@ fn check_version<T: Codec>(api: &Api, version: i16) -> Result<(), WireError> {
 }
 
 fn read_body<T: Codec>(api: &Api, version: i16, frame: &Bytes, body_at: usize) -> Result<T, WireError> {
+    read_body_within(api, version, frame, body_at, usize::MAX)
+}
+
+fn read_body_within<T: Codec>(
+    api: &Api,
+    version: i16,
+    frame: &Bytes,
+    body_at: usize,
+    memory: usize,
+) -> Result<T, WireError> {
     check_version::<T>(api, version)?;
-    let mut from = Reader::new(frame, version, api.is_flexible(version)).starting_at(body_at);
+    let mut from = Reader::new(frame, version, api.is_flexible(version)).starting_at(body_at).within(memory);
     T::read(&mut from, false).map_err(|error| error.in_message(name_of::<T>(api), version))
 }
 

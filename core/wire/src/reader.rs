@@ -19,6 +19,7 @@ pub struct Reader<'a> {
     at: usize,
     end: usize,
     memory: usize,
+    memory_limit: usize,
     version: i16,
     flexible: bool,
 }
@@ -27,7 +28,13 @@ impl<'a> Reader<'a> {
     /// Reads `frame` from its first byte. `flexible`: compact lengths and tagged fields.
     pub fn new(frame: &'a Bytes, version: i16, flexible: bool) -> Reader<'a> {
         let memory = MEMORY_FLOOR + frame.len().saturating_mul(MEMORY_PER_BYTE);
-        Reader { frame, at: 0, end: frame.len(), memory, version, flexible }
+        Reader { frame, at: 0, end: frame.len(), memory, memory_limit: memory, version, flexible }
+    }
+
+    /// Lowers the memory that decoding may take to at most `limit`.
+    pub(crate) fn within(self, limit: usize) -> Reader<'a> {
+        let memory = self.memory.min(limit);
+        Reader { memory, memory_limit: memory, ..self }
     }
 
     /// Continues from byte `at`, clamped to the end of the frame.
@@ -146,13 +153,7 @@ impl<'a> Reader<'a> {
                 self.memory = rest;
                 Ok(())
             }
-            None => {
-                let len = self.frame.len();
-                self.fail(Problem::TooMuchMemory {
-                    limit: MEMORY_FLOOR + len.saturating_mul(MEMORY_PER_BYTE),
-                    len,
-                })
-            }
+            None => self.fail(Problem::TooMuchMemory { limit: self.memory_limit, len: self.frame.len() }),
         }
     }
 

@@ -20,6 +20,7 @@ use crate::kafka::connection::{Client, ConnectionEnd, RequestHandler, serve};
 use crate::kafka::connection_quota::ConnectionQuota;
 use crate::kafka::dispatch::KafkaApis;
 use crate::kafka::frame_reader::{FrameEnd, FrameReader};
+use crate::kafka::offload::Work;
 use crate::kafka::reply::{CloseReason, Reply};
 use crate::metrics::Stopwatch;
 
@@ -142,6 +143,10 @@ struct Authenticated<'a> {
 }
 
 impl RequestHandler for Authenticated<'_> {
+    fn work(&self, frame: &[u8]) -> Option<Work> {
+        self.apis.work(frame)
+    }
+
     fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {
         let Some(mut session) = self.session.as_ref().map(Mutex::lock) else {
             return self.apis.begin(client, frame);

@@ -82,7 +82,8 @@ mod tests {
     use super::*;
 
     fn call(request: ApiVersionsRequest, version: i16) -> (i16, usize) {
-        let mut client = Client::anonymous(([127, 0, 0, 1], 1).into(), "PLAINTEXT".into());
+        let offload = crate::kafka::offload::Offload::new(std::sync::Arc::default());
+        let mut client = Client::anonymous(([127, 0, 0, 1], 1).into(), "PLAINTEXT".into(), offload);
         let image = Image::empty(ClusterId("ours".to_owned()));
         let response = handle(request, version, &mut client, BrokerId(1), &image);
         (response.error_code, response.api_keys.len())

@@ -1,7 +1,9 @@
 //! ListOffsets: finds the earliest offset, the latest offset, or the first offset at or after a timestamp.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use minikafka_metadata::Image;
 use minikafka_model::{ErrorCode, LeaderEpoch, WallMs};
 use minikafka_replication::{Isolation, ListOffsetsResult, OffsetSpec};
 use minikafka_wire::list_offsets::{
@@ -10,6 +12,8 @@ use minikafka_wire::list_offsets::{
 
 use crate::error_code::HasErrorCode;
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::kafka::connection::Client;
+use crate::kafka::offload::Work;
 use crate::replica_manager::ReplicaManager;
 
 /// The meaning of the request's timestamp field.
@@ -45,12 +49,15 @@ enum Reader {
     Replica,
 }
 
-pub(crate) fn handle(
+pub(crate) async fn handle(
     request: ListOffsetsRequest,
     version: i16,
-    view: &ClusterView<'_>,
-    replicas: &ReplicaManager,
+    client: Client,
+    image: Arc<Image>,
+    replicas: Arc<ReplicaManager>,
 ) -> ListOffsetsResponse {
+    let view = ClusterView { image: &image, listener: &client.listener };
+    let mut offloaded = None;
     let reader = match request.replica_id {
         -1 if request.isolation_level == 1 => Reader::Consumer(Isolation::ReadCommitted),
         -1 => Reader::Consumer(Isolation::ReadUncommitted),
@@ -76,7 +83,19 @@ pub(crate) fn handle(
                 match seen.remove(&(topic.name.clone(), wanted.partition_index)) {
                     None => continue,
                     Some(true) => failed(ErrorCode::InvalidRequest),
-                    Some(false) => look_up(&key, wanted, version, reader, view, replicas),
+                    Some(false) => {
+                        // A search by time decompresses a batch.
+                        let mut permit = None;
+                        if matches!(
+                            query(wanted.timestamp, version),
+                            Query::Spec(OffsetSpec::AtOrAfter(_) | OffsetSpec::MaxTimestamp)
+                        ) {
+                            (offloaded, permit) = Some(client.offload.start(Work::Codec).await).unzip();
+                        }
+                        let found = look_up(&key, wanted, version, reader, &view, &replicas);
+                        drop(permit);
+                        found
+                    }
                 }
             } else {
                 failed(ErrorCode::UnknownServerError)
@@ -94,6 +113,7 @@ pub(crate) fn handle(
             }
         }
     }
+    drop(offloaded);
     ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
 }
 

@@ -21,6 +21,9 @@ use crate::settings::BrokerSettings;
 /// First version that can request topics by id.
 const BY_ID: i16 = 12;
 
+/// The controller refuses more partitions than this in one request, so it is spared the attempt.
+const MAX_CREATED_TOPICS: usize = 10_000;
+
 /// The authorized operations without an authorizer, as bit sets of Kafka's `AclOperation`.
 pub(crate) const CLUSTER_OPERATIONS: i32 = 8096;
 pub(crate) const TOPIC_OPERATIONS: i32 = 3576;
@@ -60,7 +63,7 @@ pub(crate) fn handle(
         missing.remove(index);
         transactions.ensure_topic(view.image, forwarder);
     }
-    if !missing.is_empty() {
+    if (1..=MAX_CREATED_TOPICS).contains(&missing.len()) {
         let topics = missing.into_iter().map(|name| auto_created(name, &settings.config)).collect();
         forwarder.forward_detached(CreateTopics { topics, validate_only: false }, settings.request_timeout);
     }

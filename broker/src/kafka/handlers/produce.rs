@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use minikafka_model::acl::Operation;
@@ -22,7 +22,11 @@ use crate::coordinator::{TransactionCoordinator, TransactionalWrite};
 use crate::diagnostics::{Diagnostics, FailedWrite};
 use crate::error_code::HasErrorCode;
 use crate::kafka::authorization::Access;
+use crate::kafka::batch_budget::BatchBudget;
 use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
+use crate::kafka::connection::Client;
+use crate::kafka::item_limit::Items;
+use crate::kafka::offload::{Offload, TIME_SLICE, Work};
 use crate::kafka::payload::{Payload, payload};
 use crate::kafka::reply::{CloseReason, Reply, Responder};
 use crate::metadata_cache::MetadataCache;
@@ -38,6 +42,8 @@ const TRANSACTION_V2: i16 = 12;
 const BY_ID: i16 = 13;
 /// First version that may carry zstd.
 const ZSTD: i16 = 7;
+/// The most topics and partitions in a request that is handled on a network thread.
+const MAX_INLINE_ITEMS: usize = 4096;
 
 /// The components that Produce requests use.
 #[derive(Debug)]
@@ -113,17 +119,34 @@ const fn reason(code: ErrorCode) -> &'static str {
 pub(crate) fn handle(
     request: ProduceRequest,
     responder: Responder,
-    listener: &str,
+    client: &Client,
     access: Option<&Access>,
     handler: &Arc<ProduceHandler>,
 ) -> Result<Reply, CloseReason> {
-    let image = handler.metadata.image();
+    if request.items() <= MAX_INLINE_ITEMS {
+        return begin(request, responder, client, access, handler);
+    }
+    let (client, access, handler) = (client.clone(), access.cloned(), Arc::clone(handler));
+    Ok(Reply::Deferred(Box::pin(async move {
+        let (offloaded, _permit) = client.offload.start(Work::Request).await;
+        Ok(begin(request, responder, &client, access.as_ref(), &handler)?.holding(offloaded))
+    })))
+}
+
+fn begin(
+    request: ProduceRequest,
+    responder: Responder,
+    client: &Client,
+    access: Option<&Access>,
+    handler: &Arc<ProduceHandler>,
+) -> Result<Reply, CloseReason> {
+    let (image, listener) = (handler.metadata.image(), &client.listener);
     let view = ClusterView { image: &image, listener };
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     let names: Vec<(String, minikafka_model::Uuid)> =
         request.topic_data.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
     let transactional_id = request.transactional_id.clone();
-    let mut slots = validate(request, responder.version, &view, access);
+    let slots = validate(request, responder.version, &view, access);
     let acks = match acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -132,14 +155,16 @@ pub(crate) fn handle(
     };
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     let builder =
-        ResponseBuilder { responder, names, listener: listener.into(), handler: Arc::clone(handler) };
-    match transactional_id.filter(|_| acks.is_some()) {
-        None => append(slots, acks, timeout, builder),
-        Some(id) => Ok(Reply::Deferred(Box::pin(async move {
-            verify(&mut slots, id, responder.version, &builder.handler.transactions).await;
-            append(slots, acks, timeout, builder)
-        }))),
-    }
+        ResponseBuilder { responder, names, listener: Arc::clone(listener), handler: Arc::clone(handler) };
+    let size = |slot: &Slot| if let State::Payload(records, _) = &slot.state { records.len() } else { 0 };
+    let budget = BatchBudget::new(slots.iter().map(size).sum());
+    let mut appends = Appends { slots, next: 0, acks, timeout, budget, builder };
+    let Some(id) = transactional_id.filter(|_| acks.is_some()) else { return appends.start(&client.offload) };
+    let offload = client.offload.clone();
+    Ok(Reply::Deferred(Box::pin(async move {
+        verify(&mut appends.slots, id, responder.version, &appends.builder.handler.transactions).await;
+        appends.start(&offload)
+    })))
 }
 
 /// Gives each transactional batch its guard, or fails it.
@@ -193,34 +218,90 @@ fn unverified(code: ErrorCode) -> State {
     State::Failed(code, Some(message.to_owned()))
 }
 
-fn append(
-    mut slots: Vec<Slot>,
+/// Validates and appends the batches of a request, in order.
+struct Appends {
+    slots: Vec<Slot>,
+    /// The slots before this one are done.
+    next: usize,
     acks: Option<Acks>,
     timeout: Duration,
+    budget: BatchBudget,
     builder: ResponseBuilder,
-) -> Result<Reply, CloseReason> {
-    let (responder, handler) = (builder.responder, &builder.handler);
-    for slot in &mut slots {
-        let State::Payload(records, guard) = &mut slot.state else { continue };
-        let (records, guard) = (std::mem::take(records), *guard);
-        slot.state = match (acks, slot.at) {
-            (Some(acks), Some(at)) => {
-                match handler.replicas.write_verified(at, records, acks, timeout, guard) {
-                    WriteStart::Done(outcome) => State::Ended(outcome),
-                    WriteStart::Waiting(waiting) => State::Waiting(waiting),
+}
+
+impl Appends {
+    /// Appends what is cheap, and leaves the network thread for the rest.
+    fn start(mut self, offload: &Offload) -> Result<Reply, CloseReason> {
+        if self.append_for_one_slice(true) {
+            return self.finish();
+        }
+        let offload = offload.clone();
+        Ok(Reply::Deferred(Box::pin(async move {
+            loop {
+                // Other connections get their turn between two batches.
+                let (offloaded, _permit) = offload.start(Work::Codec).await;
+                if self.append_for_one_slice(false) {
+                    return Ok(self.finish()?.holding(offloaded));
                 }
             }
-            _ => State::Failed(ErrorCode::InvalidRequiredAcks, None),
+        })))
+    }
+
+    /// Returns whether all slots are done.
+    fn append_for_one_slice(&mut self, inline: bool) -> bool {
+        let started = Instant::now();
+        while self.append_next(inline) && self.next < self.slots.len() && started.elapsed() < TIME_SLICE {}
+        self.next == self.slots.len()
+    }
+
+    /// Returns false if there is no next slot, or if its batch is too expensive to validate `inline`.
+    fn append_next(&mut self, inline: bool) -> bool {
+        let (Some(slot), handler) = (self.slots.get_mut(self.next), &self.builder.handler) else {
+            return false;
         };
+        if let State::Payload(records, guard) = &mut slot.state {
+            slot.state = match (self.acks, slot.at.and_then(|at| handler.replicas.get(at))) {
+                (None, _) => State::Failed(ErrorCode::InvalidRequiredAcks, None),
+                (_, None) => State::Ended(WriteOutcome::NotHosted),
+                (Some(acks), Some(hosted)) => {
+                    let (batch, rules) = (std::mem::take(records), hosted.settings().rules);
+                    let validated = if inline {
+                        match self.budget.check_inline(batch, &rules, handler.clock.wall()) {
+                            Ok(validated) => Ok(validated),
+                            Err(batch) => {
+                                *records = batch;
+                                return false;
+                            }
+                        }
+                    } else {
+                        self.budget.check(batch, &rules, handler.clock.wall())
+                    };
+                    let write =
+                        |batch| handler.replicas.write_verified(&hosted, batch, acks, self.timeout, *guard);
+                    match validated.map(write) {
+                        Ok(WriteStart::Done(outcome)) => State::Ended(outcome),
+                        Ok(WriteStart::Waiting(waiting)) => State::Waiting(waiting),
+                        Err(over) => State::Failed(ErrorCode::MessageTooLarge, Some(over.to_string())),
+                    }
+                }
+            };
+        }
+        self.next += 1;
+        true
     }
-    if acks == Some(Acks::None) {
-        return finish_without_response(&slots, &builder.names, handler);
+
+    fn finish(self) -> Result<Reply, CloseReason> {
+        let Appends { slots, acks, builder, .. } = self;
+        let responder = builder.responder;
+        if acks == Some(Acks::None) {
+            return finish_without_response(&slots, &builder.names, &builder.handler);
+        }
+        if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
+            return Ok(responder.later(builder.wait(slots)));
+        }
+        let done = slots.into_iter().map(|slot| builder.ended(slot)).collect();
+        responder.now(&builder.response(done))
     }
-    if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
-        return Ok(responder.later(builder.wait(slots)));
-    }
-    let done = slots.into_iter().map(|slot| builder.ended(slot)).collect();
-    responder.now(&builder.response(done))
 }
 
 /// Runs the checks that need no replica, in Kafka's order.

@@ -1,9 +1,12 @@
 //! Validates client batches in the same order as Kafka, and recompresses them if the topic requires it.
 
+use std::io::{self, BufRead, Write};
+
 use bytes::{Bytes, BytesMut};
 
 use crate::{TraceId, WallMs};
 
+use super::decompressor::Decompressor;
 use super::header::{HEADER_BYTES, set_max_timestamp, write_header};
 use super::records::RecordError;
 use super::refusal::{BatchRefusal, FaultyRecords, RecordFault};
@@ -74,6 +77,20 @@ impl Batch<Received> {
     /// # Errors
     /// The first failing check, in Kafka's order.
     pub fn check(self, rules: &CheckRules, now: WallMs) -> Result<Batch<Checked>, BatchRefusal> {
+        let mut unlimited = usize::MAX;
+        self.check_within(rules, now, &mut unlimited)
+    }
+
+    /// Like [`Batch::check`], but decompresses at most `budget` bytes, and subtracts those that it did.
+    ///
+    /// # Errors
+    /// The first failing check. [`BatchRefusal::is_over_budget`] tells whether a larger budget may help.
+    pub fn check_within(
+        self,
+        rules: &CheckRules,
+        now: WallMs,
+        budget: &mut usize,
+    ) -> Result<Batch<Checked>, BatchRefusal> {
         let Batch { bytes, header, .. } = self;
         if header.base_offset.0 != 0 {
             return Err(BatchRefusal::BaseOffset { sent: header.base_offset });
@@ -84,18 +101,22 @@ impl Batch<Received> {
         header.verify(&bytes).map_err(|_| BatchRefusal::BadChecksum)?;
         let codec = header.compression().map_err(|number| BatchRefusal::UnknownCodec { number })?;
         check_header(&header)?;
-        let packed = bytes.slice(HEADER_BYTES..header.size);
-        let plain = match codec {
-            CompressionType::None => packed,
-            _ => codec
-                .decompress(&packed, MAX_DECOMPRESSED_BYTES)
-                .map_err(BatchRefusal::Undecompressable)?
-                .into(),
+        let (packed, limit) = (&bytes[HEADER_BYTES..header.size], MAX_DECOMPRESSED_BYTES.min(*budget));
+        let decompress = || Decompressor::new(codec, packed, limit).map_err(BatchRefusal::Undecompressable);
+        let (max_timestamp, trace) = if codec == CompressionType::None {
+            check_records(&header, &mut &*packed, rules, now)?
+        } else {
+            let mut plain = decompress()?;
+            let checked = check_records(&header, &mut plain, rules, now);
+            plain.finish(budget).map_err(BatchRefusal::Undecompressable)?;
+            checked?
         };
-        let (max_timestamp, trace) = check_records(&header, &plain, rules, now)?;
         let checked = match rules.compression {
+            Some(target) if target.codec != codec && codec == CompressionType::None => {
+                recompressed(&header, packed, target, max_timestamp, rules)
+            }
             Some(target) if target.codec != codec => {
-                recompressed(&header, &plain, target, max_timestamp, rules)
+                recompressed(&header, decompress()?, target, max_timestamp, rules)
             }
             _ => Ok(with_max_timestamp(bytes, header, max_timestamp, rules)),
         };
@@ -125,7 +146,7 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchRefusal> {
 /// Checks every record. Returns the maximum timestamp (-1 if there is none) and the trace id.
 fn check_records(
     header: &BatchHeader,
-    plain: &[u8],
+    plain: &mut impl BufRead,
     rules: &CheckRules,
     now: WallMs,
 ) -> Result<(i64, Option<TraceId>), BatchRefusal> {
@@ -198,28 +219,50 @@ fn with_max_timestamp(bytes: Bytes, header: BatchHeader, largest: i64, rules: &C
     Batch::at(bytes.freeze(), header)
 }
 
+/// Counts all bytes, but keeps them only up to a limit.
+struct CappedBuffer {
+    bytes: BytesMut,
+    size: usize,
+    limit: usize,
+}
+
+impl Write for CappedBuffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.size += bytes.len();
+        if self.size <= self.limit {
+            self.bytes.extend_from_slice(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Recompresses the records with the topic's codec.
 fn recompressed(
     header: &BatchHeader,
-    plain: &[u8],
+    plain: impl BufRead,
     target: Compression,
     max_timestamp: i64,
     rules: &CheckRules,
 ) -> Result<Batch<Checked>, BatchRefusal> {
     const CODEC_AND_TIMESTAMP_BITS: i16 = 0x0f;
-    let records = target
+    let out = CappedBuffer {
+        bytes: BytesMut::zeroed(HEADER_BYTES),
+        size: HEADER_BYTES,
+        limit: rules.max_message_bytes,
+    };
+    let CappedBuffer { mut bytes, size, .. } = target
         .codec
-        .compress_at(target.level, plain)
+        .compress_stream(target.level, plain, out)
         .map_err(|e| BatchRefusal::NotCompressed(e.to_string()))?;
-    let size = HEADER_BYTES + records.len();
     if size > rules.max_message_bytes {
         return Err(too_large(size, rules, true));
     }
     let attributes = (header.attributes & !CODEC_AND_TIMESTAMP_BITS) | target.codec.attributes();
     let header = BatchHeader { attributes, max_timestamp, ..*header };
-    let mut bytes = BytesMut::with_capacity(size);
-    bytes.resize(HEADER_BYTES, 0);
-    bytes.extend_from_slice(&records);
     write_header(&header, &mut bytes);
     let bytes = bytes.freeze();
     let header = BatchHeader::parse(&bytes).unwrap_or(header);

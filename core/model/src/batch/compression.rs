@@ -1,11 +1,10 @@
 //! The four compression codecs, each behind a Cargo feature. Decompressed output is bounded.
 
 use std::fmt;
-#[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
-use std::io::Read;
-#[cfg(any(feature = "gzip", feature = "lz4"))]
-use std::io::Write;
+use std::io::{self, BufRead, Write};
 use std::str::FromStr;
+
+use super::decompressor::Decompressor;
 
 /// How the records of a batch are compressed (attribute bits 0-2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -48,11 +47,9 @@ pub enum DecompressError {
 pub struct UnknownCompression(pub String);
 
 #[cfg(feature = "snappy")]
-const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
+pub(super) const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 #[cfg(feature = "snappy")]
-const XERIAL_HEADER: usize = 16;
-#[cfg(feature = "snappy")]
-const XERIAL_BLOCK: usize = 32 << 10;
+const XERIAL_BLOCK: u64 = 32 << 10;
 
 impl CompressionType {
     /// Reads the codec from the attribute bits.
@@ -101,7 +98,7 @@ impl CompressionType {
     ///
     /// # Errors
     /// The codec runs out of memory or is not built in.
-    pub fn compress(self, plain: &[u8]) -> std::io::Result<Vec<u8>> {
+    pub fn compress(self, plain: &[u8]) -> io::Result<Vec<u8>> {
         self.compress_at(None, plain)
     }
 
@@ -109,34 +106,39 @@ impl CompressionType {
     ///
     /// # Errors
     /// The level is invalid or the codec is not built in.
+    pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> io::Result<Vec<u8>> {
+        self.compress_stream(level, plain, Vec::new())
+    }
+
+    /// Compresses all of `plain` into `out`, and returns `out`.
     #[cfg_attr(not(any(feature = "gzip", feature = "zstd")), allow(unused_variables))]
-    pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> std::io::Result<Vec<u8>> {
+    pub(super) fn compress_stream<W: Write>(
+        self,
+        level: Option<i32>,
+        plain: impl BufRead,
+        out: W,
+    ) -> io::Result<W> {
         match self {
-            CompressionType::None => Ok(plain.to_vec()),
+            CompressionType::None => copy(plain, out),
             #[cfg(feature = "gzip")]
             CompressionType::Gzip => {
                 let level = level.and_then(|level| u32::try_from(level).ok()).filter(|level| *level <= 9);
                 let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
-                let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
-                encoder.write_all(plain)?;
-                encoder.finish()
+                copy(plain, flate2::write::GzEncoder::new(out, level))?.finish()
             }
             #[cfg(feature = "snappy")]
-            CompressionType::Snappy => xerial_compress(plain),
+            CompressionType::Snappy => xerial_compress(plain, out),
             #[cfg(feature = "lz4")]
             CompressionType::Lz4 => {
-                let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
-                encoder.write_all(plain)?;
-                encoder.finish().map_err(std::io::Error::other)
+                copy(plain, lz4_flex::frame::FrameEncoder::new(out))?.finish().map_err(io::Error::other)
             }
             #[cfg(feature = "zstd")]
             CompressionType::Zstd => {
-                zstd::encode_all(plain, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL))
+                copy(plain, zstd::Encoder::new(out, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL))?)?
+                    .finish()
             }
             #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
-            left_out => {
-                Err(std::io::Error::new(std::io::ErrorKind::Unsupported, DecompressError::LeftOut(left_out)))
-            }
+            left_out => Err(io::Error::new(io::ErrorKind::Unsupported, DecompressError::LeftOut(left_out))),
         }
     }
 
@@ -144,85 +146,37 @@ impl CompressionType {
     ///
     /// # Errors
     /// The payload is corrupt or exceeds the limit, or the codec is not built in.
-    #[cfg_attr(
-        not(any(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")),
-        allow(unused_variables)
-    )]
     pub fn decompress(self, packed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
         match self {
             CompressionType::None => Ok(packed.to_vec()),
-            #[cfg(feature = "gzip")]
-            CompressionType::Gzip => self.read_capped(flate2::read::MultiGzDecoder::new(packed), limit),
-            #[cfg(feature = "snappy")]
-            CompressionType::Snappy => self.snappy_decompress(packed, limit),
-            #[cfg(feature = "lz4")]
-            CompressionType::Lz4 => self.read_capped(lz4_flex::frame::FrameDecoder::new(packed), limit),
-            #[cfg(feature = "zstd")]
-            CompressionType::Zstd => {
-                let decoder = zstd::Decoder::with_buffer(packed).map_err(|e| self.damaged(&e))?;
-                self.read_capped(decoder, limit)
-            }
-            #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
-            left_out => Err(DecompressError::LeftOut(left_out)),
+            _ => Decompressor::new(self, packed, limit)?.into_vec(),
         }
     }
+}
 
-    #[cfg(any(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd"))]
-    fn damaged(self, why: &dyn fmt::Display) -> DecompressError {
-        DecompressError::Damaged { codec: self, why: why.to_string() }
-    }
-
-    #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
-    fn read_capped(self, reader: impl Read, limit: usize) -> Result<Vec<u8>, DecompressError> {
-        let mut out = Vec::new();
-        reader.take(limit as u64 + 1).read_to_end(&mut out).map_err(|e| self.damaged(&e))?;
-        if out.len() > limit { Err(DecompressError::TooLarge(limit)) } else { Ok(out) }
-    }
-
-    #[cfg(feature = "snappy")]
-    fn snappy_block(self, packed: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
-        let length = snap::raw::decompress_len(packed).map_err(|e| self.damaged(&e))?;
-        if out.len() + length > limit {
-            return Err(DecompressError::TooLarge(limit));
+/// Unlike [`io::copy`], passes on each buffer in one piece, from which the lz4 encoder picks its block size.
+fn copy<W: Write>(mut from: impl BufRead, mut to: W) -> io::Result<W> {
+    loop {
+        let buffer = from.fill_buf()?;
+        let length = buffer.len();
+        if length == 0 {
+            return Ok(to);
         }
-        // A block expands at most about 22 times. Reject larger declared sizes before allocating.
-        if length > packed.len().saturating_mul(64) + 64 {
-            return Err(self.damaged(&"a block declares an impossible size"));
-        }
-        let at = out.len();
-        out.resize(at + length, 0);
-        snap::raw::Decoder::new().decompress(packed, &mut out[at..]).map_err(|e| self.damaged(&e))?;
-        Ok(())
-    }
-
-    #[cfg(feature = "snappy")]
-    fn snappy_decompress(self, packed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-        let mut out = Vec::new();
-        if packed.len() < XERIAL_HEADER || !packed.starts_with(XERIAL_MAGIC) {
-            self.snappy_block(packed, limit, &mut out)?;
-            return Ok(out);
-        }
-        let mut rest = &packed[XERIAL_HEADER..];
-        while let Some((length, after)) = rest.split_first_chunk::<4>() {
-            let length = u32::from_be_bytes(*length) as usize;
-            let block = after.get(..length).ok_or_else(|| self.damaged(&"a block is cut short"))?;
-            self.snappy_block(block, limit, &mut out)?;
-            rest = &after[length..];
-        }
-        if rest.is_empty() { Ok(out) } else { Err(self.damaged(&"a block is cut short")) }
+        to.write_all(buffer)?;
+        from.consume(length);
     }
 }
 
 #[cfg(feature = "snappy")]
-fn xerial_compress(plain: &[u8]) -> std::io::Result<Vec<u8>> {
-    let mut out = XERIAL_MAGIC.to_vec();
-    out.extend(1i32.to_be_bytes());
-    out.extend(1i32.to_be_bytes());
-    let mut encoder = snap::raw::Encoder::new();
-    for block in plain.chunks(XERIAL_BLOCK) {
-        let packed = encoder.compress_vec(block).map_err(std::io::Error::other)?;
-        out.extend((packed.len() as u32).to_be_bytes());
-        out.extend(packed);
+fn xerial_compress<W: Write>(mut plain: impl BufRead, mut out: W) -> io::Result<W> {
+    use std::io::Read;
+    out.write_all(&[XERIAL_MAGIC, &1i32.to_be_bytes(), &1i32.to_be_bytes()].concat())?;
+    let (mut encoder, mut block) = (snap::raw::Encoder::new(), Vec::new());
+    while plain.by_ref().take(XERIAL_BLOCK).read_to_end(&mut block)? > 0 {
+        let packed = encoder.compress_vec(&block).map_err(io::Error::other)?;
+        out.write_all(&(packed.len() as u32).to_be_bytes())?;
+        out.write_all(&packed)?;
+        block.clear();
     }
     Ok(out)
 }

@@ -10,6 +10,7 @@ mod check;
 #[cfg(test)]
 mod check_tests;
 mod compression;
+mod decompressor;
 mod filter;
 mod header;
 mod marker;

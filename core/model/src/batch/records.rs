@@ -203,22 +203,27 @@ impl Cursor<'_> {
         Some(byte)
     }
 
-    /// A zig-zag number of at most ten bytes.
     pub(super) fn varint(&mut self) -> Option<i64> {
-        let mut value: u64 = 0;
-        for shift in (0..70).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                return None;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-            }
-        }
-        None
+        read_varint(|| self.byte())
     }
+}
+
+/// A zig-zag number of at most ten bytes.
+#[inline]
+pub(super) fn read_varint(mut next_byte: impl FnMut() -> Option<u8>) -> Option<i64> {
+    let mut value: u64 = 0;
+    for shift in (0..70).step_by(7) {
+        let byte = next_byte()?;
+        let bits = u64::from(byte & 0x7f);
+        if shift == 63 && bits > 1 {
+            return None;
+        }
+        value |= bits << shift;
+        if byte & 0x80 == 0 {
+            return Some((value >> 1) as i64 ^ -((value & 1) as i64));
+        }
+    }
+    None
 }
 
 pub(super) fn put_varint(out: &mut Vec<u8>, value: i64) {

@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::{ErrorCode, Offset, Sequence};
 
-use super::DecompressError;
 use super::records::RecordError;
+use super::{DecompressError, MAX_DECOMPRESSED_BYTES};
 
 /// Why a client's batch was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -191,6 +191,11 @@ impl BatchRefusal {
             | BatchRefusal::Unreadable(_)
             | BatchRefusal::NotCompressed(_) => ErrorCode::UnknownServerError,
         }
+    }
+
+    /// Whether the batch exceeded the caller's budget for decompression, rather than the limit of every batch.
+    pub const fn is_over_budget(&self) -> bool {
+        matches!(self, BatchRefusal::Undecompressable(DecompressError::TooLarge(..MAX_DECOMPRESSED_BYTES)))
     }
 
     /// Whether the response includes the log start offset. Kafka returns -1 for framing, size and checksum

@@ -1,8 +1,13 @@
-//! Scans a client's records for validation in one pass, without copying keys or values.
+//! Scans a client's records for validation in one pass over a stream, without copying keys or values.
 
-use super::records::{Cursor, RecordError};
+use std::io::{BufRead, Read};
+
+use super::records::{RecordError, read_varint};
 use super::{BatchHeader, TimestampType};
 use crate::TraceId;
+
+/// More than the fields of a `traceparent` value that are read.
+const TRACE_BYTES: usize = 64;
 
 /// The record fields that validation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,54 +30,64 @@ pub(super) struct RecordFacts {
 /// A record is malformed or the count is wrong. Earlier records have already been visited.
 pub(super) fn scan(
     header: &BatchHeader,
-    plain: &[u8],
+    plain: &mut impl BufRead,
     mut visit: impl FnMut(i32, RecordFacts),
 ) -> Result<(), RecordError> {
     let announced = header.count.max(0);
-    let mut cursor = Cursor { bytes: plain, at: 0 };
     for index in 0..announced {
-        let fewer = RecordError::Fewer { announced, found: index };
-        if cursor.at == plain.len() {
-            return Err(fewer);
+        let fewer = || RecordError::Fewer { announced, found: index };
+        if buffered(plain).is_empty() {
+            return Err(fewer());
         }
         let malformed = |what| RecordError::Malformed { index, what };
-        let length = cursor.varint().ok_or(malformed("its length is not a valid varint"))?;
+        let length = varint(plain).ok_or_else(|| malformed("its length is not a valid varint"))?;
         let length = usize::try_from(length).map_err(|_| malformed("its length is negative"))?;
-        let Some(end) = cursor.at.checked_add(length).filter(|end| *end <= plain.len()) else {
-            return Err(fewer);
+        // Most records lie within one buffer, and a slice is faster to parse.
+        let (facts, unread) = if let Some(mut record) = buffered(plain).get(..length) {
+            let parsed = (facts(header, &mut record), record.len());
+            plain.consume(length);
+            parsed
+        } else {
+            let mut record = plain.by_ref().take(length as u64);
+            let (facts, unread) = (facts(header, &mut record), record.limit() as usize);
+            if skip(plain, unread) < unread {
+                return Err(fewer());
+            }
+            (facts, unread)
         };
-        let mut record = Cursor { bytes: &plain[..end], at: cursor.at };
-        let facts = facts(header, &mut record).map_err(malformed)?;
-        if record.at != end {
+        let facts = facts.map_err(malformed)?;
+        if unread > 0 {
             return Err(malformed("bytes are left over at its end"));
         }
         visit(index, facts);
-        cursor.at = end;
     }
-    match plain.len() - cursor.at {
+    match skip(plain, usize::MAX) {
         0 => Ok(()),
         left => Err(RecordError::More { announced, left }),
     }
 }
 
-fn facts(header: &BatchHeader, cursor: &mut Cursor<'_>) -> Result<RecordFacts, &'static str> {
-    cursor.byte().ok_or("it has no attributes")?;
-    let timestamp_delta = cursor.varint().ok_or("its timestamp is not a valid varint")?;
-    let offset_delta = cursor.varint().ok_or("its offset is not a valid varint")?;
-    let key = skip(cursor, "its key is cut short")?;
-    let value = skip(cursor, "its value is cut short")?;
-    let headers = cursor.varint().ok_or("its header count is not a valid varint")?;
+fn facts(header: &BatchHeader, record: &mut impl BufRead) -> Result<RecordFacts, &'static str> {
+    byte(record).ok_or("it has no attributes")?;
+    let timestamp_delta = varint(record).ok_or("its timestamp is not a valid varint")?;
+    let offset_delta = varint(record).ok_or("its offset is not a valid varint")?;
+    let key = field(record, &mut []).ok_or("its key is cut short")?;
+    let value = field(record, &mut []).ok_or("its value is cut short")?;
+    let headers = varint(record).ok_or("its header count is not a valid varint")?;
     if headers < 0 {
         return Err("its header count is out of range");
     }
     // Each iteration consumes at least two bytes or fails, so a huge count is harmless.
     let mut trace = None;
     for _ in 0..headers {
-        let key = skip(cursor, "a header's key is cut short")?.ok_or("a header has no key")?;
-        let names_trace = cursor.bytes[..cursor.at].ends_with(TraceId::HEADER.as_bytes());
-        let value = skip(cursor, "a header's value is cut short")?;
-        if key == TraceId::HEADER.len() && names_trace {
-            trace = value.and_then(|length| TraceId::sampled(&cursor.bytes[cursor.at - length..cursor.at]));
+        let (mut name, mut parent) = ([0; TraceId::HEADER.len()], [0; TRACE_BYTES]);
+        let key =
+            field(record, &mut name).ok_or("a header's key is cut short")?.ok_or("a header has no key")?;
+        let names_trace = key == name.len() && name == TraceId::HEADER.as_bytes();
+        let start = &mut parent[..if names_trace { TRACE_BYTES } else { 0 }];
+        let value = field(record, start).ok_or("a header's value is cut short")?;
+        if names_trace {
+            trace = value.and_then(|length| TraceId::sampled(&parent[..length.min(TRACE_BYTES)]));
         }
     }
     let timestamp = match header.timestamp_type() {
@@ -82,12 +97,84 @@ fn facts(header: &BatchHeader, cursor: &mut Cursor<'_>) -> Result<RecordFacts, &
     Ok(RecordFacts { offset_delta, timestamp, key, value, trace })
 }
 
-fn skip(cursor: &mut Cursor<'_>, cut: &'static str) -> Result<Option<usize>, &'static str> {
-    let length = cursor.varint().ok_or(cut)?;
+/// Passes a nullable field and copies its first bytes to `start`. Returns its length, unless it is cut short.
+#[inline]
+fn field(from: &mut impl BufRead, start: &mut [u8]) -> Option<Option<usize>> {
+    let length = varint(from)?;
     if length < 0 {
-        return Ok(None);
+        return Some(None);
     }
-    let length = usize::try_from(length).map_err(|_| cut)?;
-    cursor.at = cursor.at.checked_add(length).filter(|end| *end <= cursor.bytes.len()).ok_or(cut)?;
-    Ok(Some(length))
+    let length = usize::try_from(length).ok()?;
+    let copied = length.min(start.len());
+    if copied > 0 {
+        from.read_exact(&mut start[..copied]).ok()?;
+    }
+    (copied + skip(from, length - copied) == length).then_some(Some(length))
+}
+
+/// Passes up to `length` bytes, and returns how many there were.
+#[inline]
+fn skip(from: &mut impl BufRead, length: usize) -> usize {
+    let mut left = length;
+    while left > 0 {
+        let step = buffered(from).len().min(left);
+        if step == 0 {
+            break;
+        }
+        from.consume(step);
+        left -= step;
+    }
+    length - left
+}
+
+#[inline]
+fn varint(from: &mut impl BufRead) -> Option<i64> {
+    read_varint(|| byte(from))
+}
+
+#[inline]
+fn byte(from: &mut impl BufRead) -> Option<u8> {
+    let byte = *buffered(from).first()?;
+    from.consume(1);
+    Some(byte)
+}
+
+/// The next bytes. Neither a slice nor a decompressor fails here.
+#[inline]
+fn buffered(from: &mut impl BufRead) -> &[u8] {
+    from.fill_buf().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::BufReader;
+
+    use super::*;
+    use crate::batch::{BatchBuilder, CompressionType, HEADER_BYTES, Header};
+
+    #[test]
+    fn the_result_does_not_depend_on_where_buffers_end() {
+        let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+        let headers = [Header { key: TraceId::HEADER.into(), value: Some(parent.into()) }];
+        let mut builder = BatchBuilder::new();
+        builder.push(1, Some(b"key"), Some(&[7; 200]), &headers);
+        builder.push(2, None, None, &[]);
+        let batch = builder.build(CompressionType::None, None).expect("built");
+        let (header, good) = (BatchHeader::parse(&batch).expect("a header"), &batch[HEADER_BYTES..]);
+        let run = |plain: &[u8], buffer: usize| {
+            let mut seen = Vec::new();
+            let result = scan(&header, &mut BufReader::with_capacity(buffer, plain), |_, it| seen.push(it));
+            (result, seen)
+        };
+        let (result, seen) = run(good, 1);
+        assert!(result.is_ok() && seen.len() == 2 && seen[0].trace.is_some() && seen[0].value == Some(200));
+        let changed = |at: usize, value: u8| [&good[..at], &[value], &good[at + 1..]].concat();
+        for at in 0..good.len() {
+            for plain in [good[..at].to_vec(), changed(at, 0), changed(at, 0x7e), changed(at, 0xff)] {
+                for buffer in [1, 7] {
+                    assert_eq!(run(&plain, buffer), run(&plain, good.len()), "byte {at}, buffer {buffer}");
+                }
+            }
+        }
+    }
 }

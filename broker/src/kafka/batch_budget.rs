@@ -1,0 +1,117 @@
+//! Validates the batches of one Produce request within its budget for decompression.
+
+use bytes::Bytes;
+use minikafka_model::WallMs;
+use minikafka_model::batch::{
+    Batch, BatchHeader, BatchRefusal, CheckRules, Checked, Compression, CompressionType, Received,
+};
+
+/// What one request may decompress or compress on a network thread.
+const INLINE_BYTES: usize = 256 << 10;
+/// A larger compressed batch would probably exceed that, and is not tried.
+const MAX_INLINE_PACKED_BYTES: usize = 64 << 10;
+/// Higher levels take milliseconds even for a small batch.
+const MAX_INLINE_ZSTD_LEVEL: i32 = 3;
+/// What any request may decompress, and what each byte of its batches adds to that.
+const BASE_BYTES: usize = 256 << 20;
+const BYTES_PER_BATCH_BYTE: usize = 64;
+
+pub(super) type Validated = Result<Batch<Checked>, BatchRefusal>;
+
+/// The request has decompressed all that it may.
+#[derive(Debug, thiserror::Error)]
+#[error("The batches of this request decompress to more than {0} bytes. Send fewer of them at a time.")]
+pub(super) struct OverBudget(usize);
+
+#[derive(Debug)]
+pub(super) struct BatchBudget {
+    total: usize,
+    left: usize,
+    inline_left: usize,
+}
+
+impl BatchBudget {
+    /// Creates the budget of a request whose batches have `batch_bytes` in total.
+    pub(super) fn new(batch_bytes: usize) -> BatchBudget {
+        let total = BASE_BYTES.saturating_add(batch_bytes.saturating_mul(BYTES_PER_BATCH_BYTE));
+        BatchBudget { total, left: total, inline_left: INLINE_BYTES }
+    }
+
+    /// Validates a batch if that is cheap enough for a network thread, and otherwise gives it back.
+    pub(super) fn check_inline(
+        &mut self,
+        records: Bytes,
+        rules: &CheckRules,
+        now: WallMs,
+    ) -> Result<Validated, Bytes> {
+        let codec = BatchHeader::parse(&records).ok().and_then(|header| header.compression().ok());
+        let codec = codec.unwrap_or(CompressionType::None);
+        let target = rules.compression.filter(|target| target.codec != codec);
+        if codec == CompressionType::None && target.is_none() {
+            return Ok(check(records, rules, now, &mut self.inline_left));
+        }
+        if records.len() > MAX_INLINE_PACKED_BYTES.min(self.inline_left) || target.is_some_and(is_slow) {
+            return Err(records);
+        }
+        if codec == CompressionType::None {
+            self.inline_left -= records.len();
+        }
+        match check(records.clone(), rules, now, &mut self.inline_left) {
+            Err(refusal) if refusal.is_over_budget() => Err(records),
+            validated => Ok(validated),
+        }
+    }
+
+    /// Validates any batch. This can take seconds.
+    pub(super) fn check(
+        &mut self,
+        records: Bytes,
+        rules: &CheckRules,
+        now: WallMs,
+    ) -> Result<Validated, OverBudget> {
+        match check(records, rules, now, &mut self.left) {
+            Err(refusal) if refusal.is_over_budget() => Err(OverBudget(self.total)),
+            validated => Ok(validated),
+        }
+    }
+}
+
+fn check(records: Bytes, rules: &CheckRules, now: WallMs, budget: &mut usize) -> Validated {
+    Batch::<Received>::from_client(records)?.check_within(rules, now, budget)
+}
+
+fn is_slow(target: Compression) -> bool {
+    match target.codec {
+        CompressionType::Gzip => true,
+        CompressionType::Zstd => target.level.is_some_and(|level| level > MAX_INLINE_ZSTD_LEVEL),
+        CompressionType::None | CompressionType::Snappy | CompressionType::Lz4 => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::batch::BatchBuilder;
+
+    use super::*;
+
+    fn batch(codec: CompressionType, value_bytes: usize) -> Bytes {
+        let mut builder = BatchBuilder::new();
+        builder.push(0, None, Some(&vec![0; value_bytes]), &[]);
+        builder.build(codec, None).expect("built")
+    }
+
+    #[test]
+    fn only_small_batches_are_decompressed_on_the_network_thread() {
+        use CompressionType::{Gzip, Lz4, Snappy, Zstd};
+        let (rules, now) = (CheckRules::default(), WallMs(0));
+        for codec in [Gzip, Snappy, Lz4, Zstd] {
+            let (mut budget, records) = (BatchBudget::new(0), batch(codec, 100_000));
+            let mut is_inline = |records: &Bytes| budget.check_inline(records.clone(), &rules, now).is_ok();
+            assert_eq!([&records; 3].map(&mut is_inline), [true, true, false], "{codec}");
+            assert!(is_inline(&batch(CompressionType::None, 1_000_000)));
+            budget.left = 150_000;
+            assert!(matches!(budget.check(records.clone(), &rules, now), Ok(Ok(_))), "{codec}");
+            assert!(budget.check(records, &rules, now).is_err(), "{codec}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Moves a connection off its network thread while it serves an expensive request.
+//!
+//! The connection's whole task is polled on the blocking pool for as long as an [`Offloaded`] exists, so its
+//! requests keep their order and a handler needs no second form. Ordinary requests never pay for a hand-off.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use minikafka_metadata::Image;
+use minikafka_wire::ApiKey;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// How long a connection works before the other tasks of its thread get a turn.
+pub(super) const TIME_SLICE: Duration = Duration::from_millis(5);
+/// The largest request that is handled on a network thread.
+const MAX_INLINE_BYTES: usize = 64 << 10;
+/// The same for Produce, whose records need no decoding. It exceeds the clients' default `max.request.size`.
+const MAX_INLINE_PRODUCE_BYTES: usize = 2 << 20;
+/// A request above this size takes so long that it must not queue with the others.
+const LARGE_REQUEST_BYTES: usize = 2 << 20;
+/// The most partitions in a cluster whose Metadata responses are built on a network thread.
+const MAX_INLINE_METADATA_PARTITIONS: usize = 5000;
+
+/// The kinds of expensive work. Each has its own queue, so that a flood of one does not delay the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// A request of moderate size, or one whose cost grows with the cluster.
+    Request,
+    LargeRequest,
+    /// Decompressing or compressing one batch.
+    Codec,
+}
+
+impl Work {
+    /// Classifies a request by its API key and size. `None` means that it is cheap.
+    pub(super) fn of(frame: &[u8], image: impl FnOnce() -> Arc<Image>) -> Option<Work> {
+        let key = ApiKey::from_code(i16::from_be_bytes(*frame.first_chunk()?))?;
+        let is_cheap = match key {
+            ApiKey::Produce => frame.len() <= MAX_INLINE_PRODUCE_BYTES,
+            _ if frame.len() > MAX_INLINE_BYTES => false,
+            ApiKey::Metadata => {
+                let mut partitions = 0;
+                image().topics().values().all(|topic| {
+                    partitions += topic.partitions.len();
+                    partitions <= MAX_INLINE_METADATA_PARTITIONS
+                })
+            }
+            ApiKey::Fetch
+            | ApiKey::ListOffsets
+            | ApiKey::OffsetForLeaderEpoch
+            | ApiKey::ApiVersions
+            | ApiKey::SaslHandshake
+            | ApiKey::SaslAuthenticate
+            | ApiKey::FindCoordinator
+            | ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            | ApiKey::Heartbeat
+            | ApiKey::LeaveGroup
+            | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::OffsetCommit
+            | ApiKey::OffsetFetch
+            | ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::EndTxn => true,
+            _ => false,
+        };
+        (!is_cheap).then_some(if frame.len() > LARGE_REQUEST_BYTES {
+            Work::LargeRequest
+        } else {
+            Work::Request
+        })
+    }
+}
+
+/// Limits how much work of each kind runs at once, and with that its memory.
+#[derive(Debug)]
+pub(crate) struct Workers([Semaphore; 3]);
+
+impl Default for Workers {
+    /// One worker for each core and kind, and at least four, so that one client cannot occupy them all.
+    fn default() -> Workers {
+        let count = std::thread::available_parallelism().map_or(1, usize::from).max(4);
+        Workers(std::array::from_fn(|_| Semaphore::new(count)))
+    }
+}
+
+/// One connection's access to the workers.
+#[derive(Debug, Clone)]
+pub(crate) struct Offload(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    workers: Arc<Workers>,
+    guards: AtomicUsize,
+}
+
+/// Keeps the connection off its network thread until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Offloaded(Offload);
+
+impl Drop for Offloaded {
+    fn drop(&mut self) {
+        self.0.0.guards.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Offload {
+    pub(super) fn new(workers: Arc<Workers>) -> Offload {
+        Offload(Arc::new(Shared { workers, guards: AtomicUsize::new(0) }))
+    }
+
+    /// Whether the connection's next poll belongs on the blocking pool.
+    pub(super) fn is_active(&self) -> bool {
+        self.0.guards.load(Ordering::Relaxed) > 0
+    }
+
+    /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything else.
+    pub(super) async fn start(&self, work: Work) -> (Offloaded, SemaphorePermit<'_>) {
+        let permit = self.0.workers.0[work as usize].acquire().await.expect("the semaphore is never closed");
+        self.0.guards.fetch_add(1, Ordering::Relaxed);
+        let offloaded = Offloaded(self.clone());
+        // The thread is chosen before each poll.
+        tokio::task::yield_now().await;
+        (offloaded, permit)
+    }
+}

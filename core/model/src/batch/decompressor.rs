@@ -1,0 +1,185 @@
+//! Decompresses records one chunk at a time, so that a reader need not hold them all.
+//!
+//! Besides the chunk, a codec holds its own window: 32 KiB for gzip, one block of up to 4 MiB and its
+//! compressed form for lz4, and what the frame declares, up to 128 MiB, for zstd. Snappy's chunk is one block.
+
+use std::fmt::Display;
+use std::io::{self, BufRead, Read};
+
+use super::{CompressionType, DecompressError};
+
+const CHUNK_BYTES: usize = 64 << 10;
+
+enum Source<'a> {
+    Stream(Box<dyn Read + 'a>),
+    /// One raw snappy block.
+    #[cfg(feature = "snappy")]
+    Snappy(&'a [u8]),
+    /// Snappy blocks, each behind its length.
+    #[cfg(feature = "snappy")]
+    Xerial(&'a [u8]),
+    Ended,
+}
+
+/// The decompressed bytes of a payload. A failure looks like their end, and [`Decompressor::finish`] returns
+/// it.
+pub(super) struct Decompressor<'a> {
+    codec: CompressionType,
+    source: Source<'a>,
+    limit: usize,
+    produced: usize,
+    chunk: Vec<u8>,
+    consumed: usize,
+    error: Option<DecompressError>,
+}
+
+impl<'a> Decompressor<'a> {
+    /// Starts to decompress at most `limit` bytes.
+    pub(super) fn new(
+        codec: CompressionType,
+        packed: &'a [u8],
+        limit: usize,
+    ) -> Result<Decompressor<'a>, DecompressError> {
+        let source = match codec {
+            CompressionType::None => Source::Stream(Box::new(packed)),
+            #[cfg(feature = "gzip")]
+            CompressionType::Gzip => Source::Stream(Box::new(flate2::bufread::MultiGzDecoder::new(packed))),
+            #[cfg(feature = "snappy")]
+            CompressionType::Snappy => match packed.split_first_chunk::<16>() {
+                Some((header, blocks)) if header.starts_with(super::compression::XERIAL_MAGIC) => {
+                    Source::Xerial(blocks)
+                }
+                _ => Source::Snappy(packed),
+            },
+            #[cfg(feature = "lz4")]
+            CompressionType::Lz4 => Source::Stream(Box::new(lz4_flex::frame::FrameDecoder::new(packed))),
+            #[cfg(feature = "zstd")]
+            CompressionType::Zstd => {
+                Source::Stream(Box::new(zstd::Decoder::with_buffer(packed).map_err(|e| damaged(codec, &e))?))
+            }
+            #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
+            left_out => return Err(DecompressError::LeftOut(left_out)),
+        };
+        Ok(Decompressor { codec, source, limit, produced: 0, chunk: Vec::new(), consumed: 0, error: None })
+    }
+
+    /// Returns all bytes at once.
+    pub(super) fn into_vec(mut self) -> Result<Vec<u8>, DecompressError> {
+        while !matches!(self.source, Source::Ended) {
+            self.extend_chunk()?;
+        }
+        Ok(self.chunk)
+    }
+
+    /// Decompresses the rest, and subtracts all that was decompressed from `budget`.
+    pub(super) fn finish(mut self, budget: &mut usize) -> Result<(), DecompressError> {
+        while !matches!(self.source, Source::Ended) {
+            self.next_chunk();
+        }
+        *budget = budget.saturating_sub(self.produced);
+        self.error.map_or(Ok(()), Err)
+    }
+
+    fn next_chunk(&mut self) {
+        self.chunk.clear();
+        self.consumed = 0;
+        self.error = self.extend_chunk().err();
+    }
+
+    /// Appends the next bytes to the chunk. An error ends the source.
+    fn extend_chunk(&mut self) -> Result<(), DecompressError> {
+        let (codec, before) = (self.codec, self.chunk.len());
+        match std::mem::replace(&mut self.source, Source::Ended) {
+            Source::Stream(mut stream) => {
+                let read = stream.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.chunk);
+                self.produced += self.chunk.len() - before;
+                if self.produced > self.limit {
+                    return Err(DecompressError::TooLarge(self.limit));
+                }
+                if read.map_err(|e| damaged(codec, &e))? == CHUNK_BYTES {
+                    self.source = Source::Stream(stream);
+                }
+            }
+            #[cfg(feature = "snappy")]
+            Source::Snappy(block) => self.snappy_block(block)?,
+            #[cfg(feature = "snappy")]
+            Source::Xerial([]) => {}
+            #[cfg(feature = "snappy")]
+            Source::Xerial(blocks) => {
+                let (block, rest) = blocks
+                    .split_first_chunk()
+                    .and_then(|(length, rest)| rest.split_at_checked(u32::from_be_bytes(*length) as usize))
+                    .ok_or_else(|| damaged(codec, &"a block is cut short"))?;
+                self.snappy_block(block)?;
+                self.source = Source::Xerial(rest);
+            }
+            Source::Ended => {}
+        }
+        Ok(())
+    }
+
+    #[cfg(feature = "snappy")]
+    fn snappy_block(&mut self, block: &[u8]) -> Result<(), DecompressError> {
+        let codec = self.codec;
+        let length = snap::raw::decompress_len(block).map_err(|e| damaged(codec, &e))?;
+        if length > self.limit - self.produced {
+            return Err(DecompressError::TooLarge(self.limit));
+        }
+        // A block expands at most about 22 times. Reject larger declared sizes before allocating.
+        if length > block.len().saturating_mul(64) + 64 {
+            return Err(damaged(codec, &"a block declares an impossible size"));
+        }
+        let at = self.chunk.len();
+        self.chunk.resize(at + length, 0);
+        self.produced += length;
+        snap::raw::Decoder::new().decompress(block, &mut self.chunk[at..]).map_err(|e| damaged(codec, &e))?;
+        Ok(())
+    }
+}
+
+fn damaged(codec: CompressionType, why: &dyn Display) -> DecompressError {
+    DecompressError::Damaged { codec, why: why.to_string() }
+}
+
+impl BufRead for Decompressor<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.consumed == self.chunk.len() && !matches!(self.source, Source::Ended) {
+            self.next_chunk();
+        }
+        Ok(&self.chunk[self.consumed..])
+    }
+
+    fn consume(&mut self, amount: usize) {
+        self.consumed += amount;
+    }
+}
+
+impl Read for Decompressor<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let length = self.fill_buf()?.read(out)?;
+        self.consume(length);
+        Ok(length)
+    }
+}
+
+#[cfg(all(test, feature = "codecs"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_holds_one_chunk_at_a_time() {
+        use CompressionType::{Gzip, Lz4, Snappy, Zstd};
+        for (codec, size) in
+            [Gzip, Snappy, Lz4, Zstd].into_iter().flat_map(|it| [(it, 1 << 20), (it, 999_999)])
+        {
+            let plain: Vec<u8> = (0..size).map(|at: usize| (at % 251) as u8).collect();
+            let packed = codec.compress(&plain).expect("compressed");
+            let (mut stream, mut read) =
+                (Decompressor::new(codec, &packed, size).expect("built in"), Vec::new());
+            stream.read_to_end(&mut read).expect("errors are held back");
+            assert!(read == plain && stream.chunk.capacity() <= 2 * CHUNK_BYTES, "{codec}");
+            let mut budget = size + 5;
+            assert_eq!((stream.finish(&mut budget), budget), (Ok(()), 5), "{codec}");
+        }
+    }
+}
