@@ -12,7 +12,8 @@ use super::records::RecordError;
 use super::refusal::{BatchRefusal, FaultyRecords, RecordFault};
 use super::scan::{RecordFacts, scan};
 use super::{
-    Batch, BatchError, BatchHeader, Checked, CompressionType, MAX_DECOMPRESSED_BYTES, Received, TimestampType,
+    Batch, BatchError, BatchHeader, Checked, CompressionType, DecompressError, MAX_DECOMPRESSED_BYTES,
+    Received, TimestampType,
 };
 
 /// The topic settings that apply to produced batches.
@@ -112,6 +113,14 @@ impl Batch<Received> {
             checked?
         };
         let checked = match rules.compression {
+            // No reader would decompress the result.
+            Some(target)
+                if target.codec != codec
+                    && codec == CompressionType::None
+                    && packed.len() > MAX_DECOMPRESSED_BYTES =>
+            {
+                Err(BatchRefusal::Undecompressable(DecompressError::TooLarge(MAX_DECOMPRESSED_BYTES)))
+            }
             Some(target) if target.codec != codec && codec == CompressionType::None => {
                 recompressed(&header, packed, target, max_timestamp, rules)
             }

@@ -267,6 +267,16 @@ fn offset_epoch_and_the_brokers_time_are_assigned() {
     assert!(records.map(|record| record.expect("whole").timestamp).eq([99, 99]));
 }
 
+#[test]
+fn a_batch_is_not_compressed_beyond_what_readers_decompress() {
+    let mut builder = BatchBuilder::new();
+    builder.push(NOW.0, None, Some(&vec![0; super::MAX_DECOMPRESSED_BYTES]), &[]);
+    let batch = Batch::from_client(builder.finish(CompressionType::None, None).expect("built")).expect("one");
+    let compression = Some(Compression { codec: CompressionType::Lz4, level: None });
+    let rules = CheckRules { max_message_bytes: usize::MAX, compression, ..CheckRules::default() };
+    assert!(matches!(batch.check(&rules, NOW), Err(BatchRefusal::Undecompressable(_))));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
