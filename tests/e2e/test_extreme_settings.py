@@ -56,7 +56,7 @@ def test_every_dynamic_key_survives_extreme_values(kind):
                     accepted[key] = value
                     log.produce()
                     group.commit(log.name, 1)
-                    log.alter(kind, name, {key: None})
+                    assert configure(broker, kind, name, **{key: None}) == (0, None)
             assert accepted
             # The two compaction lags of a topic may contradict each other.
             accepted = [

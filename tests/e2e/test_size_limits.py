@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 from acl_cases import acl
-from clients import BROKER, SET, TOPIC, ask, configure, produce_all, read_all
-from cluster import BINARY, Cluster, eventually
+from clients import BROKER, SET, TOPIC, ask, codec, configure, produce_all, read_all
+from cluster import BINARY, Cluster, eventually, probe
 from config_support import create_topic, launch, restart, small_cluster, wait
 from group_support import GROUP, OFFSETS, Group, configs
 from oversized_fixture import ARCHIVE, KEY, LAYOUT, SIZE
@@ -73,6 +73,19 @@ def test_a_request_whose_values_add_up_is_refused(c):
     any_acl |= {"ResourceNameFilter": None, "PrincipalFilter": None, "HostFilter": None}
     results = ask(broker, "DeleteAcls", 3, {"Filters": [any_acl] * 600})["FilterResults"]
     assert (results[0]["ErrorCode"], results[-1]["ErrorCode"]) == (0, INVALID_REQUEST)
+
+
+def test_a_result_that_is_too_large_for_the_broker_is_not_requested_again(c):
+    request = {"TopicNames": [f"{n:n<30000}" for n in range(2600)], "TimeoutMs": 20000}
+    key = codec.BY_NAME["DeleteTopics"]
+    connection = probe.Conn(c.brokers[1].address(), 60)
+    connection.raw(codec.frame(codec.header(key, 5, 1) + codec.body(key, 5, request)))
+    # The probe's own reader takes quadratic time for 78 MB.
+    with connection.s.makefile("rb") as stream:
+        connection.s.settimeout(60)
+        _, response, _ = codec.decode(key, 5, stream.read(int.from_bytes(stream.read(4))))
+    first = response["Responses"][0]
+    assert first["ErrorCode"] == POLICY_VIOLATION and "Split it" in first["ErrorMessage"]
 
 
 def test_a_coordinator_reads_back_its_largest_records(c):

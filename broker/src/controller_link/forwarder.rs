@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{ErrorCode, NOT_EXECUTED};
-use minikafka_proto::cluster::{AdminRequest, AdminResponse, admin_request};
+use minikafka_proto::cluster::{AdminRequest, AdminResponse, Status, admin_request};
 use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -164,7 +164,7 @@ async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnosti
         let message = AdminRequest { caller: controllers.caller(), timeout_ms, command };
         let mut request = with_deadline(message, within);
         request.metadata_mut().insert(REQUEST_ID_HEADER, request_id.into());
-        let response = client.administer(request).await;
+        let response = client.administer(request).await.or_else(refuse_oversized);
         let status = response.as_ref().ok().and_then(|response| response.get_ref().status.as_ref());
         executed.set(resent.get() || !status.is_some_and(|status| status.message.ends_with(NOT_EXECUTED)));
         response
@@ -174,6 +174,20 @@ async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnosti
         diagnostics.emit(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
     }
     let _client_gone = reply.send(outcome.map(|response| Forwarded { response, resent: resent.get() }));
+}
+
+/// Turns a message that exceeds the gRPC limit into a refusal. A retry would fail too, and would drop the
+/// connection that the heartbeats share.
+fn refuse_oversized(error: tonic::Status) -> Result<tonic::Response<AdminResponse>, tonic::Status> {
+    if error.code() != tonic::Code::OutOfRange {
+        return Err(error);
+    }
+    let status = Status {
+        error_code: ErrorCode::PolicyViolation.code().into(),
+        message: "The request or its result is too large. It may have been applied. Split it.".to_owned(),
+        ..Status::default()
+    };
+    Ok(tonic::Response::new(AdminResponse { status: Some(status), answer: None }))
 }
 
 impl HasErrorCode for ForwardError {
