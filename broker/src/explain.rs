@@ -137,6 +137,7 @@ impl Explainer {
                 .chain(self.recent(question))
                 .chain(self.injected_faults())
                 .collect(),
+            shortage: self.logs.describe_shortage(),
         }
     }
 
@@ -203,6 +204,8 @@ impl Explainer {
             let core = hosted.try_lock_for(LOCK_TIMEOUT)?;
             (core.replica.status(), core.replica.log().and_then(|log| refusal(log.producers(), question)))
         };
+        let failed_write =
+            status.no_room.clone().filter(|_| !status.takes_writes || self.logs.shortage().is_some());
         let isr_change = status
             .isr_change
             .as_ref()
@@ -217,7 +220,7 @@ impl Explainer {
             leader_epoch: status.leader_epoch,
             log_end: status.bounds.map(|bounds| bounds.log_end),
             high_watermark: status.bounds.map(|bounds| bounds.high_watermark),
-            offline_because: status.offline_reason.clone().or(status.no_room.clone()),
+            offline_because: status.offline_reason.clone().or(failed_write),
             needed: status.min_isr.unwrap_or(0),
             configured: config.min_insync_replicas,
             isr_change,

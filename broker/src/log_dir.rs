@@ -13,6 +13,8 @@ use crate::settings::BrokerSettings;
 
 /// Enough for a checkpoint, the controller connection and a few clients.
 const SPARE_DESCRIPTORS: usize = 32;
+/// Enough for the checkpoints of a few hundred replicas. The log manager scales it up for more.
+const RESERVE_BYTES: u64 = 128 << 10;
 
 /// The log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +90,7 @@ fn config(settings: &BrokerSettings) -> LogManagerConfig {
         scrub_interval: settings.config.millis("minikafka.log.scrub.interval.ms"),
         scrub_bytes_per_second: settings.config.size("minikafka.log.scrub.bytes.per.second") as u64,
         spare_descriptors: SPARE_DESCRIPTORS,
+        reserve_bytes: RESERVE_BYTES,
         seeded: None,
     }
 }

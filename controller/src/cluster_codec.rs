@@ -64,6 +64,7 @@ pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result
         want_fence: it.want_fence,
         want_shut_down: it.want_shutdown,
         offline_log_dirs: dirs.collect::<Result<_, Bad>>()?,
+        cannot_append: it.cannot_append,
     })
 }
 

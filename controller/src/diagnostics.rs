@@ -103,6 +103,7 @@ impl ControllerDiagnostics {
             metadata_offset: picture.image.offset(),
             partition: partition_facts(&picture.image, question),
             brokers: picture.image.brokers().values().map(life).collect(),
+            shortage: picture.shortage.clone(),
         }
     }
 }

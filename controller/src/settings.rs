@@ -15,6 +15,9 @@ use minikafka_raft::{Limits, Span, Timers};
 
 use crate::initial_credentials;
 
+/// Enough for a few thousand changes. The engine scales it up for a large cluster.
+const RESERVE_BYTES: u64 = 256 << 10;
+
 /// The default of `socket.request.max.bytes`.
 const DEFAULT_REQUEST_BYTES: usize = 100 << 20;
 
@@ -134,6 +137,7 @@ impl ControllerSettings {
             limits: self.limits,
             snapshot_bytes: self.snapshot_bytes,
             snapshot_interval: self.snapshot_interval,
+            reserve_bytes: RESERVE_BYTES,
             control: self.control.clone(),
         }
     }

@@ -73,6 +73,8 @@ pub(crate) struct Picture {
     pub(crate) caught_up: bool,
     /// Why the controller takes no part in the quorum.
     pub(crate) blocked: Option<String>,
+    /// What it lacks, if its disk is full or a write waits for file descriptors.
+    pub(crate) shortage: Option<String>,
     pub(crate) directory: DirectoryId,
     pub(crate) stats: Stats,
     pub(crate) image: Image,
@@ -88,6 +90,7 @@ impl Picture {
             active: engine.is_active(),
             caught_up: engine.raft().is_caught_up(),
             blocked: engine.blocked(),
+            shortage: engine.shortage(),
             directory: engine.directory_id(),
             stats: engine.stats(),
             image: engine.image().clone(),

@@ -59,8 +59,9 @@ impl DirLock {
             let holder = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
             return Err(DirLockError::Held { dir: dir.to_owned(), holder });
         }
-        let written = file.set_len(0).and_then(|()| file.rewind());
-        written.and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
+        file.set_len(0).and_then(|()| file.rewind()).map_err(failed)?;
+        // The id only improves a message, and a node must start on a full disk.
+        let _ = writeln!(file, "{}", std::process::id());
         Ok(DirLock { file })
     }
 }

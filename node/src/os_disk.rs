@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -151,8 +151,12 @@ impl File for OsFile {
     }
 
     fn release_ahead(&self) {
-        // Truncating to the current size frees the blocks beyond it. A failure only wastes them.
-        let _ = self.size().and_then(|size| self.set_len(size));
+        let Ok(metadata) = self.0.metadata() else { return };
+        if metadata.blocks() * 512 > metadata.len().next_multiple_of(metadata.blksize().max(1)) {
+            // Truncating to the current size frees the blocks beyond it. A failure only wastes them. Retention
+            // goes by the modification time where records have no timestamp.
+            let _ = self.set_len(metadata.len()).and_then(|()| self.0.set_modified(metadata.modified()?));
+        }
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -199,8 +203,6 @@ mod tests {
 
     #[test]
     fn blocks_allocated_ahead_are_released() {
-        use std::os::unix::fs::MetadataExt;
-
         let file = OsFile(tempfile::tempfile().expect("a file"));
         file.write_at(b"records", 0).expect("written");
         file.allocate_ahead(7..4 << 20);

@@ -1,6 +1,5 @@
 //! A file that reports the bound ports to scripts. It is written atomically once the process is ready.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -29,7 +28,8 @@ pub struct ReadyFile {
 }
 
 impl ReadyFile {
-    /// Writes the file as JSON: temporary file, then rename.
+    /// Writes the file as JSON: temporary file, then rename. On a full disk it overwrites the previous file,
+    /// or only logs a warning, because a node must start in order to free the disk.
     ///
     /// # Errors
     /// The directory is missing or not writable.
@@ -37,8 +37,16 @@ impl ReadyFile {
         let fail = |source| ReadyFileError { path: path.to_owned(), source };
         let temporary = path.with_extension("tmp");
         let text = serde_json::to_vec(self).map_err(|e| fail(e.into()))?;
-        let mut file = std::fs::File::create(&temporary).map_err(fail)?;
-        file.write_all(&text).map_err(fail)?;
-        std::fs::rename(&temporary, path).map_err(fail)
+        match std::fs::write(&temporary, &text).and_then(|()| std::fs::rename(&temporary, path)) {
+            Err(error) if minikafka_storage::is_resource_exhaustion(&error) => {
+                let _ = std::fs::remove_file(&temporary);
+                if let Err(error) = std::fs::write(path, &text) {
+                    let _ = std::fs::remove_file(path);
+                    tracing::warn!("{}", fail(error));
+                }
+                Ok(())
+            }
+            written => written.map_err(fail),
+        }
     }
 }

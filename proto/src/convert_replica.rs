@@ -125,6 +125,7 @@ impl From<&PartitionAsk> for FetchPartition {
             acknowledged: ask.position.0,
             log_start_offset: ask.log_start.0,
             generation: ask.generation,
+            cannot_append: false,
         }
     }
 }

@@ -328,7 +328,8 @@ impl Cluster {
         }
         match process {
             Process::Broker(broker) => {
-                broker.disk_exhausted = machine.disk_exhausted;
+                // Appends resume only once the reserve is restored.
+                broker.disk_exhausted = machine.disk_exhausted || broker.rt.logs.shortage().is_some();
                 self.checker.inspect_broker(broker).map(|()| broker.exited)
             }
             Process::Controller(controller) => Ok(controller.exited),

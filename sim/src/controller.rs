@@ -63,6 +63,7 @@ impl Controller {
             limits: Limits { snapshot_chunk_bytes: 400, ..Limits::default() },
             snapshot_bytes: cx.pick(&[500, 2000, 1 << 20]),
             snapshot_interval: Duration::ZERO,
+            reserve_bytes: 32 << 10,
             control: ControlConfig {
                 session_timeout: SESSION,
                 elr_of_new_cluster: u16::from(cx.setup.elr),

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use super::controllers::{Client, Controllers, response_error, with_deadline};
 use crate::diagnostics::Diagnostics;
 use crate::event::{NodeEvent, reason_of};
+use crate::partition::Logs;
 use crate::settings::BrokerSettings;
 use crate::status::BrokerEpochCell;
 
@@ -50,6 +51,7 @@ pub(crate) struct LifecycleManager {
     controllers: Arc<Controllers>,
     clock: Clock,
     diagnostics: Arc<Diagnostics>,
+    logs: Arc<Logs>,
     epoch: Arc<BrokerEpochCell>,
     heartbeat_interval: Duration,
     session_timeout: Duration,
@@ -75,6 +77,7 @@ impl LifecycleManager {
         settings: &BrokerSettings,
         clock: Clock,
         diagnostics: Arc<Diagnostics>,
+        logs: Arc<Logs>,
         outputs: LifecycleOutputs,
     ) -> Rc<LifecycleManager> {
         let LifecycleOutputs { epoch, unfenced, end } = outputs;
@@ -93,6 +96,7 @@ impl LifecycleManager {
             controllers,
             clock,
             diagnostics,
+            logs,
             epoch,
             changed: Notify::new(),
             seen: Notify::new(),
@@ -228,6 +232,7 @@ impl LifecycleManager {
             want_fence: heartbeat.want_fence,
             want_shutdown: heartbeat.want_shut_down,
             offline_log_dirs: Vec::new(),
+            cannot_append: self.logs.shortage().is_some(),
         };
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
         let response =

@@ -120,6 +120,7 @@ async fn run(
         &settings,
         clock,
         Arc::clone(&diagnostics),
+        Arc::clone(&replicas.logs),
         LifecycleOutputs { epoch: Arc::clone(&epoch), unfenced, end },
     );
     spawn_local({

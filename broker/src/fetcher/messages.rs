@@ -21,14 +21,15 @@ pub(super) fn message(request: &SessionRequest) -> FetchRequest {
 }
 
 fn wanted(partition: TopicPartition, ask: &FetchState) -> FetchPartition {
-    FetchPartition::from(&PartitionAsk {
+    let position = FetchPartition::from(&PartitionAsk {
         partition,
         leader_epoch: ask.leader_epoch,
         position: ask.position,
         last_epoch: ask.last_epoch,
         log_start: ask.log_start,
         generation: ask.generation,
-    })
+    });
+    FetchPartition { cannot_append: ask.cannot_append, ..position }
 }
 
 pub(super) fn decode_partition(data: PartitionData) -> Result<FetchResponse, Malformed> {

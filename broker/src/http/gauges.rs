@@ -77,6 +77,7 @@ impl Gauges {
         scrape.put(&list::LATE_TRANSACTIONS, &[], sums.late_transactions);
         scrape.put(&list::MAX_LAG, &[&REPLICA], sums.largest_lag);
         scrape.put(&list::FAILED_PARTITIONS, &[&REPLICA], sums.failed);
+        scrape.put(&list::STORAGE_SHORTAGE, &[], i64::from(self.logs.shortage().is_some()));
         scrape.put(&list::UNDER_REPAIR, &[], self.logs.repairs_in_progress());
         scrape.put(&list::SCRUB_PASSES, &[], self.logs.scrub_passes());
         scrape.put(&list::SCRUBBED_BYTES, &[], self.logs.scrubbed_bytes());

@@ -29,7 +29,7 @@ pub(crate) struct ReplicaManager {
     pub(crate) leader_throttle: Throttle,
     pub(crate) follower_throttle: Throttle,
     pub(super) clock: Clock,
-    pub(super) logs: Arc<Logs>,
+    pub(crate) logs: Arc<Logs>,
     pub(super) metadata: Arc<MetadataCache>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(super) faults: Arc<Faults>,

@@ -153,6 +153,7 @@ impl FollowerStream {
                     last_epoch: ask.last_epoch,
                     log_start: ask.log_start,
                     generation: ask.generation,
+                    cannot_append: wanted.cannot_append,
                 };
                 Ok((ask.partition, position))
             })

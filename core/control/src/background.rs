@@ -36,7 +36,7 @@ impl Control {
     /// Writes the initial feature levels and credentials of a new cluster.
     fn begin_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
         let active = self.active.as_mut().filter(|active| is_new(&active.image))?;
-        let mut draft = Draft::new(&self.config, at, active.image.clone());
+        let mut draft = Draft::new(&self.config, at, active);
         draft.set_features_of_new_cluster();
         self.config.rules.initial_records().iter().for_each(|record| draft.put(record.clone()));
         Some(active.settle(at, draft, Response::Background(Background::NewCluster)))
@@ -51,7 +51,7 @@ impl Control {
                 active.image.broker(broker).filter(|known| known.epoch == session.epoch && !known.fenced);
             let Some(known) = known.cloned() else { continue };
             let silent = u64::try_from(now.since(session.contact).as_millis()).unwrap_or(u64::MAX);
-            let mut draft = Draft::new(&self.config, at, active.image.clone());
+            let mut draft = Draft::new(&self.config, at, active);
             let reason = if session.crashed { Reason::ConnectionRefused } else { Reason::SessionTimedOut };
             draft.fence(&known, reason, Some(silent));
             // Leave the check due, so that the next expired broker is fenced immediately.
@@ -65,7 +65,7 @@ impl Control {
         let now = at.now.mono;
         let active = self.active.as_mut().filter(|active| active.next_unclean <= now)?;
         active.next_unclean = now.after(self.config.unclean_interval);
-        let mut draft = Draft::new(&self.config, at, active.image.clone());
+        let mut draft = Draft::new(&self.config, at, active);
         for (partition, _) in draft.partitions_where(|state| state.leader.is_none()) {
             if draft.unclean_allowed(partition.topic) {
                 let (kind, out) = (ElectionKind::Unclean, Exclusion::default());
@@ -83,7 +83,11 @@ impl Control {
         }
         let now = at.now.mono;
         let active = self.active.as_mut().filter(|active| active.next_rebalance <= now)?;
-        let mut draft = Draft::new(&self.config, at, active.image.clone());
+        let mut draft = Draft::new(&self.config, at, active);
+        // A broker that has not sent this controller a heartbeat yet may be full.
+        draft
+            .avoided_leaders
+            .extend(active.image.brokers().keys().filter(|id| active.sessions.space(**id).is_none()));
         for partition in draft.away_from_preferred() {
             if draft.records.len() == MAX_ELECTIONS {
                 break;

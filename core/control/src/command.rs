@@ -100,6 +100,8 @@ pub struct Heartbeat {
     pub want_shut_down: bool,
     /// Log directories that have failed.
     pub offline_log_dirs: Vec<DirectoryId>,
+    /// It lacks the disk space or the file descriptors to append records.
+    pub cannot_append: bool,
 }
 
 /// A member of a proposed ISR.

@@ -158,7 +158,7 @@ impl Control {
         if at.deadline.is_some_and(|deadline| deadline <= at.now.mono) {
             return Decision::refused(Refusal::bare(ErrorCode::RequestTimedOut));
         }
-        let mut draft = Draft::new(&self.config, at, active.image.clone());
+        let mut draft = Draft::new(&self.config, at, active);
         let answer = draft.decide(&mut active.sessions, command);
         match active.snapshot_size.admit(&active.image, &draft) {
             Ok(()) => active.settle(at, draft, answer),

@@ -8,7 +8,7 @@ use minikafka_model::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use crate::command::Overrides;
 use crate::config::ControlConfig;
-use crate::control::DecisionContext;
+use crate::control::{Active, DecisionContext};
 use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
 use crate::reason::Reason;
@@ -25,6 +25,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) records: Vec<Record>,
     pub(crate) events: Vec<ControlEvent>,
     pub(crate) rng: SeededRng,
+    /// Brokers that are elected only if no other is equally eligible.
+    pub(crate) avoided_leaders: BTreeSet<BrokerId>,
 }
 
 /// Exceptions to the rule that active brokers may lead.
@@ -37,14 +39,15 @@ pub(crate) struct Exclusion {
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(config: &'a ControlConfig, at: &DecisionContext, image: Image) -> Draft<'a> {
+    pub(crate) fn new(config: &'a ControlConfig, at: &DecisionContext, active: &Active) -> Draft<'a> {
         Draft {
             config,
             at: *at,
-            image,
+            image: active.image.clone(),
             records: Vec::new(),
             events: Vec::new(),
             rng: SeededRng::new(at.seed),
+            avoided_leaders: active.sessions.unable_to_append(),
         }
     }
 
@@ -121,6 +124,7 @@ impl<'a> Draft<'a> {
             elr: self.image.elr_enabled(),
             min_isr: self.min_isr(at),
             acceptable: &acceptable,
+            avoided: &self.avoided_leaders,
             faults: self.config.faults,
         };
         change_partition(before, update, &rules)

@@ -1,6 +1,8 @@
 //! Computes a partition's next state, like Kafka's `PartitionChangeBuilder`: a pure function that elects the
 //! leader and updates the epochs, the ISR and the eligible leader replicas (ELR, KIP-966).
 
+use std::collections::BTreeSet;
+
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{BrokerId, DirectoryId};
 
@@ -51,6 +53,9 @@ pub struct ElectionRules<'a> {
     pub min_isr: usize,
     /// Whether a broker may lead: active, and its directory of this replica is online.
     pub acceptable: &'a dyn Fn(BrokerId) -> bool,
+    /// Brokers that cannot append. One is elected only if no other is equally eligible, and never as the
+    /// preferred leader.
+    pub avoided: &'a BTreeSet<BrokerId>,
     /// Seeded bugs, enabled only in tests.
     pub faults: Faults,
 }
@@ -225,11 +230,15 @@ fn elect(
         }
     };
     let current = || before.leader.and_then(valid);
+    let can_append = |id: &BrokerId| !rules.avoided.contains(id);
     let first_choice = match rules.kind {
-        ElectionKind::Preferred => replicas.first().copied().and_then(valid).or_else(current),
+        ElectionKind::Preferred => {
+            replicas.first().copied().filter(can_append).and_then(valid).or_else(current)
+        }
         ElectionKind::Online | ElectionKind::Unclean => current(),
     };
     first_choice
+        .or_else(|| replicas.iter().copied().filter(can_append).find_map(valid))
         .or_else(|| replicas.iter().copied().find_map(valid))
         .or_else(|| {
             let last = before.last_known_elr.filter(|_| rules.elr && isr.is_empty() && elr.is_empty());

@@ -1,5 +1,7 @@
 //! Tests of leader election, epoch changes and eligible leader replicas (KIP-966).
 
+use std::collections::BTreeSet;
+
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{BrokerId, LeaderEpoch, PartitionEpoch};
 
@@ -35,6 +37,7 @@ impl Rules {
     fn change(&self, before: &PartitionState, kind: ElectionKind, update: PartitionUpdate) -> Option<Change> {
         let acceptable = |id: BrokerId| self.alive.contains(&id);
         let rules = ElectionRules {
+            avoided: &BTreeSet::new(),
             kind,
             elr: self.elr,
             min_isr: self.min_isr,

@@ -11,6 +11,7 @@ use crate::registration::not_registered;
 use crate::response::{HeartbeatReply, Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::{Session, Sessions};
+use crate::space::SpaceReport;
 
 /// A broker's state as the controller sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +47,10 @@ impl Draft<'_> {
         }
         let session = sessions.contact(broker, known.epoch, self.at.now.mono);
         session.metadata_offset = session.metadata_offset.max(it.metadata_offset);
+        let space = SpaceReport::after(session.space, it.cannot_append, self.at.now.mono);
+        session.space = Some(space);
         let session = *session;
+        self.avoided_leaders = sessions.unable_to_append();
         let caught_up = session.metadata_offset >= Some(known.registered_at())
             || self.config.faults.has(SeededBug::UnfencedTooEarly);
         let next = self.next_state(sessions, &session, &known, it, caught_up);
@@ -60,6 +64,9 @@ impl Draft<'_> {
             sessions.end(broker);
         }
         self.take_dirs_offline(broker, &it.offline_log_dirs);
+        if it.cannot_append && next == State::Unfenced {
+            self.hand_over(sessions, broker, space);
+        }
         Response::Heartbeat(HeartbeatReply {
             caught_up,
             fenced: matches!(next, State::Fenced | State::ShutdownNow),

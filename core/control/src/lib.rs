@@ -36,6 +36,7 @@ mod scram;
 mod seeded;
 mod session;
 mod size_limits;
+mod space;
 mod topic_create;
 mod topic_delete;
 mod topic_name;

@@ -28,6 +28,7 @@ minikafka_model::reasons! {
         ElrOn = "eligible leader replicas were enabled",
         ElrOff = "eligible leader replicas were disabled",
         ReplicaResigned = "its replica is damaged or offline",
+        LeaderCannotAppend = "the leader lacks disk space or file descriptors",
         ConnectionRefused = "its connection closed and its port refuses new ones",
     }
 }

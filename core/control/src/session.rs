@@ -1,11 +1,13 @@
 //! Broker sessions. They exist only in the active controller's memory, so a newly active controller starts a
 //! new session for every unfenced broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono};
+
+use crate::space::SpaceReport;
 
 /// The heartbeat state of one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub(crate) struct Session {
     pub(crate) shutdown_offset: Option<MetadataOffset>,
     /// Whether the broker's process appears to have exited, which expires the session early.
     pub(crate) crashed: bool,
+    /// `None` until the first heartbeat.
+    pub(crate) space: Option<SpaceReport>,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +45,7 @@ impl Sessions {
                     metadata_offset: None,
                     shutdown_offset: None,
                     crashed: false,
+                    space: None,
                 };
                 (broker.id, session)
             })
@@ -52,10 +57,26 @@ impl Sessions {
         self.by_broker.get(&broker).filter(|session| session.epoch == epoch)
     }
 
+    pub(crate) fn space(&self, broker: BrokerId) -> Option<SpaceReport> {
+        self.by_broker.get(&broker)?.space
+    }
+
+    /// The brokers whose last heartbeat said that they cannot append.
+    pub(crate) fn unable_to_append(&self) -> BTreeSet<BrokerId> {
+        let unable = |id: &BrokerId| self.space(*id).is_some_and(|report| report.cannot_append);
+        self.by_broker.keys().copied().filter(unable).collect()
+    }
+
     /// Records a heartbeat. Neither the contact time nor the broker epoch can decrease.
     pub(crate) fn contact(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) -> &mut Session {
-        let fresh =
-            Session { epoch, contact: at, metadata_offset: None, shutdown_offset: None, crashed: false };
+        let fresh = Session {
+            epoch,
+            contact: at,
+            metadata_offset: None,
+            shutdown_offset: None,
+            crashed: false,
+            space: None,
+        };
         let session = self.by_broker.entry(broker).or_insert(fresh);
         if session.epoch < epoch {
             *session = fresh;

@@ -28,6 +28,7 @@ transcripts! {
     reassignment: "reassignment.txt",
     configs: "configs.txt",
     producer_ids: "producer-ids.txt",
+    full_disks: "full-disks.txt",
     log_dirs: "log-dirs.txt",
     resignation: "resignation.txt",
 }

@@ -217,13 +217,23 @@ impl ClusterView<'_> {
         let replica = self.brokers.get(&leader)?.replica.as_ref();
         match replica {
             Some(ReplicaFacts { role: Role::Leader, offline_because, .. }) => {
-                let why = offline_because.as_ref()?;
+                let (cause, why) = match (self.shortage(leader), offline_because) {
+                    (Some(shortage), None) => (Cause::DiskFull, shortage.to_owned()),
+                    (shortage, failure) => {
+                        let disk = shortage
+                            .map_or_else(|| "its disk had".to_owned(), |it| format!("{it} and it had"));
+                        (
+                            Cause::ReplicaOffline,
+                            format!("{disk} no space for the last write: {}", failure.as_ref()?),
+                        )
+                    }
+                };
                 let text = format!(
-                    "Broker {leader} leads {}, but its disk had no space for the last write: {why}. \
-                     A smaller write may fit. Free some space, or stop the broker to move leadership.",
+                    "Broker {leader} leads {}, but {why}. A smaller write may fit. Leadership moves once an \
+                     in-sync replica has space; see \"A full disk\" in docs/operations.md.",
                     self.at()
                 );
-                Some(Verdict::refused(Cause::ReplicaOffline, ErrorCode::KafkaStorageError, text))
+                Some(Verdict::refused(cause, ErrorCode::KafkaStorageError, text))
             }
             Some(ReplicaFacts { role: Role::Offline, offline_because, .. }) => Some(Verdict::refused(
                 Cause::ReplicaOffline,

@@ -70,6 +70,8 @@ pub enum Cause {
     WaitingForRevocation,
     /// A group member has stopped sending heartbeats.
     MemberSilent,
+    /// A node lacks disk space or file descriptors.
+    DiskFull,
 }
 
 /// The predicted outcome of a write.

@@ -83,6 +83,9 @@ pub struct BrokerFacts {
     pub limits: Limits,
     /// Recent write failures on the partition, newest last.
     pub recent: Vec<Recent>,
+    /// Why it cannot append, if it lacks disk space or file descriptors.
+    #[serde(default)]
+    pub shortage: Option<String>,
 }
 
 /// The size limits for a write, in bytes.
@@ -222,6 +225,9 @@ pub struct ControllerFacts {
     pub partition: Option<PartitionFacts>,
     /// The registered brokers.
     pub brokers: Vec<BrokerLiveness>,
+    /// What it lacks, if its disk is full or a write waits for file descriptors.
+    #[serde(default)]
+    pub shortage: Option<String>,
 }
 
 /// A broker as the controllers see it.

@@ -174,6 +174,10 @@ impl ClusterView<'_> {
         if let Some(ReplicaFacts { role: Role::Offline, offline_because: Some(why), .. }) = replica {
             return Some((Cause::FollowerSlow, format!("is not fetching because its log is offline: {why}")));
         }
+        let is_behind = replica.and_then(|it| it.log_end) < self.leader().and_then(|it| it.log_end);
+        if let Some(why) = self.shortage(broker).filter(|_| is_behind) {
+            return Some((Cause::DiskFull, format!("cannot append: {why}")));
+        }
         let ms = self.stale_metadata_ms(broker)?;
         (replica.and_then(|it| it.leader_epoch) < Some(self.partition?.leader_epoch)).then(|| {
             (

@@ -69,12 +69,22 @@ impl ClusterView<'_> {
     fn node_problems(&self, report: &NodeReport) -> Vec<Problem> {
         match (&report.node, &report.said) {
             (Node::Broker(id), Ok(_)) => {
-                self.heartbeat_problem(*id).into_iter().chain(self.metadata_problem(*id)).collect()
+                [self.space_problem(*id), self.heartbeat_problem(*id), self.metadata_problem(*id)]
+                    .into_iter()
+                    .flatten()
+                    .collect()
             }
             (Node::Broker(id), Err(_)) => {
                 vec![on_broker(*id, Cause::BrokerSilent, format!("Broker {id} {}.", self.silent(*id)))]
             }
-            (Node::Controller(_), Ok(_)) => Vec::new(),
+            (Node::Controller(name), Ok(facts)) => {
+                let problem = |why| Problem {
+                    cause: Cause::DiskFull,
+                    node: Some(report.node.to_string()),
+                    text: format!("Controller {name} is short of storage: {why}."),
+                };
+                facts.controller.iter().flat_map(|it| &it.shortage).map(problem).collect()
+            }
             (Node::Controller(name), Err(_)) => vec![Problem {
                 cause: Cause::ControllerSilent,
                 node: Some(report.node.to_string()),
@@ -110,6 +120,14 @@ impl ClusterView<'_> {
             change.waits_ms
         );
         Some(on_broker(id, Cause::IsrChangeStuck, text))
+    }
+
+    pub(crate) fn shortage(&self, id: BrokerId) -> Option<&str> {
+        self.brokers.get(&id)?.shortage.as_deref()
+    }
+
+    fn space_problem(&self, id: BrokerId) -> Option<Problem> {
+        Some(on_broker(id, Cause::DiskFull, format!("Broker {id} cannot append: {}.", self.shortage(id)?)))
     }
 
     pub(crate) fn heartbeat_problem(&self, id: BrokerId) -> Option<Problem> {

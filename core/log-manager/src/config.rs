@@ -38,6 +38,8 @@ pub struct LogManagerConfig {
     pub scrub_bytes_per_second: u64,
     /// File descriptors that opening logs must leave free for connections and checkpoints.
     pub spare_descriptors: usize,
+    /// The least disk space that is held back for checkpoints and deletion; 0 for none.
+    pub reserve_bytes: u64,
     /// A bug for the simulator to find. Ignored without the `seeded-bugs` feature.
     pub seeded: Option<SeededBug>,
 }
@@ -55,10 +57,12 @@ pub enum SeededBug {
     RepairWhileElectable,
     /// Uncommitted records supersede committed ones (KAFKA-13194).
     CompactionAboveHighWatermark,
+    /// Segments below the log start are deleted only while a controller confirms the metadata.
+    DeletionNeedsLease,
 }
 
 impl SeededBug {
-    /// Every bug.
+    /// The bugs that need no full disk to show.
     pub const ALL: &[SeededBug] = &[
         SeededBug::RetentionBeforeMetadata,
         SeededBug::RetentionOnStaleMetadata,

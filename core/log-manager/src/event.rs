@@ -37,6 +37,8 @@ pub enum LogEvent {
     CompactionFailed { topic: String, partition: i32, reason: String },
     /// An operation lacked disk space, quota or file descriptors, and will be retried.
     StorageUnavailable { reason: String },
+    /// The disk has space again, or descriptors are available.
+    StorageAvailable,
     /// Damage was found.
     ReplicaDamaged { topic: String, partition: i32, reason: String },
     /// No other replica can lead, so the damaged one stays.
@@ -63,6 +65,7 @@ impl fmt::Display for LogEvent {
             LogEvent::StorageUnavailable { reason } => {
                 return write!(f, "Storage is unavailable, retrying: {reason}");
             }
+            LogEvent::StorageAvailable => return f.write_str("Storage is available again"),
             LogEvent::CompactedTopics { count, topics, cleaner_enabled } => {
                 let more = if *count > topics.len() { ", ..." } else { "" };
                 let effect = if *cleaner_enabled {

@@ -55,6 +55,10 @@ impl Tasks {
         }
     }
 
+    pub(crate) fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
+    }
+
     /// Makes all garbage due, to free its space.
     pub(crate) fn expedite_garbage(&mut self) {
         self.garbage.iter_mut().for_each(|(due, _)| *due = Mono::default());

@@ -29,6 +29,8 @@ pub struct EngineConfig {
     pub snapshot_bytes: u64,
     /// `metadata.log.max.snapshot.interval.ms`; zero disables snapshots by age.
     pub snapshot_interval: Duration,
+    /// The least disk space that is held back, so that metadata can change on a full disk; 0 for none.
+    pub reserve_bytes: u64,
     /// The settings of the active controller.
     pub control: ControlConfig,
 }

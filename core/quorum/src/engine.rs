@@ -1,8 +1,9 @@
 //! Drives Raft and the event queue, and performs Raft's effects on the store in order.
 //!
-//! A write that fails for lack of space or descriptors stalls the engine: that effect and those after it
-//! wait, and Raft gets no input, until a retry succeeds. To the other voters this looks like a pause, so no
-//! vote or acknowledgement gets ahead of the disk.
+//! On a full disk, writes take their space from a reserve, and snapshots keep the log short. A write that
+//! still fails for lack of space or descriptors stalls the engine: that effect and those after it wait, and
+//! Raft gets no input, until a retry succeeds. To the other voters this looks like a pause, so no vote or
+//! acknowledgement gets ahead of the disk.
 //!
 //! A read that finds damage makes the engine save its image as a snapshot and reopen the directory, which
 //! applies the same rules as a start.
@@ -21,20 +22,21 @@ use minikafka_raft::{
     self as raft, Broken, Effect, Entry, Message, Payload, Raft, RaftConfig, RaftLog, RoleName, SnapshotInfo,
     Status,
 };
-use minikafka_storage::Disk;
+use minikafka_storage::{Disk, LogError, Reserve};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::committed::Committed;
 use crate::config::EngineConfig;
 use crate::directory::Directory;
-use crate::error::QuorumError;
+use crate::error::{MetadataLogError, QuorumError};
 use crate::event::{ControllerEvent, QuorumEvent};
 use crate::event_queue::{CommandError, EventQueue, Outcome, Request};
 use crate::feed::Feed;
 use crate::files::FORCE_RECOVERY_FILE;
 use crate::metadata_log::MetadataLog;
 use crate::recovery::Recovery;
+use crate::seeded::SeededBug;
 use crate::store::Store;
 
 /// The largest snapshot accepted from a leader.
@@ -43,6 +45,8 @@ const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// The wait before a failed snapshot is repeated.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
+/// The reserve grows by its smallest size for this many partitions, each of which may change a few times.
+const PARTITIONS_PER_RESERVE: u64 = 512;
 
 /// An input of an engine. `R` identifies the caller of a command.
 #[derive(Debug)]
@@ -105,6 +109,8 @@ pub struct Stats {
     pub damage_found: u64,
     /// Whether a write waits for space or file descriptors.
     pub stalled: bool,
+    /// Whether the disk has no space to restore the reserve.
+    pub disk_full: bool,
 }
 
 /// The state that is rebuilt when the directory is opened.
@@ -167,6 +173,11 @@ struct Stall {
 #[derive(Debug)]
 pub struct Engine<R> {
     directory: Directory,
+    reserve: Arc<Reserve>,
+    /// The earliest time at which the reserve is resized and restored again.
+    next_restore: Mono,
+    /// The metadata for which the size of the reserve was last computed.
+    sized_at: Option<MetadataOffset>,
     rng: StdRng,
     voter: Voter,
     queue: EventQueue<R>,
@@ -193,7 +204,10 @@ impl<R> Engine<R> {
         Engine::start(Directory { disk: Arc::clone(disk), config, bug: None }, seed, now)
     }
 
-    fn start(directory: Directory, seed: u128, now: Now) -> Result<Self, QuorumError> {
+    fn start(mut directory: Directory, seed: u128, now: Now) -> Result<Self, QuorumError> {
+        let bytes = if SeededBug::NoReserve.is(directory.bug) { 0 } else { directory.config.reserve_bytes };
+        let reserve = Reserve::for_metadata(directory.disk, &directory.config.directory, bytes);
+        directory.disk = reserve.disk();
         let mut rng = StdRng::from_seed(std::array::from_fn(|index| seed.to_le_bytes()[index % 16]));
         let mut events = Vec::new();
         let voter = Voter::open(&directory, &mut rng, now, &mut events)?;
@@ -201,6 +215,9 @@ impl<R> Engine<R> {
         let mut engine = Engine {
             queue: EventQueue::new(Control::new(config.control.clone()), config.limits.uncommitted_bytes),
             directory,
+            reserve,
+            next_restore: now.mono,
+            sized_at: None,
             rng,
             voter,
             feed: Arc::default(),
@@ -213,6 +230,8 @@ impl<R> Engine<R> {
         };
         engine.feed.reset(engine.log());
         events.into_iter().for_each(|event| engine.emit(event));
+        engine.resize_reserve();
+        engine.restore_reserve(now.mono);
         Ok(engine)
     }
 
@@ -295,8 +314,12 @@ impl<R> Engine<R> {
         let (config, bytes) = (&self.directory.config, self.voter.committed.bytes_since_snapshot);
         let interval = config.snapshot_interval;
         let aged = !interval.is_zero() && now.mono.since(self.last_snapshot) >= interval;
-        if self.is_running() && now.mono >= self.snapshot_retry_at && (aged || bytes >= config.snapshot_bytes)
-        {
+        // Replacing a log that is longer than the snapshot gives space back to the reserve.
+        let frees_space = self.stats.disk_full
+            && bytes > 0
+            && self.log().size() > self.snapshot_size() + config.reserve_bytes / 4;
+        let due = aged || bytes >= config.snapshot_bytes || frees_space;
+        if self.is_running() && now.mono >= self.snapshot_retry_at && due {
             match self.snapshot(now) {
                 // The log still has the entries, so the controller carries on.
                 Err(error) if error.is_resource_exhaustion() => {
@@ -307,7 +330,9 @@ impl<R> Engine<R> {
             }
             self.step(now, raft::Input::Trimmed { start: self.log().start() });
         }
-        self.run_tasks(now)
+        self.run_tasks(now)?;
+        self.restore_reserve(now.mono);
+        Ok(())
     }
 
     /// Fails the open commands and syncs the log, for a clean stop.
@@ -334,14 +359,15 @@ impl<R> Engine<R> {
 
     /// The latest time for the next [`Engine::poll`]. It can be in the past.
     pub fn next_wake(&self) -> Mono {
-        match (&self.stall, &self.voter.recovery) {
+        let next = match (&self.stall, &self.voter.recovery) {
             (Some(stall), _) => stall.retry_at,
             (None, Some(recovery)) => recovery.next_probe,
             (None, None) => {
                 let decision = self.queue.next_decision().filter(|_| self.raft().accepts_proposals().is_ok());
                 decision.into_iter().chain(self.queue.next_deadline()).fold(self.raft().deadline(), Mono::min)
             }
-        }
+        };
+        if self.reserve.is_complete() { next } else { next.min(self.next_restore) }
     }
 
     /// The Raft state machine. While the engine is stalled it can be ahead of the disk.
@@ -375,6 +401,17 @@ impl<R> Engine<R> {
                  without such a majority, see \"lost quorum\" in docs/operations.md ({FORCE_RECOVERY_FILE})"
             )
         })
+    }
+
+    /// Describes what is lacking, if a write waits or the reserve is in use.
+    pub fn shortage(&self) -> Option<String> {
+        let path = self.directory.config.directory.display();
+        match &self.stall {
+            Some(stall) => Some(stall.cause.clone()),
+            None => {
+                self.stats.disk_full.then(|| format!("the disk of {path} is full, and its reserve is in use"))
+            }
+        }
     }
 
     /// The metadata log.
@@ -435,6 +472,35 @@ impl<R> Engine<R> {
 
     fn report(&mut self, reason: &'static str, text: String) {
         self.emit(QuorumEvent::storage(self.directory.config.id, reason, text));
+    }
+
+    fn snapshot_size(&self) -> u64 {
+        self.log().snapshot_image().map_or(0, |(info, _)| info.size)
+    }
+
+    /// The next snapshot must fit beside the last one, and take at most half of the reserve.
+    fn resize_reserve(&mut self) {
+        let partitions: usize = self.image().topics().values().map(|topic| topic.partitions.len()).sum();
+        let changes = self.directory.config.reserve_bytes * partitions as u64 / PARTITIONS_PER_RESERVE;
+        self.reserve.set_extra_bytes(changes + 2 * self.snapshot_size());
+        self.sized_at = self.image().offset();
+    }
+
+    fn restore_reserve(&mut self, now: Mono) {
+        if now < self.next_restore {
+            return;
+        }
+        self.next_restore = now.after(RETRY_BACKOFF);
+        if self.sized_at != self.image().offset() {
+            self.resize_reserve();
+        }
+        let full = !self.reserve.is_complete() && !self.reserve.restore();
+        if std::mem::replace(&mut self.stats.disk_full, full) != full {
+            match self.shortage().filter(|_| full) {
+                Some(shortage) => self.report("disk-full", shortage),
+                None => self.report("reserve-restored", "the reserved disk space is restored".to_owned()),
+            }
+        }
     }
 
     fn step(&mut self, now: Now, input: raft::Input) {
@@ -638,10 +704,15 @@ impl<R> Engine<R> {
         let (Some(voters), Some(last)) = (voters, last) else { return Ok(()) };
         store.sync()?;
         let image = encode_snapshot(&committed.image);
+        if !self.reserve.can_afford(image.len() as u64) {
+            let (path, wanted) = (self.directory.config.directory.clone(), image.len() as u64);
+            return Err(MetadataLogError::from(LogError::OutOfSpace { path, wanted }).into());
+        }
         store.log.take_snapshot(committed.applied, last.term, voters, &image, now.wall)?;
         (committed.bytes_since_snapshot, self.last_snapshot) = (0, now.mono);
+        let trimmed = if self.stats.disk_full { store.log.delete_active_segment(now.wall) } else { Ok(()) };
         self.feed.reset(&store.log);
-        Ok(())
+        Ok(trimmed?)
     }
 }
 

@@ -153,6 +153,18 @@ impl MetadataLog {
         Ok(self.log.retain(now, Offset(end.0))?.removal.run(&*self.disk)?)
     }
 
+    /// The bytes of all segments, including entries below the log start.
+    pub(crate) fn size(&self) -> u64 {
+        self.log.size()
+    }
+
+    /// Closes the active segment, and deletes it if the snapshot contains all of it. Otherwise the next one does.
+    pub(crate) fn delete_active_segment(&mut self, now: WallMs) -> Result<(), MetadataLogError> {
+        self.log.roll_now(now)?;
+        self.log.sync()?;
+        Ok(self.log.delete_below_start(now)?.removal.run(&*self.disk)?)
+    }
+
     /// Replaces the log by a snapshot from the leader and returns its image; `None` if it is not valid.
     ///
     /// # Errors

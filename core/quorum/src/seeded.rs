@@ -5,10 +5,12 @@
 pub enum SeededBug {
     /// Damage in the synced part of the log is truncated like a torn tail, and the voter keeps its vote.
     DamageCutAsTornTail,
+    /// No space is reserved, so a full disk stalls the controller.
+    NoReserve,
 }
 
 impl SeededBug {
-    /// Every bug.
+    /// The bugs that need no full disk to show.
     pub const ALL: &[SeededBug] = &[SeededBug::DamageCutAsTornTail];
 
     /// Whether this is the planted bug. Without the feature this is the constant `false`.

@@ -32,6 +32,8 @@ pub struct FetchState {
     /// Responses from another generation are ignored. Every truncation, error, epoch change and reconnect
     /// increments it.
     pub generation: u64,
+    /// Its last append lacked disk space or file descriptors.
+    pub cannot_append: bool,
 }
 
 /// A fetch response, tagged with the generation of its request.
@@ -105,6 +107,8 @@ pub(crate) struct Follower {
     pub(crate) leader_high_watermark: Option<Offset>,
     /// The number of fetches rejected because the leader had not applied its epoch yet.
     too_early: u32,
+    /// The last append lacked disk space or file descriptors.
+    cannot_append: bool,
 }
 
 #[derive(Debug)]
@@ -136,6 +140,7 @@ impl Follower {
             state: Fetching::Asking,
             leader_high_watermark: None,
             too_early: 0,
+            cannot_append: false,
         }
     }
 
@@ -172,6 +177,7 @@ impl Online {
             state: Fetching::Asking,
             leader_high_watermark: None,
             too_early: 0,
+            cannot_append: false,
         }));
         out.push(Effect::Emit(ReplicaEvent::Following {
             leader,
@@ -204,6 +210,7 @@ impl Online {
             last_epoch: self.log.last_epoch(),
             log_start: self.log.start_offset(),
             generation: self.generation,
+            cannot_append: matches!(&self.role, Role::Follower(follower) if follower.cannot_append),
         }
     }
 
@@ -316,7 +323,11 @@ impl Online {
         let ready = received.batches.iter().take_while(|batch| batch.header().leader_epoch <= known).count();
         let ready: Vec<Batch<Replicated>> = received.batches.drain(..ready).collect();
         let end = self.log.end_offset();
-        match self.log.append_fetched(&ready, received.high_watermark, now.wall) {
+        let outcome = self.log.append_fetched(&ready, received.high_watermark, now.wall);
+        if let Role::Follower(follower) = &mut self.role {
+            follower.cannot_append = outcome.as_ref().is_err_and(LogError::is_resource_exhaustion);
+        }
+        match outcome {
             Ok(appended) => self.after_append(appended, out)?,
             Err(error) if error.reach() == Reach::Call => {
                 let (reason, at) = (error.to_string(), self.log.end_offset());

@@ -27,6 +27,8 @@ pub struct FollowerFetch {
     pub acknowledged: Option<Offset>,
     /// Its log start.
     pub log_start: Offset,
+    /// Its last append lacked disk space or file descriptors.
+    pub cannot_append: bool,
     /// The high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
     /// Whether a change to only those offsets may be delayed until there are records to send.
@@ -168,6 +170,8 @@ impl Online {
         }
         progress.broker_epoch = Some(ask.broker_epoch);
         progress.asked = Some(now);
+        progress.cannot_append = ask.cannot_append && acknowledged < log_end;
+        let cannot_append = progress.cannot_append;
         let begins_later = progress.log_start.replace(ask.log_start) != Some(ask.log_start);
         // Within one incarnation and leader epoch a verified log only grows. A late request from an old
         // stream must not lower the offset.
@@ -179,8 +183,11 @@ impl Online {
             // A DeleteRecords request may be waiting for the low watermark.
             self.wake_consumers(out);
         }
-        if moved {
+        if moved || cannot_append {
             self.raise_high_watermark(now, out);
+        }
+        if cannot_append {
+            self.remove_unable_member(now, ask.broker, out);
         }
         self.maybe_expand(now, ask.broker, out);
     }

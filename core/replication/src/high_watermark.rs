@@ -56,6 +56,7 @@ impl Online {
             let could_join = progress.caught_up_within(now, context.config.lag_time_max)
                 && eligible(&context.brokers, broker)
                 && !leader.throttled.contains(&broker)
+                && !progress.cannot_append
                 && !context.config.has(SeededBug::HighWatermarkOverCommittedIsr);
             if member || could_join {
                 candidate = candidate.min(progress.acknowledged?);

@@ -52,11 +52,33 @@ impl Online {
             self.expand_by_waiting(now, out);
             return;
         }
+        self.propose_shrink(now, leaving, Reason::LagTime, out);
+    }
+
+    /// Proposes to remove a follower that cannot append without waiting for the lag time, if the others can
+    /// commit without it.
+    pub(crate) fn remove_unable_member(&mut self, now: Mono, broker: BrokerId, out: &mut Vec<Effect>) {
+        let Role::Leader(leader) = &self.role else { return };
+        let isr = leader.isr.committed();
+        if !leader.isr.in_flight() && isr.contains(&broker) && isr.len() > leader.needed(&self.context) {
+            self.propose_shrink(now, [broker].into(), Reason::CannotAppend, out);
+        }
+    }
+
+    fn propose_shrink(
+        &mut self,
+        now: Mono,
+        leaving: BTreeSet<BrokerId>,
+        reason: Reason,
+        out: &mut Vec<Effect>,
+    ) {
+        let log_end = self.log.end_offset();
+        let Role::Leader(leader) = &mut self.role else { return };
         let from = leader.isr.committed().clone();
         leader.isr.shrink(leaving.clone());
         leader.isr_proposed_at = now;
         out.push(Effect::Emit(ReplicaEvent::IsrShrink {
-            reason: Reason::LagTime,
+            reason,
             from,
             to: leader.isr.proposed(),
             log_end,
@@ -89,6 +111,11 @@ impl Online {
         let has_epoch_start =
             acknowledged >= leader.epoch_start || context.config.has(SeededBug::JoinWithoutEpochStart);
         if acknowledged < self.high_watermark || !has_epoch_start {
+            return;
+        }
+        // A follower that cannot append would leave again. It joins only to commit the records that it has, so
+        // that they can be deleted.
+        if progress.cannot_append && !(leader.below_min_isr(context) && acknowledged > self.high_watermark) {
             return;
         }
         self.propose_expansion(now, broker, acknowledged, out);

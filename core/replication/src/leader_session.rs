@@ -337,6 +337,7 @@ impl LeaderSession {
             last_epoch: entry.last_epoch,
             acknowledged,
             log_start: entry.ask.log_start,
+            cannot_append: entry.ask.cannot_append,
             told: entry.told,
             marks_may_wait: entry.marks != Marks::Due,
             limit: if full { ReadLimit { max_bytes: 0, at_least_one: false } } else { limit },
@@ -490,6 +491,7 @@ mod tests {
 
     fn ask(position: i64) -> FetchState {
         FetchState {
+            cannot_append: false,
             leader: BrokerId(1),
             leader_epoch: LeaderEpoch(0),
             position: Offset(position),

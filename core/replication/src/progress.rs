@@ -58,6 +58,8 @@ pub struct Progress {
     pub caught_up: Option<Mono>,
     /// When the follower last fetched.
     pub asked: Option<Mono>,
+    /// The follower is behind, and lacks the disk space or file descriptors to catch up.
+    pub cannot_append: bool,
 }
 
 impl Progress {

@@ -13,6 +13,7 @@ minikafka_model::reasons! {
         Elected = "elected",
         ElectedUnclean = "elected though it may lack committed records",
         LagTime = "behind for longer than replica.lag.time.max.ms",
+        CannotAppend = "the follower lacks disk space or file descriptors",
         CaughtUp = "the follower has caught up",
         OtherState = "the response is for a different epoch; waiting for newer metadata",
         NotApplied = "not applied; reverting to the committed ISR",

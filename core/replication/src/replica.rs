@@ -520,6 +520,11 @@ impl Replica {
         self.online().map(Online::bounds)
     }
 
+    /// Whether this replica has the leader role, even if it cannot write.
+    pub fn is_leader(&self) -> bool {
+        self.online().is_some_and(|online| matches!(online.role, Role::Leader(_)))
+    }
+
     /// Whether this replica leads and takes writes.
     pub fn leads(&self) -> bool {
         self.online().is_some_and(|online| matches!(&online.role, Role::Leader(leader) if leader.admitted))

@@ -41,6 +41,7 @@ transcripts! {
     kafka_18723_newer_epoch: "kafka-18723-newer-epoch.txt",
     kafka_13837_not_assigned: "kafka-13837-not-assigned.txt",
     idempotence: "idempotence.txt",
+    full_followers: "full-followers.txt",
     held_epochs: "held-epochs.txt",
     log_start: "kafka-5634-log-start.txt",
     consumers: "consumers.txt",

@@ -170,7 +170,7 @@ pub trait File: Send + Sync + fmt::Debug {
     /// that appends faster to allocated blocks may allocate them. Neither size nor content changes.
     fn allocate_ahead(&self, _range: Range<u64>) {}
 
-    /// Frees what [`File::allocate_ahead`] has allocated beyond the end. No write may run concurrently.
+    /// Frees the space that is allocated beyond the end. No write may run concurrently.
     fn release_ahead(&self) {}
 
     /// Makes content and size durable.

@@ -168,8 +168,11 @@ pub(crate) const EMFILE: i32 = 24;
 
 /// Whether an error is a lack of space, quota or file descriptors, which passes without a repair.
 pub fn is_resource_exhaustion(error: &io::Error) -> bool {
+    is_out_of_space(error) || matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
+
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        || matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
 impl LogError {

@@ -14,6 +14,7 @@ mod epoch_history;
 mod error;
 mod log;
 mod producer;
+mod reserve;
 mod segment;
 mod sim_disk;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,
     SnapshotEntry, SnapshotError, UnstableTransaction, WINDOW, snapshot_from_bytes, snapshot_to_bytes,
 };
+pub use reserve::{LOG_RESERVE_FILE, METADATA_RESERVE_FILE, Reserve, Shortage};
 pub use segment::tail::{PreparedSegment, SegmentPreparation};
 pub use sim_disk::{SimDisk, SimFault, SimOp, Unsynced};
 

@@ -77,6 +77,9 @@ pub struct HeartbeatRequest {
     pub want_shutdown: bool,
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub offline_log_dirs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// the broker lacks disk space or file descriptors
+    #[prost(bool, tag = "7")]
+    pub cannot_append: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatResponse {

@@ -37,6 +37,9 @@ pub struct FetchPartition {
     /// responses of an older generation are dropped
     #[prost(uint64, tag = "8")]
     pub generation: u64,
+    /// the last append lacked disk space or file descriptors
+    #[prost(bool, tag = "9")]
+    pub cannot_append: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionKey {

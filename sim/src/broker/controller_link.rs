@@ -158,6 +158,7 @@ impl Broker {
                         want_fence: it.want_fence,
                         want_shut_down: it.want_shut_down,
                         offline_log_dirs: Vec::new(),
+                        cannot_append: self.rt.logs.shortage().is_some(),
                     };
                     self.call(Call::Heartbeat, Command::Heartbeat(heartbeat));
                 }

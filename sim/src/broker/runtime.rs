@@ -56,6 +56,7 @@ fn config(cx: &Context, broker: BrokerId) -> LogManagerConfig {
         scrub_interval: ms(1500),
         scrub_bytes_per_second: 1 << 20,
         spare_descriptors: 1,
+        reserve_bytes: 2048,
         seeded: None,
     };
     if let Some(Bug::LogManager(bug)) = cx.bug {

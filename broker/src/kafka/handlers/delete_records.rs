@@ -77,7 +77,7 @@ async fn finish(partitions: &mut [(usize, i32, State)], deadline: Instant, repli
         for (_, _, state) in partitions.iter_mut() {
             let State::Begun(at, start) = state else { continue };
             let low = replicas.get(*at).map(|hosted| hosted.lock().replica.low_watermark());
-            let leads = || replicas.get(*at).is_some_and(|hosted| hosted.lock().replica.leads());
+            let leads = || replicas.get(*at).is_some_and(|hosted| hosted.lock().replica.is_leader());
             *state = match low.flatten() {
                 Some(low) if low >= *start => State::Done { code: ErrorCode::None, low: Some(low) },
                 _ if !leads() => State::Done { code: ErrorCode::NotLeaderOrFollower, low: None },

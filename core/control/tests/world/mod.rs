@@ -47,6 +47,8 @@ pub struct World {
     pub now: Mono,
     pub term: Term,
     pub alive: BTreeSet<BrokerId>,
+    /// The brokers that report a full disk.
+    pub full: BTreeSet<BrokerId>,
     incarnations: BTreeMap<BrokerId, u128>,
     seed: u128,
     /// Every (partition, leader epoch) and its leader, for M1.
@@ -64,6 +66,7 @@ impl World {
             now: Mono(0),
             term: Term(1),
             alive: BTreeSet::new(),
+            full: BTreeSet::new(),
             incarnations: BTreeMap::new(),
             seed: 0,
             leaders: BTreeMap::new(),
@@ -173,6 +176,7 @@ impl World {
             want_fence: false,
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
+            cannot_append: self.full.contains(&broker),
         }
     }
 

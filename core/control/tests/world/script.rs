@@ -91,6 +91,10 @@ impl World {
                 self.alive.remove(&line.broker());
                 Vec::new()
             }
+            "full" => {
+                self.full = brokers(line.word(1)).into_iter().collect();
+                Vec::new()
+            }
             "heartbeat" => self.heartbeat(line),
             "wait" => {
                 let decisions = self.wait(number(line.word(1)));

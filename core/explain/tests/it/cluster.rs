@@ -66,6 +66,7 @@ impl Cluster {
         };
         let following = ReplicaFacts { fetching: Some(fetching), ..replica(Role::Follower) };
         let broker = |id, replica| BrokerFacts {
+            shortage: None,
             id: BrokerId(id),
             fenced: false,
             controller_silence_ms: Some(20),
@@ -82,6 +83,7 @@ impl Cluster {
             session_left_ms: Some(1300),
         };
         let controller = |id| ControllerFacts {
+            shortage: None,
             id: ControllerId(id),
             active: id == 101,
             term: Term(3),

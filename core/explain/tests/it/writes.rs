@@ -119,6 +119,23 @@ fn a_full_disk_is_reported_though_the_leader_works() {
 }
 
 #[test]
+fn a_full_disk_is_named_on_a_leader_and_on_a_follower_that_is_behind() {
+    let shortage = Some("the disk of /data is full".to_owned());
+    let mut cluster = Cluster::healthy();
+    cluster.brokers.iter_mut().for_each(|broker| broker.shortage.clone_from(&shortage));
+    let result = cluster.diagnose();
+    assert_eq!((result.cause, result.code), (Cause::DiskFull, Some(56)));
+    has(&result.text, &["Broker 1 leads", "the disk of /data is full"]);
+
+    cluster.brokers[0].shortage = None;
+    assert_eq!(cluster.diagnose().cause, Cause::Nothing);
+    cluster.brokers[2].replica.as_mut().unwrap().log_end = None;
+    let result = cluster.diagnose();
+    assert_eq!(result.cause, Cause::DiskFull);
+    has(&result.text, &["Broker 3 is in the ISR but cannot append: the disk of /data is full"]);
+}
+
+#[test]
 fn without_a_leader_it_says_who_can_lead_and_what_unclean_costs() {
     let mut dead = Cluster::healthy();
     dead.partition.leader = None;

@@ -99,6 +99,7 @@ impl<H: Clone> LogManager<H> {
         };
         match job {
             Job::Retry => {
+                self.manage_space(rt);
                 self.remove_garbage(rt);
                 self.with_logs(|logs| {
                     self.retry_unopened(rt, logs);
@@ -111,7 +112,10 @@ impl<H: Clone> LogManager<H> {
                 config.flush_interval
             }
             Job::Retention if self.apply_retention(rt) => config.retention_check_interval,
-            Job::Retention => RETRY_INTERVAL,
+            Job::Retention => {
+                self.delete_below_log_starts(rt);
+                RETRY_INTERVAL
+            }
             Job::HighWatermarks => {
                 if let Some(image) = self.with_logs(|logs| logs.image.clone()) {
                     self.checkpoint_metadata(rt, &image);

@@ -7,6 +7,7 @@ mod maintenance;
 mod repair;
 mod retention;
 mod scrub;
+mod space;
 
 pub use cleaner::CleanerStats;
 
@@ -19,7 +20,8 @@ use std::time::Duration;
 use minikafka_model::{ClusterId, LeaderEpoch, Mono, Offset, TopicPartition};
 use minikafka_replication::{Effect, Next, Severity};
 use minikafka_storage::{
-    CheckpointName, Damage, DirectoryError, Disk, EpochCheckpoint, LogError, OpenMode, Reach, SyncUpto,
+    CheckpointName, Damage, DirectoryError, Disk, EpochCheckpoint, LogError, OpenMode, Reach, Reserve,
+    SyncUpto,
 };
 
 use crate::config::LogManagerConfig;
@@ -42,6 +44,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 pub struct LogManager<H> {
     config: LogManagerConfig,
     store: Store,
+    reserve: Arc<Reserve>,
+    space: Mutex<space::Space>,
     state: Mutex<State<H>>,
     awaiting_metadata: Mutex<Vec<(String, TopicPartition)>>,
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
@@ -128,7 +132,10 @@ impl<H: Clone> LogManager<H> {
         config: LogManagerConfig,
         now: Mono,
     ) -> Result<LogManager<H>, DirectoryError> {
-        let (store, inventory) = Store::open(disk, path, cluster, config.broker)?;
+        let reserve = Reserve::for_logs(disk, path, config.reserve_bytes);
+        let (store, inventory) = Store::open(reserve.disk(), path, cluster, config.broker)?;
+        space::scale_reserve(&reserve, &config, inventory.partitions.len());
+        reserve.check(now);
         let checkpoint = MetadataCheckpoint::read(&*store.disk, path, store.identity.previous_epoch)?;
         let mut tasks = Tasks::default();
         // Their deletion was decided before the restart, and a controller on this disk may need the space.
@@ -141,6 +148,8 @@ impl<H: Clone> LogManager<H> {
             timers: Mutex::new(maintenance::Timers::new(&config, now)),
             config,
             store,
+            reserve,
+            space: Mutex::default(),
             state: Mutex::new(State::AwaitingMetadata(inventory)),
             metadata_checkpoint: Mutex::new(checkpoint),
             scrub: Mutex::default(),

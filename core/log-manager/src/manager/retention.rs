@@ -1,9 +1,11 @@
 //! Deletes old segments and producer state, but only while the topic settings are known to be current.
 //!
 //! A broker that is cut off from the controllers may have missed a longer `retention.ms`, and what it deleted
-//! would spread to the other replicas as the log start offset once it leads.
+//! would spread to the other replicas as the log start offset once it leads. Segments below the log start are the
+//! exception: their records are deleted already, whatever the settings are.
 
-use minikafka_storage::{DeletionReason, LogConfig};
+use minikafka_model::Offset;
+use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Retained};
 
 use super::{Hosted, LogManager, State, lock};
 use crate::config::SeededBug;
@@ -24,6 +26,17 @@ impl<H: Clone> LogManager<H> {
         self.while_current(rt, |hosted, current| self.retain(rt, hosted, current))
     }
 
+    pub(super) fn delete_below_log_starts(&self, rt: &impl Runtime<Handle = H>) {
+        if self.config.has(SeededBug::DeletionNeedsLease)
+            && lock(&self.lease).current(rt.now().mono).is_none()
+        {
+            return;
+        }
+        for hosted in self.all_hosted() {
+            self.delete_segments(rt, &hosted, |log, _| log.delete_below_start(rt.now().wall));
+        }
+    }
+
     /// Returns whether every log was visited.
     pub(super) fn expire_producers(&self, rt: &impl Runtime<Handle = H>) -> bool {
         let now = rt.now().wall;
@@ -39,9 +52,17 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, _: Current) {
-        let now = rt.now();
+        self.delete_segments(rt, hosted, |log, high_watermark| log.retain(rt.now().wall, high_watermark));
+    }
+
+    fn delete_segments(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+        delete: impl FnOnce(&mut Log, Offset) -> Result<Retained, LogError>,
+    ) {
         let result = rt.update(&hosted.handle, |replica, out| {
-            replica.with_log(out, |log, high_watermark| Ok(log.retain(now.wall, high_watermark)))
+            replica.with_log(out, |log, high_watermark| Ok(delete(log, high_watermark)))
         });
         let retained = match result {
             Some(Ok(retained)) => retained,
@@ -66,7 +87,7 @@ impl<H: Clone> LogManager<H> {
         if retained.epochs.is_some() {
             self.push(rt, Task::SaveEpochs, hosted.at);
         }
-        let due = now.mono.after(hosted.settings.delete_delay());
+        let due = rt.now().mono.after(hosted.settings.delete_delay());
         lock(&self.tasks).discard(due, Garbage::Files(retained.removal));
     }
 

@@ -163,6 +163,8 @@ metrics! {
         "The longest load of a transaction partition since the broker started, in milliseconds.";
     VERIFICATION_FAILURES = Counter, "kafka_server_addpartitionstotxnmanager_verificationfailurerate" []
         "Transactional writes that their coordinator did not confirm.";
+    STORAGE_SHORTAGE = Gauge, "minikafka_log_storage_unavailable" []
+        "1 while the broker lacks the disk space, quota or file descriptors to append records, else 0.";
     UNDER_REPAIR = Gauge, "minikafka_replicas_under_repair" []
         "Replicas that are damaged or still copying from the leader.";
     REPAIRS = Counter, "minikafka_replica_repairs" []

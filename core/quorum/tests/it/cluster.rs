@@ -73,6 +73,7 @@ impl Cluster {
             voters: (0..size as i32).map(ControllerId).collect(),
             directory: "/data".into(),
             shared_with_broker: false,
+            reserve_bytes: 0,
             timers: Timers::default(),
             limits: Limits::default(),
             snapshot_bytes,

@@ -149,6 +149,7 @@ fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
         want_fence: false,
         want_shut_down: false,
         offline_log_dirs: Vec::new(),
+        cannot_append: false,
     });
     cluster.request(heartbeat.clone());
     cluster.disks[0].set_exhausted(Some(SimFault::NoSpace));

@@ -4,3 +4,4 @@ mod cluster;
 mod damage;
 mod faults;
 mod feed;
+mod full_disk;

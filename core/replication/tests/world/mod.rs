@@ -41,7 +41,7 @@ pub(crate) struct World {
     /// Whether epoch checkpoints are delayed, so that a script can observe the intermediate state.
     hold_epochs: bool,
     unwritten: VecDeque<(BrokerId, LeaderEpoch)>,
-    disk: Arc<dyn Disk>,
+    disk: SimDisk,
     /// A sync that has begun.
     sync: Option<SyncPlan>,
     logs: u64,
@@ -67,7 +67,7 @@ impl World {
             proposals: VecDeque::new(),
             hold_epochs: false,
             unwritten: VecDeque::new(),
-            disk: Arc::new(SimDisk::new()),
+            disk: SimDisk::new(),
             logs: 0,
             sync: None,
             next_ticket: 1,
@@ -96,7 +96,8 @@ impl World {
             high_watermark: None,
             now: self.at().wall,
         };
-        Log::open(&self.disk, Path::new(&dir), config, opening).expect("a new log").0
+        let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
+        Log::open(&disk, Path::new(&dir), config, opening).expect("a new log").0
     }
 
     fn at(&self) -> Now {
@@ -223,6 +224,7 @@ impl World {
             last_epoch: ask.last_epoch,
             acknowledged: Some(ask.position),
             log_start: ask.log_start,
+            cannot_append: ask.cannot_append,
             told: self.told.get(&id).copied(),
             marks_may_wait: false,
             limit: ReadLimit { max_bytes: 1 << 20, at_least_one: true },

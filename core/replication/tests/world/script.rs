@@ -13,7 +13,7 @@ use minikafka_replication::{
     Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, StreamId,
 };
 
-use minikafka_storage::{CompactionConfig, LogConfig, Reach, SyncUpto};
+use minikafka_storage::{CompactionConfig, LogConfig, Reach, SimFault, SimOp, SyncUpto};
 
 use super::batches::{batch, told};
 use super::{World, facts};
@@ -91,6 +91,11 @@ impl World {
                 let id = line.broker(1);
                 self.ask(id, None, None, None);
                 self.deliver(id);
+            }
+            "fetch-without-space" => {
+                self.ask(line.broker(1), None, None, None);
+                self.disk.fail_next(SimOp::Write, SimFault::NoSpace);
+                self.deliver(line.broker(1));
             }
             "ask" => {
                 self.ask(

@@ -254,7 +254,7 @@ impl Log {
         Arc::make_mut(&mut self.segments).push(segment);
         self.activate(Tail::new(now))?;
         old.seal()?;
-        Tail::release_allocation(&old, self.config.segment_bytes);
+        old.log.release_ahead();
         if old.size() == 0 {
             // Its base was too far from the batch.
             let mut removal = Removal::default();

@@ -211,6 +211,14 @@ impl Log {
         self.prepared = Some(prepared);
     }
 
+    /// Frees the space that the active segment and its successor hold for future appends.
+    pub fn release_preallocation(&mut self) {
+        self.newest().log.release_ahead();
+        if let Some(prepared) = self.prepared.take() {
+            prepared.discard(&*self.disk, &self.dir);
+        }
+    }
+
     /// Stops all further writing, after an error whose reach is the directory.
     pub fn fail(&self) {
         self.failed.store(true, Ordering::Release);

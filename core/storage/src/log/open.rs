@@ -87,6 +87,8 @@ impl Log {
         if segments.is_empty() {
             segments.push(create_segment(disk, dir, end, &config, None)?);
         }
+        // A roll frees this space, unless it was interrupted or made by an earlier release.
+        segments[..segments.len() - 1].iter().for_each(|segment| segment.log.release_ahead());
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.extent = extent;

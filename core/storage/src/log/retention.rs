@@ -63,6 +63,33 @@ impl Log {
         })
     }
 
+    /// Like [`Log::retain`], but whatever the settings are, and only for segments that have no record at or
+    /// above the log start. That includes the active one.
+    ///
+    /// # Errors
+    /// As [`Log::retain`].
+    pub fn delete_below_start(&mut self, now: WallMs) -> Result<Retained, LogError> {
+        let deleted = |it: &Arc<Segment>| DeletedSegment {
+            base: it.base,
+            size: it.size(),
+            reason: DeletionReason::LogStart,
+        };
+        let due: Vec<_> = self.segments_below_start().iter().map(deleted).collect();
+        if due.is_empty() { Ok(Retained::default()) } else { self.modify(|log| log.delete(due, now)) }
+    }
+
+    /// Whether [`Log::delete_below_start`] would delete anything.
+    pub fn has_segments_below_start(&self) -> bool {
+        !self.segments_below_start().is_empty()
+    }
+
+    fn segments_below_start(&self) -> &[Arc<Segment>] {
+        if self.is_empty() && self.newest().size() > 0 {
+            return &self.segments;
+        }
+        &self.segments[..self.segments[1..].partition_point(|next| next.base <= self.start)]
+    }
+
     fn due(&self, now: WallMs, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
         let mut excess = match self.config.retention_bytes.filter(|_| self.config.delete) {
             Some(most) => self.size().saturating_sub(most),

@@ -37,6 +37,14 @@ pub struct SegmentPreparation {
     config: LogConfig,
 }
 
+impl PreparedSegment {
+    /// Removes the file with its preallocated space. If that fails, the next preparation reuses it.
+    pub(crate) fn discard(self, disk: &dyn Disk, dir: &Path) {
+        let PreparedSegment(()) = self;
+        let _ = disk.remove_file(&dir.join(PREPARED_LOG));
+    }
+}
+
 /// Whether a file belongs to a prepared segment.
 pub(crate) fn is_prepared(name: &str) -> bool {
     name.starts_with("prepared.")
@@ -140,15 +148,6 @@ impl Tail {
             self.allocated = end;
             start..end
         })
-    }
-
-    /// Frees the blocks allocated ahead when a segment rolls before it is full, also those from before a
-    /// restart.
-    pub(crate) fn release_allocation(segment: &Segment, segment_bytes: u32) {
-        let size = segment.size();
-        if size / AHEAD_DIVISOR >= AHEAD_BYTES.start && size + AHEAD_BYTES.start < u64::from(segment_bytes) {
-            segment.log.release_ahead();
-        }
     }
 
     /// Indexes batches that were just written at the end of the segment, and makes them visible to readers.

@@ -86,10 +86,19 @@ struct Inode {
     live: Content,
     durable: Content,
     pending: Vec<Change>,
+    /// How far [`File::allocate`] has reserved space.
+    allocated: u64,
 }
 
 impl Inode {
+    fn used(&self) -> u64 {
+        self.allocated.max(self.live.bytes.len() as u64)
+    }
+
     fn change(&mut self, change: Change) {
+        if let Change::SetLen(len) = change {
+            self.allocated = self.allocated.min(len);
+        }
         self.live.apply(&change);
         self.pending.push(change);
     }
@@ -116,7 +125,13 @@ struct State {
 
 impl State {
     fn used(&self) -> u64 {
-        self.tree.files().map(|(_, id)| self.inodes[id].live.bytes.len() as u64).sum()
+        self.tree.files().map(|(_, id)| self.inodes[id].used()).sum()
+    }
+
+    /// Whether a file cannot take space up to `end`.
+    fn is_full(&self, id: usize, end: u64) -> bool {
+        let grows = end.saturating_sub(self.inodes[id].used());
+        self.capacity.is_some_and(|capacity| grows > 0 && self.used() + grows > capacity)
     }
 
     fn file(&self, path: &Path) -> io::Result<usize> {
@@ -201,6 +216,11 @@ impl SimDisk {
         self.state().faults.count()
     }
 
+    /// Bytes that the files take.
+    pub fn used(&self) -> u64 {
+        self.state().used()
+    }
+
     /// Bytes that the files may take; `None` is no limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
@@ -246,7 +266,7 @@ impl SimDisk {
         state.inodes.push(Inode {
             live: Content::of(bytes),
             durable: Content::of(bytes),
-            pending: Vec::new(),
+            ..Inode::default()
         });
         state.tree.insert(path.to_owned(), Node::File(state.inodes.len() - 1));
         state.tree.sync_all();
@@ -434,9 +454,7 @@ impl SimFile {
     }
 
     fn write(&self, state: &mut State, bytes: &[u8], at: u64) -> io::Result<()> {
-        let inode = &state.inodes[self.id];
-        let grows = (at + bytes.len() as u64).saturating_sub(inode.live.bytes.len() as u64);
-        let full = state.capacity.is_some_and(|capacity| grows > 0 && state.used() + grows > capacity);
+        let full = state.is_full(self.id, at + bytes.len() as u64);
         let outcome = state.faults.check(SimOp::Write);
         let half = Change::Write { at, bytes: bytes[..bytes.len() / 2].to_vec() };
         match outcome {
@@ -445,7 +463,9 @@ impl SimFile {
                 Ok(())
             }
             Ok(()) => {
-                state.inodes[self.id].change(half);
+                if !state.is_full(self.id, at + bytes.len() as u64 / 2) {
+                    state.inodes[self.id].change(half);
+                }
                 Err(io::Error::from(io::ErrorKind::StorageFull))
             }
             Err(error) => {
@@ -486,8 +506,20 @@ impl File for SimFile {
         })
     }
 
-    fn allocate(&self, _len: u64) -> io::Result<()> {
-        self.with(SimOp::Allocate, |state| state.faults.check(SimOp::Allocate))
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        self.with(SimOp::Allocate, |state| {
+            state.faults.check(SimOp::Allocate)?;
+            if state.is_full(self.id, len) {
+                return Err(io::Error::from(io::ErrorKind::StorageFull));
+            }
+            let inode = &mut state.inodes[self.id];
+            inode.allocated = inode.allocated.max(len);
+            Ok(())
+        })
+    }
+
+    fn release_ahead(&self) {
+        self.disk.state().inodes[self.id].allocated = 0;
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -8,6 +8,7 @@ mod faults;
 mod idempotence;
 mod model;
 mod retention;
+mod space;
 mod transactions;
 mod truncation;
 mod verification;

@@ -1,0 +1,91 @@
+//! Keeps the reserve of the log directory, and frees what it can at once when the disk is full or nearly so.
+
+use std::time::Duration;
+
+use minikafka_model::Mono;
+use minikafka_storage::{Log, Reserve, Shortage};
+
+use super::{LogManager, lock};
+use crate::config::LogManagerConfig;
+use crate::event::LogEvent;
+use crate::runtime::Runtime;
+
+/// The reserve grows by its smallest size for this many replicas, which make the checkpoints longer.
+const REPLICAS_PER_RESERVE: u64 = 256;
+/// With less free space than this many reserves, deleted data is removed without the configured delays.
+const LOW_SPACE_RESERVES: u64 = 32;
+/// The time between passes over all logs while the disk is full, and otherwise.
+const FULL_INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(super) struct Space {
+    last_pass: Mono,
+    /// The shortage has been reported.
+    reported: bool,
+    /// The logs have given up their preallocated space in this shortage.
+    released: bool,
+}
+
+pub(super) fn scale_reserve(reserve: &Reserve, config: &LogManagerConfig, replicas: usize) {
+    reserve.set_extra_bytes(config.reserve_bytes * replicas as u64 / REPLICAS_PER_RESERVE);
+}
+
+impl<H: Clone> LogManager<H> {
+    /// What keeps this broker from appending, for its heartbeats. Never waits for the disk.
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.reserve.shortage()
+    }
+
+    /// Describes the shortage and names the directory.
+    pub fn describe_shortage(&self) -> Option<String> {
+        let path = self.store.directory.path().display();
+        Some(match self.shortage()? {
+            Shortage::Space => format!("the disk of {path} is full"),
+            Shortage::Descriptors => format!("no file descriptor is left for the logs in {path}"),
+        })
+    }
+
+    pub(super) fn manage_space(&self, rt: &impl Runtime<Handle = H>) {
+        let (now, space) = (rt.now().mono, &mut *lock(&self.space));
+        if let Some(replicas) = self.with_logs(|logs| logs.hosted.len()) {
+            scale_reserve(&self.reserve, &self.config, replicas);
+        }
+        self.reserve.check(now);
+        let shortage = self.describe_shortage();
+        if std::mem::replace(&mut space.reported, shortage.is_some()) && shortage.is_none() {
+            rt.emit(LogEvent::StorageAvailable);
+        }
+        shortage.into_iter().for_each(|reason| self.warn(rt, reason));
+
+        let full = self.shortage() == Some(Shortage::Space);
+        space.released &= full;
+        if now.since(space.last_pass) < if full { FULL_INTERVAL } else { INTERVAL } {
+            return;
+        }
+        space.last_pass = now;
+        if full {
+            if !space.released {
+                for hosted in self.all_hosted() {
+                    space.released |= hosted.with_log(rt, Log::release_preallocation).is_some();
+                }
+            }
+            self.apply_retention(rt);
+        } else if !self.has_deleted_data(rt)
+            || self.reserve.is_free(self.config.reserve_bytes * LOW_SPACE_RESERVES)
+        {
+            return;
+        }
+        self.delete_below_log_starts(rt);
+        lock(&self.tasks).expedite_garbage();
+    }
+
+    fn has_deleted_data(&self, rt: &impl Runtime<Handle = H>) -> bool {
+        let has_garbage = lock(&self.tasks).has_garbage();
+        has_garbage
+            || self
+                .all_hosted()
+                .iter()
+                .any(|it| it.with_log(rt, |log| log.has_segments_below_start()) == Some(true))
+    }
+}

@@ -1,0 +1,180 @@
+//! The [`Disk`] that gives each write its priority for the space of a [`Reserve`].
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use minikafka_model::WallMs;
+
+use super::{Reserve, Shortage};
+use crate::checkpoint::{CLEAN_SHUTDOWN_FILE, LEADER_EPOCH_CHECKPOINT};
+use crate::disk::{DirEntry, Disk, File, OpenMode};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Priority {
+    /// May use the reserve.
+    Essential,
+    /// A segment. It may be created from the reserve, because deleting the active one needs a successor.
+    Records,
+    /// Can be skipped or done later: indexes, producer snapshots, compacted copies and new partitions.
+    Deferrable,
+}
+
+impl Priority {
+    pub(super) fn in_log_directory(path: &Path) -> Priority {
+        let ends_with = |endings: &[&str]| endings.iter().any(|ending| name(path).ends_with(ending));
+        if ends_with(&[".log", "segment.tmp"]) {
+            Priority::Records
+        } else if ends_with(&["-checkpoint.tmp", "-checksum.tmp", CLEAN_SHUTDOWN_FILE]) {
+            Priority::Essential
+        } else {
+            Priority::Deferrable
+        }
+    }
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+#[derive(Debug)]
+pub(super) struct ReservingDisk(pub(super) Arc<Reserve>);
+
+impl Disk for ReservingDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        let (reserve, priority) = (&self.0, (self.0.priority_of)(path));
+        let open = || reserve.disk.open(path, mode);
+        let opened = match (mode, priority) {
+            (OpenMode::Read, _) => return open(),
+            (OpenMode::ReadWrite, _) | (_, Priority::Deferrable) => open(),
+            (OpenMode::Create | OpenMode::CreateNew, _) => reserve.spend(0, open),
+        };
+        let file = opened.inspect_err(|error| {
+            if priority == Priority::Records || name(path).starts_with(LEADER_EPOCH_CHECKPOINT) {
+                reserve.append_failed(error, 0);
+            }
+        })?;
+        Ok(Arc::new(ReservingFile { file, reserve: Arc::clone(reserve), priority }))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.0.spend(0, || self.0.disk.rename(from, to))
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        let create = || self.0.disk.create_dir(path);
+        match (self.0.priority_of)(path) {
+            Priority::Essential => self.0.spend(0, create),
+            Priority::Records | Priority::Deferrable => {
+                self.0.admit(Priority::Deferrable).and_then(|()| create())
+            }
+        }
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.0.disk.list(dir)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.0.disk.exists(path)
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.0.disk.remove_file(path)
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.0.disk.remove_dir(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.0.disk.sync_dir(dir)
+    }
+
+    fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
+        self.0.disk.modified(path)
+    }
+
+    fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.0.disk.copy_modified(from, to)
+    }
+
+    #[cfg(feature = "seeded-bugs")]
+    fn restores_last_batch_only(&self) -> bool {
+        self.0.disk.restores_last_batch_only()
+    }
+}
+
+#[derive(Debug)]
+struct ReservingFile {
+    file: Arc<dyn File>,
+    reserve: Arc<Reserve>,
+    priority: Priority,
+}
+
+impl ReservingFile {
+    fn write(&self, bytes: usize, mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+        if self.priority == Priority::Essential {
+            return self.reserve.spend(bytes as u64, write);
+        }
+        self.reserve.admit(self.priority).and_then(|()| write()).inspect_err(|error| {
+            if self.priority == Priority::Records {
+                self.reserve.append_failed(error, bytes as u64);
+            }
+        })
+    }
+
+    fn may_preallocate(&self) -> bool {
+        self.reserve.shortage() != Some(Shortage::Space) && self.reserve.admit(Priority::Deferrable).is_ok()
+    }
+}
+
+impl File for ReservingFile {
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.write(bytes.len(), || self.file.write_at(bytes, at))
+    }
+
+    fn write_vectored_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
+        self.write(parts.iter().map(|part| part.len()).sum(), || match self.priority {
+            // An attempt consumes the slices.
+            Priority::Essential => self.file.write_vectored_at(&mut parts.to_vec(), at),
+            Priority::Records | Priority::Deferrable => self.file.write_vectored_at(parts, at),
+        })
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        if self.may_preallocate() { self.file.allocate(len) } else { Err(io::ErrorKind::StorageFull.into()) }
+    }
+
+    fn allocate_ahead(&self, range: Range<u64>) {
+        if self.may_preallocate() {
+            self.file.allocate_ahead(range);
+        }
+    }
+
+    fn release_ahead(&self) {
+        self.file.release_ahead();
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        self.file.size()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.file.read_at(buffer, at)
+    }
+
+    fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
+        self.file.read_bytes_at(at, len)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+}

@@ -1,0 +1,328 @@
+//! Disk space that is held back for the writes without which a full disk could not be freed.
+//!
+//! The space is a file of filler bytes. When an essential write fails, the file is shortened by as much as that
+//! write needs, so that other programs find little to take. Every other write is refused until the file has its
+//! size again. Free space is judged only by trying to take it.
+
+mod disk;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{cmp, io};
+
+use minikafka_model::Mono;
+
+use crate::disk::{Disk, File, OpenMode};
+use crate::error::{is_out_of_space, is_resource_exhaustion};
+use disk::{Priority, ReservingDisk};
+
+/// The name of a broker's reserve in its log directory.
+pub const LOG_RESERVE_FILE: &str = "minikafka-reserve";
+/// The name of a controller's reserve in its metadata directory.
+pub const METADATA_RESERVE_FILE: &str = "minikafka-metadata-reserve";
+
+/// How often a disk that had space is probed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long space must have been free before appends resume. A controller on the same disk restores its own
+/// reserve meanwhile.
+const RESUME_DELAY: Duration = Duration::from_millis(450);
+/// Limits the rate at which the probes of a full disk write.
+const PROBE_BYTES_PER_SECOND: u64 = 4 << 20;
+const MAX_WRITE_BYTES: u64 = 256 << 10;
+
+/// What keeps records from being appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    /// Disk space or quota.
+    Space,
+    /// File descriptors.
+    Descriptors,
+}
+
+/// The reserved space of one directory.
+#[derive(Debug)]
+pub struct Reserve {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    priority_of: fn(&Path) -> Priority,
+    /// The smallest size of the reserve. The other amounts are fractions of it.
+    base: u64,
+    state: Mutex<State>,
+    /// Whether writes have to consult `state`.
+    restricted: AtomicBool,
+    lacks_space: AtomicBool,
+    lacks_descriptors: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    file: Option<Arc<dyn File>>,
+    target: u64,
+    /// The file is shorter than `target`.
+    incomplete: bool,
+    appends: Appends,
+    /// The largest append that has failed in the current shortage.
+    failed_bytes: u64,
+    next_probe: Mono,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Appends {
+    #[default]
+    Allowed,
+    /// One has failed. The disk may still have space for smaller ones.
+    Failed,
+    /// Refused until space has been free since this time for [`RESUME_DELAY`].
+    Paused(Option<Mono>),
+}
+
+impl Reserve {
+    /// A reserve of at least `bytes` for a broker's checkpoints and for what a deletion has to create. Touches no
+    /// file yet.
+    pub fn for_logs(disk: Arc<dyn Disk>, directory: &Path, bytes: u64) -> Arc<Reserve> {
+        Reserve::new(disk, directory.join(LOG_RESERVE_FILE), Priority::in_log_directory, bytes)
+    }
+
+    /// A reserve of at least `bytes` for all writes of a controller. Touches no file yet.
+    pub fn for_metadata(disk: Arc<dyn Disk>, directory: &Path, bytes: u64) -> Arc<Reserve> {
+        Reserve::new(disk, directory.join(METADATA_RESERVE_FILE), |_| Priority::Essential, bytes)
+    }
+
+    fn new(disk: Arc<dyn Disk>, path: PathBuf, priority_of: fn(&Path) -> Priority, base: u64) -> Arc<Self> {
+        Arc::new(Reserve {
+            disk,
+            path,
+            priority_of,
+            base,
+            state: Mutex::new(State { target: base, incomplete: true, ..State::default() }),
+            restricted: AtomicBool::new(false),
+            lacks_space: AtomicBool::new(false),
+            lacks_descriptors: AtomicBool::new(false),
+        })
+    }
+
+    /// The disk through which all files of the directory must be written.
+    pub fn disk(self: &Arc<Self>) -> Arc<dyn Disk> {
+        Arc::new(ReservingDisk(Arc::clone(self)))
+    }
+
+    /// What is lacking, as of the last failed append or [`Reserve::check`]. Never waits.
+    pub fn shortage(&self) -> Option<Shortage> {
+        if self.lacks_space.load(Ordering::Acquire) {
+            return Some(Shortage::Space);
+        }
+        self.lacks_descriptors.load(Ordering::Acquire).then_some(Shortage::Descriptors)
+    }
+
+    /// Sets the size to the smallest one plus `bytes`, rounded down to a multiple of the smallest one.
+    pub fn set_extra_bytes(&self, bytes: u64) {
+        let target = self.base + bytes.checked_div(self.base).unwrap_or(0) * self.base;
+        self.update(|state| state.incomplete |= std::mem::replace(&mut state.target, target) != target);
+    }
+
+    /// Whether the file had its size when it was last changed.
+    pub fn is_complete(&self) -> bool {
+        !self.update(|state| state.incomplete)
+    }
+
+    /// Brings the file to its size, as far as there is space. Returns whether there was enough.
+    pub fn restore(&self) -> bool {
+        self.update(|state| self.refill(state))
+    }
+
+    /// Whether this many bytes are free. True on a disk that cannot allocate without writing.
+    pub fn is_free(&self, bytes: u64) -> bool {
+        self.update(|state| self.probe(state, bytes, false))
+    }
+
+    /// Whether an essential write of this many bytes would leave at least half of what the file holds.
+    pub fn can_afford(&self, bytes: u64) -> bool {
+        let held = self.update(|state| self.with_file(state, |_, size| Ok(size)));
+        bytes <= held.unwrap_or(0) / 2 || self.is_free(bytes)
+    }
+
+    /// Restores the reserve, and finds out whether a shortage has begun or ended. Call it a few times a second.
+    pub fn check(&self, now: Mono) {
+        if self.lacks_descriptors.load(Ordering::Acquire) {
+            let opened = self.disk.open(&self.path, OpenMode::Read);
+            self.lacks_descriptors
+                .store(opened.is_err_and(|it| is_resource_exhaustion(&it)), Ordering::Release);
+        }
+        self.update(|state| {
+            let lacks_space = if self.lacks_space.load(Ordering::Acquire) {
+                !self.has_recovered(state, now)
+            } else if state.incomplete || now >= state.next_probe {
+                state.next_probe = now.after(PROBE_INTERVAL);
+                !(self.refill(state) && self.probe(state, self.headroom(), false))
+            } else {
+                false
+            };
+            self.lacks_space.store(lacks_space, Ordering::Release);
+        });
+    }
+
+    /// A disk with less free space than this is full.
+    fn headroom(&self) -> u64 {
+        self.base / 2
+    }
+
+    /// The file grows and shrinks by at least this much.
+    fn step(&self) -> u64 {
+        (self.base / 32).max(1)
+    }
+
+    /// A shortage ends only when the append that failed would fit with space to spare. Otherwise leadership
+    /// would return to a broker that fails again at once.
+    fn has_recovered(&self, state: &mut State, now: Mono) -> bool {
+        let writable = self.refill(state) && self.probe(state, self.headroom(), true);
+        state.appends = match state.appends {
+            Appends::Failed | Appends::Paused(_) if !writable => Appends::Paused(None),
+            Appends::Paused(None) => Appends::Paused(Some(now)),
+            Appends::Paused(Some(since)) if now.since(since) < RESUME_DELAY => state.appends,
+            _ => Appends::Allowed,
+        };
+        if !writable || state.appends != Appends::Allowed || now < state.next_probe {
+            return false;
+        }
+        let needed = state.failed_bytes + 2 * self.headroom();
+        state.next_probe = now.after(Duration::from_millis(needed * 1000 / PROBE_BYTES_PER_SECOND));
+        let recovered = self.probe(state, needed, true);
+        if recovered {
+            state.failed_bytes = 0;
+        }
+        recovered
+    }
+
+    /// Runs an essential operation that takes about `bytes`, and releases space for as long as it lacks some.
+    fn spend<T>(&self, bytes: u64, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut amount = bytes.max(1).next_multiple_of(self.step());
+        loop {
+            match operation() {
+                Err(error) if is_out_of_space(&error) && self.release(amount) => {
+                    amount = amount.saturating_mul(2)
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Returns whether the file had anything left.
+    fn release(&self, bytes: u64) -> bool {
+        self.update(|state| {
+            state.incomplete = true;
+            let shorten =
+                |file: &dyn File, size: u64| file.set_len(size.saturating_sub(bytes)).map(|()| size > 0);
+            self.with_file(state, shorten).unwrap_or(false)
+        })
+    }
+
+    /// Fails unless a write that is not essential may take space.
+    fn admit(&self, priority: Priority) -> io::Result<()> {
+        let admitted = !self.restricted.load(Ordering::Acquire)
+            || self.update(|state| {
+                let complete = !state.incomplete || self.refill(state);
+                if priority != Priority::Records {
+                    return complete;
+                }
+                if state.appends == Appends::Failed {
+                    let writable = complete && self.probe(state, self.headroom(), true);
+                    state.appends = if writable { Appends::Allowed } else { Appends::Paused(None) };
+                }
+                complete && state.appends == Appends::Allowed
+            });
+        if admitted { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    }
+
+    /// Records the failure of something that an append of `bytes` needs.
+    fn append_failed(&self, error: &io::Error, bytes: u64) {
+        if is_out_of_space(error) {
+            self.update(|state| {
+                if state.appends == Appends::Allowed {
+                    state.appends = Appends::Failed;
+                }
+                state.failed_bytes = state.failed_bytes.max(bytes);
+                self.lacks_space.store(true, Ordering::Release);
+            });
+        } else if is_resource_exhaustion(error) {
+            self.lacks_descriptors.store(true, Ordering::Release);
+        }
+    }
+
+    fn refill(&self, state: &mut State) -> bool {
+        let target = state.target;
+        let filled = self.with_file(state, |file, size| match size.cmp(&target) {
+            cmp::Ordering::Less => self.grow(file, size, target).and_then(|()| file.sync()),
+            cmp::Ordering::Equal => Ok(()),
+            cmp::Ordering::Greater => file.set_len(target),
+        });
+        // Any other failure is for the writes that matter to report.
+        state.incomplete = filled.is_err_and(|error| is_out_of_space(&error));
+        !state.incomplete
+    }
+
+    /// Takes `bytes` and gives them back. Only a write is conclusive, because allocation is a hint.
+    fn probe(&self, state: &mut State, bytes: u64, write: bool) -> bool {
+        let taken = self.with_file(state, |file, size| {
+            let mut taken = file.allocate(size + bytes);
+            if write {
+                taken = taken.and_then(|()| self.grow(file, size, size + bytes));
+            }
+            file.set_len(size).and(taken)
+        });
+        !taken.is_err_and(|error| is_out_of_space(&error))
+    }
+
+    /// Extends the file as far as possible, with bytes that a file system cannot compress.
+    fn grow(&self, file: &dyn File, mut size: u64, target: u64) -> io::Result<()> {
+        let (mut limit, mut filler) = (MAX_WRITE_BYTES, Vec::new());
+        while size < target {
+            let bytes = limit.min(target - size);
+            filler.resize(bytes as usize, 0);
+            fastrand::Rng::with_seed(size).fill(&mut filler);
+            let Err(error) = file.write_at(&filler, size) else {
+                size += bytes;
+                continue;
+            };
+            file.set_len(size)?;
+            if bytes <= self.step() || !is_out_of_space(&error) {
+                return Err(error);
+            }
+            limit = (bytes / 2).next_multiple_of(self.step());
+        }
+        Ok(())
+    }
+
+    /// Runs `work` with the file and its size. A reserve of no bytes has no file.
+    fn with_file<T>(
+        &self,
+        state: &mut State,
+        work: impl FnOnce(&dyn File, u64) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let file = match state.file.take() {
+            Some(file) => file,
+            None if self.base == 0 => return Err(io::ErrorKind::NotFound.into()),
+            None => match self.disk.open(&self.path, OpenMode::ReadWrite) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    self.disk.open(&self.path, OpenMode::Create)?
+                }
+                opened => opened?,
+            },
+        };
+        let outcome = file.size().and_then(|size| work(&*file, size));
+        if outcome.as_ref().err().is_none_or(is_resource_exhaustion) {
+            state.file = Some(file);
+        }
+        outcome
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = change(&mut state);
+        self.restricted.store(state.incomplete || state.appends != Appends::Allowed, Ordering::Release);
+        result
+    }
+}
