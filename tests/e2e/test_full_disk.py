@@ -46,16 +46,18 @@ def test_a_full_follower_waits_at_a_log_start_inside_a_batch(request, tmp_path):
         eventually("it was retried", lambda: follower.log().count("no space left") > failures + 1, 30)
         assert offsets(c, "t", follower) == (1000, 1000, 1000)
 
-        limits = resource.prlimit(follower.pid, resource.RLIMIT_NOFILE)
-        resource.prlimit(follower.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
-        eventually("it lacks descriptors too", lambda: "Too many open files" in follower.log(), 30)
-        resource.prlimit(follower.pid, resource.RLIMIT_NOFILE, limits)
-        assert offsets(c, "t", follower) == (1000, 1000, 1000)
-
         follower.kill()
         follower.start()
         follower.ready()
+        failures = follower.log().count("no space left")
+        eventually("it fetches again", lambda: follower.log().count("no space left") > failures, 30)
+        limits = resource.prlimit(follower.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(follower.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
         follower.unfill()
+        eventually(
+            "it lacks descriptors", lambda: re.search("no file descr|Too many open", follower.log()), 30
+        )
+        resource.prlimit(follower.pid, resource.RLIMIT_NOFILE, limits)
         eventually("the follower has caught up", lambda: isr(c, "t") == [1, 2], 30)
         assert offsets(c, "t", follower) == (1000, 1800, 1800)
         assert len(read_all(c.bootstrap, "t", start=1000)) == 800
