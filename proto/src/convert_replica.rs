@@ -110,6 +110,8 @@ pub struct PartitionAsk {
     pub last_epoch: Option<LeaderEpoch>,
     /// The follower's log start offset.
     pub log_start: Offset,
+    /// During a repair: where the committed records of its set-aside log end, and the epoch of the last one.
+    pub set_aside: Option<(LeaderEpoch, Offset)>,
     /// Answers to older generations are dropped.
     pub generation: u64,
 }
@@ -124,6 +126,8 @@ impl From<&PartitionAsk> for FetchPartition {
             last_fetched_epoch: ask.last_epoch.map(|epoch| epoch.0),
             acknowledged: ask.position.0,
             log_start_offset: ask.log_start.0,
+            set_aside_epoch: ask.set_aside.map(|(epoch, _)| epoch.0),
+            set_aside_end_offset: ask.set_aside.map_or(0, |(_, end)| end.0),
             generation: ask.generation,
             cannot_append: false,
         }
@@ -134,7 +138,9 @@ impl TryFrom<&FetchPartition> for PartitionAsk {
     type Error = Malformed;
 
     fn try_from(ask: &FetchPartition) -> Result<PartitionAsk, Malformed> {
+        let set_aside_end = offset(ask.set_aside_end_offset, "set_aside_end_offset")?;
         Ok(PartitionAsk {
+            set_aside: ask.set_aside_epoch.map(|epoch| (LeaderEpoch(epoch), set_aside_end)),
             partition: key(&ask.topic_id, ask.partition)?,
             leader_epoch: LeaderEpoch(ask.current_leader_epoch),
             position: offset(ask.fetch_offset, "fetch_offset")?,
@@ -206,6 +212,7 @@ mod tests {
             leader_epoch: LeaderEpoch(4),
             position: Offset(100),
             last_epoch: None,
+            set_aside: Some((LeaderEpoch(2), Offset(40))),
             log_start: Offset(2),
             generation: 9,
         };

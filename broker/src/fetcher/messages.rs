@@ -27,6 +27,7 @@ fn wanted(partition: TopicPartition, ask: &FetchState) -> FetchPartition {
         position: ask.position,
         last_epoch: ask.last_epoch,
         log_start: ask.log_start,
+        set_aside: ask.set_aside,
         generation: ask.generation,
     });
     FetchPartition { cannot_append: ask.cannot_append, ..position }

@@ -152,6 +152,7 @@ impl FollowerStream {
                     position: ask.position,
                     last_epoch: ask.last_epoch,
                     log_start: ask.log_start,
+                    set_aside: ask.set_aside,
                     generation: ask.generation,
                     cannot_append: wanted.cannot_append,
                 };

@@ -8,11 +8,14 @@ use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::command::NewIsr;
 use crate::draft::{Draft, Exclusion};
-use crate::election::{Change, PartitionUpdate};
+use crate::election::{Change, ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
+use crate::seeded::SeededBug;
 
 impl Draft<'_> {
-    /// Removes `sender` from the ISR and the ELR, provided that another replica leads afterwards.
+    /// Removes `sender` from the ISR and the ELR, provided that a replica with every committed record leads
+    /// afterwards. `unclean.leader.election.enable` does not apply: it is for partitions without a leader, and
+    /// this one still serves what is intact.
     pub(crate) fn resign(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionState, ErrorCode> {
         let before = self.image.partition(item.at).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if !before.replicas.contains(&sender) {
@@ -25,7 +28,9 @@ impl Draft<'_> {
         let isr = before.isr.iter().copied().filter(|id| *id != sender).collect();
         let update = PartitionUpdate { unclean_shutdown: vec![sender], ..PartitionUpdate::isr(isr) };
         let excluded = Exclusion { leaving: None, unclean: Some(sender) };
-        let planned = self.plan(item.at, update, self.default_election_kind(item.at.topic), excluded);
+        let unclean = self.config.faults.has(SeededBug::UncleanResignation);
+        let kind = if unclean { self.default_election_kind(item.at.topic) } else { ElectionKind::Online };
+        let planned = self.plan(item.at, update, kind, excluded);
         let mut change = planned.unwrap_or_else(|| Change {
             after: PartitionState::clone(before),
             elected: None,

@@ -37,6 +37,8 @@ pub enum SeededBug {
     ElrNeverCleared,
     /// The ELR counts although the ISR has members.
     ElrBeforeIsr,
+    /// A resignation may end in an unclean election.
+    UncleanResignation,
 }
 
 impl SeededBug {
@@ -57,6 +59,7 @@ impl SeededBug {
         SeededBug::UncleanStaysInElr,
         SeededBug::ElrNeverCleared,
         SeededBug::ElrBeforeIsr,
+        SeededBug::UncleanResignation,
     ];
 }
 

@@ -22,6 +22,7 @@ const STORIES: &[(&str, &str)] = &stories! {
     "configs.txt",
     "producer-ids.txt",
     "log-dirs.txt",
+    "resignation.txt",
 };
 
 #[test]

@@ -7,11 +7,10 @@ use minikafka_coordinator::{Outcome, StateMachine};
 use minikafka_metadata::{Image, TopicImage};
 use minikafka_model::batch::{BatchHeader, Marker, Record};
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, Rebalance};
-use minikafka_model::{Mono, Offset, Ticket, Uuid, WallMs};
+use minikafka_model::{Mono, Offset, SteadyClock, Ticket, Uuid, WallMs};
 use minikafka_wire::consumer_offsets::OffsetCommit;
 use minikafka_wire::{consumer_group_describe, describe_groups};
 
-use crate::clock::SteadyClock;
 use crate::config::GroupConfig;
 use crate::group::{Group, not_found};
 use crate::limits::EXPIRY_STEP;

@@ -11,7 +11,6 @@
 //! 4. `operation`, `pending`, `record`, `session`, `clock`, `config`, `message`: shared types.
 
 mod classic;
-mod clock;
 mod config;
 mod consumer;
 mod group;

@@ -59,6 +59,12 @@ pub enum SeededBug {
     CompactionAboveHighWatermark,
     /// Segments below the log start are deleted only while a controller confirms the metadata.
     DeletionNeedsLease,
+    /// A replica under repair takes its place in the ISR as proof that its copy is complete.
+    SetAsideLogForgotten,
+    /// A damaged replica resigns although no replica with every committed record is available.
+    ResignsWithoutSuccessor,
+    /// An unwritten page above the recovery point counts as damage.
+    TornTailIsDamage,
 }
 
 impl SeededBug {
@@ -69,6 +75,9 @@ impl SeededBug {
         SeededBug::DamagedReplicaStays,
         SeededBug::RepairWhileElectable,
         SeededBug::CompactionAboveHighWatermark,
+        SeededBug::SetAsideLogForgotten,
+        SeededBug::ResignsWithoutSuccessor,
+        SeededBug::TornTailIsDamage,
     ];
 }
 

@@ -45,6 +45,8 @@ pub enum LogEvent {
     RepairBlocked { topic: String, partition: i32, reason: String },
     /// The damaged files were set aside.
     RepairStarted { topic: String, partition: i32, leader: Option<BrokerId>, path: String },
+    /// The source was lost, and the damaged files were put back. `path` holds the incomplete copy.
+    RepairAbandoned { topic: String, partition: i32, path: String },
     /// The replica is healthy again.
     RepairCompleted { topic: String, partition: i32, reason: String },
 }
@@ -110,6 +112,13 @@ impl fmt::Display for LogEvent {
             }
             LogEvent::RepairStarted { topic, partition, path, .. } => {
                 (topic, partition, format!("Moved the damaged files to {path}; copying from the leader"))
+            }
+            LogEvent::RepairAbandoned { topic, partition, path } => {
+                let text = format!(
+                    "The source of the repair is lost; restored the damaged files and moved the incomplete \
+                     copy to {path}"
+                );
+                (topic, partition, text)
             }
             LogEvent::RepairCompleted { topic, partition, reason } => {
                 (topic, partition, format!("The replica is repaired: {reason}"))

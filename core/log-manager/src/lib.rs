@@ -14,6 +14,7 @@ mod manager;
 mod metadata;
 mod metadata_checkpoint;
 mod runtime;
+mod set_aside;
 mod store;
 mod tasks;
 mod topic_settings;

@@ -18,6 +18,8 @@ use crate::event::LogEvent;
 
 /// An operator creates this file in a partition's directory to have the log truncated at its first damage.
 pub const ACCEPT_DATA_LOSS: &str = "accept-data-loss";
+/// Marks a log as [`Severity::Restored`].
+const RESTORED: &str = "minikafka-restored";
 /// The extension of a file that was set aside because it cannot be parsed.
 const MALFORMED: &str = "malformed";
 
@@ -58,6 +60,8 @@ pub(crate) enum Opened {
         log: Log,
         scanned: bool,
         change: Option<String>,
+        /// Recovery has truncated batches that followed a bad one.
+        cut_batches: bool,
     },
     Damaged {
         log: Log,
@@ -190,6 +194,33 @@ impl Store {
         Ok(stray)
     }
 
+    pub(crate) fn path_of(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
+        self.directory.path().join(format!("{topic}-{partition}"))
+    }
+
+    pub(crate) fn dir_of(&self, topic: &str, at: TopicPartition) -> PartitionDir {
+        let path = self.path_of(topic, at.partition);
+        PartitionDir { topic: topic.to_owned(), partition: at.partition, path, topic_id: Some(at.topic) }
+    }
+
+    pub(crate) fn exists(&self, path: &Path) -> Result<bool, LogError> {
+        self.disk.exists(path).map_err(io_error(DiskOp::List, path))
+    }
+
+    /// Durably sets whether the log in `dir` opens as [`Severity::Restored`].
+    pub(crate) fn set_restored(&self, dir: &Path, restored: bool) -> Result<(), LogError> {
+        let marker = dir.join(RESTORED);
+        match (self.exists(&marker)?, restored) {
+            (false, true) if self.exists(dir)? => {
+                self.disk.open(&marker, OpenMode::Create).map_err(io_error(DiskOp::Create, &marker))?;
+            }
+            (true, false) => self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?,
+            (true, true) => {}
+            (false, _) => return Ok(()),
+        }
+        self.disk.sync_dir(dir).map_err(io_error(DiskOp::SyncDir, dir))
+    }
+
     /// Occupies descriptors, so that opening logs cannot take the last ones.
     pub(crate) fn reserve_descriptors(&self, count: usize) -> Vec<Arc<dyn File>> {
         let path = self.directory.path().join(META_PROPERTIES);
@@ -207,33 +238,69 @@ impl Store {
     ) -> Result<Opened, LogError> {
         let create = || self.directory.create_partition(topic, at.partition, at.topic, config.clone(), now);
         let dir = match source {
-            Source::New => return Ok(Opened::Healthy { log: create()?, scanned: false, change: None }),
+            Source::New => {
+                return Ok(Opened::Healthy {
+                    log: create()?,
+                    scanned: false,
+                    change: None,
+                    cut_batches: false,
+                });
+            }
             Source::Missing => {
-                let path = self.directory.path().join(format!("{topic}-{}", at.partition));
-                let reason = format!("{} is missing", path.display());
-                let (topic, partition) = (topic.to_owned(), at.partition);
-                return self.salvage(
-                    &PartitionDir { topic, partition, path, topic_id: None },
-                    config,
-                    now,
-                    reason,
-                    None,
-                );
+                let dir = PartitionDir { topic_id: None, ..self.dir_of(topic, at) };
+                return self.salvage(&dir, config, now, format!("{} is missing", dir.path.display()), None);
             }
             Source::Existing(dir) => dir,
         };
         let marker = dir.path.join(ACCEPT_DATA_LOSS);
-        if self.disk.exists(&marker).map_err(io_error(DiskOp::List, &marker))? {
-            // Without its checkpoints the log is verified from the start and truncated at the first damage.
-            let start = self.directory.checkpointed(Checkpoint::LogStart, topic, at.partition);
-            let mut log = create()?;
-            // Deleted records stay deleted.
-            log.advance_start(start.unwrap_or(Offset::ZERO).min(log.end_offset()))?;
+        let remove_marker = || {
             self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?;
-            self.disk.sync_dir(&dir.path).map_err(io_error(DiskOp::SyncDir, &dir.path))?;
-            let change = format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
-            return Ok(Opened::Healthy { log, scanned: true, change: Some(change) });
+            self.disk.sync_dir(&dir.path).map_err(io_error(DiskOp::SyncDir, &dir.path))
+        };
+        let restored = self.exists(&dir.path.join(RESTORED))?;
+        match (self.exists(&marker)?, restored) {
+            (true, false) => {
+                // Without its checkpoints the log is verified from the start and truncated at the first damage.
+                let start = self.directory.checkpointed(Checkpoint::LogStart, topic, at.partition);
+                let mut log = create()?;
+                // Deleted records stay deleted.
+                log.advance_start(start.unwrap_or(Offset::ZERO).min(log.end_offset()))?;
+                remove_marker()?;
+                let change =
+                    format!("Found {ACCEPT_DATA_LOSS}: the log now ends at offset {}", log.end_offset());
+                Ok(Opened::Healthy { log, scanned: true, change: Some(change), cut_batches: false })
+            }
+            // The operator accepts the loss of what the source had added, which needs no truncation.
+            (true, true) => {
+                remove_marker()?;
+                self.set_restored(&dir.path, false)?;
+                self.open_existing(dir, at, config, now)
+            }
+            (false, true) => Ok(match self.open_existing(dir, at, config, now)? {
+                Opened::Healthy { log, .. } => Opened::Damaged {
+                    severity: Severity::Restored,
+                    reason: restored_reason(log.end_offset()),
+                    log,
+                },
+                // No follower may copy it and take over either.
+                Opened::Damaged { log, severity, reason } => Opened::Damaged {
+                    severity: severity.max(Severity::TailLost(log.end_offset())),
+                    reason,
+                    log,
+                },
+                unusable @ Opened::Unusable { .. } => unusable,
+            }),
+            (false, false) => self.open_existing(dir, at, config, now),
         }
+    }
+
+    fn open_existing(
+        &self,
+        dir: &PartitionDir,
+        at: TopicPartition,
+        config: &LogConfig,
+        now: WallMs,
+    ) -> Result<Opened, LogError> {
         if dir.topic_id.is_none() && !self.malformed_file_names(dir, at.topic)? {
             return self.withhold(dir, at.topic, config, now);
         }
@@ -245,8 +312,9 @@ impl Store {
             Ok((log, report)) => {
                 // The next start removes whatever is left.
                 let _ = report.removal.run(&*self.disk);
+                let cut_batches = report.torn.as_ref().is_some_and(|torn| torn.batches_follow);
                 let change = report.torn.map(|torn| format!("Truncated the log after a crash: {torn}"));
-                Ok(Opened::Healthy { log, scanned: report.scanned_segments > 0, change })
+                Ok(Opened::Healthy { log, scanned: report.scanned_segments > 0, change, cut_batches })
             }
             Err(error) if error.reach() == Reach::Replica => {
                 let damaged_at = match &error {
@@ -301,6 +369,14 @@ impl Store {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Why a [`Severity::Restored`] log that ends at `end` takes no writes.
+pub(crate) fn restored_reason(end: Offset) -> String {
+    format!(
+        "the source of its repair was lost and may have committed records from offset {end} on; to write at \
+         those offsets again, set unclean.leader.election.enable=true on the topic"
+    )
 }
 
 /// Parses `TOPIC-PARTITION.ID-delete`.

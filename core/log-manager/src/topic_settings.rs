@@ -25,6 +25,8 @@ pub struct TopicSettings {
     pub flush_after: Duration,
     /// Settings of the logs, before the jitter.
     pub log: LogConfig,
+    /// `unclean.leader.election.enable`.
+    pub(crate) unclean_elections: bool,
     /// `None` unless `cleanup.policy` includes `compact`.
     pub(crate) compaction: Option<CompactionConfig>,
 }
@@ -88,6 +90,8 @@ impl TopicSettings {
             },
             segment_jitter_ms: limit("segment.jitter.ms").unwrap_or(0),
             flush_after: Duration::from_millis(unsigned("flush.ms").unwrap_or(NEVER)),
+            unclean_elections: text("unclean.leader.election.enable")
+                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
             compaction: cleans("compact").then(|| CompactionConfig {
                 min_dirty_ratio: text("min.cleanable.dirty.ratio")
                     .and_then(|value| value.trim().parse().ok())

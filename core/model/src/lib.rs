@@ -15,6 +15,7 @@ pub mod metric;
 pub mod properties;
 mod reason;
 pub mod scram;
+mod steady_clock;
 mod time;
 mod trace;
 
@@ -24,5 +25,6 @@ pub use ids::{
     Offset, ParseUuidError, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Term,
     Ticket, TopicId, TopicPartition, Uuid,
 };
+pub use steady_clock::SteadyClock;
 pub use time::{Mono, Now, WallMs};
 pub use trace::{ParseTraceIdError, TraceId};

@@ -3,17 +3,23 @@
 //! A damaged replica keeps serving what is intact, because it may be the last eligible one. It never fetches
 //! in a later leader epoch, so once the controller has removed it from the ISR it cannot return unrepaired.
 
-use minikafka_model::{LeaderEpoch, Mono, Offset};
+use minikafka_model::{LeaderEpoch, Offset};
 use minikafka_storage::{Log, Reach};
 
 use crate::replica::{Online, Replica, Role};
-use crate::{Effect, FollowerFetch, ProduceDone};
+use crate::{Effect, ProduceDone};
 
 /// How much of a damaged log is usable, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// The batch at this offset cannot be read. Appends are still safe.
     Unreadable(Offset),
+    /// The files are intact, but a crash has cut off committed records. The replica leads with them only if
+    /// no follower has more.
+    Shortened,
+    /// The files were restored after the source of a repair was lost, and that source may have committed more.
+    /// The replica leads with them only if the operator accepts that.
+    Restored,
     /// The log end is known, but the files must not be changed.
     ReadOnly,
     /// Records are missing at the end. Appending would reuse their offsets, and followers that still have
@@ -58,6 +64,24 @@ impl Replica {
         cleared.flatten().inspect(|_| out.push(Effect::AskChanged)).is_some()
     }
 
+    /// Takes a [`Severity::Shortened`] or [`Severity::Restored`] log as it is. A leader starts to accept writes.
+    pub fn accept_log_end(&mut self, out: &mut Vec<Effect>) {
+        self.run(out, |online, out| {
+            let intact =
+                |it: &mut ReplicaDamage| matches!(it.severity, Severity::Shortened | Severity::Restored);
+            if online.damage.take_if(intact).is_none() {
+                return Ok(());
+            }
+            if let Role::Leader(leader) = &online.role {
+                // The checkpoint written below includes the change.
+                let _ = online.log.assign_epoch(leader.epoch, leader.epoch_start);
+                out.push(online.write_epochs());
+            }
+            out.push(Effect::AskChanged);
+            Ok(())
+        });
+    }
+
     /// The log, unless the replica is offline or its files must not be changed.
     pub fn writable_log(&self) -> Option<&Log> {
         self.online().filter(|online| !online.is_read_only()).map(|online| &online.log)
@@ -84,39 +108,14 @@ impl Online {
         out.push(Effect::LogFailed { error: reason, reach: Reach::Replica });
     }
 
-    /// A read-only leader that is alone in the ISR looks for a successor among replicas that are not
-    /// eligible, as after a crash of all brokers. Once every follower has reported its log end, the most
-    /// complete one holds all surviving records (the rule of KIP-966's unclean recovery). It is added to the
-    /// ISR if it also has everything that this log is known to have had, so that this replica can resign.
-    pub(crate) fn consider_successor(&mut self, now: Mono, ask: &FollowerFetch, out: &mut Vec<Effect>) {
-        let own = (self.log.epochs().epoch_at(Offset(self.log.end_offset().0 - 1)), self.log.end_offset());
-        let reached = match self.damage.as_ref().map(|damage| damage.severity) {
-            Some(Severity::TailLost(reached)) => reached.max(own.1),
-            Some(Severity::ReadOnly) => own.1,
-            Some(Severity::Unreadable(_)) | None => return,
-        };
-        let Role::Leader(leader) = &mut self.role else { return };
-        if ask.acknowledged != Some(ask.position) {
-            return;
-        }
-        let reported = (ask.last_epoch, ask.position);
-        leader.reported_ends.insert(ask.broker, reported);
-        let best =
-            leader.progress.keys().all(|id| leader.reported_ends.get(id).is_some_and(|it| *it <= reported));
-        let alone = leader.isr.committed().len() == 1 && !leader.isr.in_flight();
-        if alone && best && reported >= own && ask.position >= reached {
-            let progress = leader.progress.entry(ask.broker).or_default();
-            (progress.broker_epoch, progress.caught_up) = (Some(ask.broker_epoch), Some(now));
-            self.propose_expansion(now, ask.broker, ask.position, out);
-        }
-    }
-
     pub(crate) fn is_read_only(&self) -> bool {
-        self.damage.as_ref().is_some_and(|damage| damage.severity >= Severity::ReadOnly)
+        self.damage.as_ref().is_some_and(|damage| damage.severity >= Severity::Shortened)
     }
 
     pub(crate) fn has_lost_tail(&self) -> bool {
-        self.damage.as_ref().is_some_and(|damage| matches!(damage.severity, Severity::TailLost(_)))
+        self.damage.as_ref().is_some_and(|damage| {
+            matches!(damage.severity, Severity::Shortened | Severity::Restored | Severity::TailLost(_))
+        })
     }
 
     pub(crate) fn may_fetch(&self) -> bool {

@@ -29,6 +29,8 @@ pub struct FetchState {
     pub last_epoch: Option<LeaderEpoch>,
     /// Its log start.
     pub log_start: Offset,
+    /// During a repair: where the committed records of its set-aside log end, and the epoch of the last one.
+    pub set_aside: Option<(LeaderEpoch, Offset)>,
     /// Responses from another generation are ignored. Every truncation, error, epoch change and reconnect
     /// increments it.
     pub generation: u64,
@@ -105,6 +107,8 @@ pub(crate) struct Follower {
     pub(crate) state: Fetching,
     /// The last high watermark that the leader reported in this epoch.
     pub(crate) leader_high_watermark: Option<Offset>,
+    /// Whether the leader could not read its log for a fetch.
+    pub(crate) leader_storage_error: bool,
     /// The number of fetches rejected because the leader had not applied its epoch yet.
     too_early: u32,
     /// The last append lacked disk space or file descriptors.
@@ -131,6 +135,14 @@ pub(crate) struct Received {
     log_start: Offset,
 }
 
+/// Whether compaction has removed records from batches that are to be appended at `end`.
+fn skips_records(mut end: Offset, batches: &VecDeque<Batch<Replicated>>) -> bool {
+    batches.iter().map(Batch::header).any(|header| {
+        let expected = std::mem::replace(&mut end, header.next_offset());
+        header.base_offset > expected || header.count <= header.last_offset_delta
+    })
+}
+
 impl Follower {
     /// Before any metadata was applied.
     pub(crate) fn unassigned() -> Follower {
@@ -139,6 +151,7 @@ impl Follower {
             epoch: LeaderEpoch::ZERO,
             state: Fetching::Asking,
             leader_high_watermark: None,
+            leader_storage_error: false,
             too_early: 0,
             cannot_append: false,
         }
@@ -176,6 +189,7 @@ impl Online {
             epoch: leader_epoch,
             state: Fetching::Asking,
             leader_high_watermark: None,
+            leader_storage_error: false,
             too_early: 0,
             cannot_append: false,
         }));
@@ -209,6 +223,7 @@ impl Online {
             position: self.log.end_offset(),
             last_epoch: self.log.last_epoch(),
             log_start: self.log.start_offset(),
+            set_aside: self.set_aside.filter(|(_, end)| *end > self.log.end_offset()),
             generation: self.generation,
             cannot_append: matches!(&self.role, Role::Follower(follower) if follower.cannot_append),
         }
@@ -253,6 +268,9 @@ impl Online {
             FetchResponse::Data { records, high_watermark, log_start } => {
                 self.drop_unverifiable(log_start, now.wall, out)?;
                 let (batches, bad) = self.usable(records, out);
+                if self.predates_assignment && skips_records(self.log.end_offset(), &batches) {
+                    return self.discard_old_log(now.wall, log_start, out);
+                }
                 let next = self.append(now, Received { batches, high_watermark, log_start }, out)?;
                 Ok(if bad { self.back_off(now.mono) } else { next })
             }
@@ -358,7 +376,7 @@ impl Online {
     }
 
     /// Discards the held batches and their epoch history entry.
-    fn drop_held(&mut self) {
+    pub(crate) fn drop_held(&mut self) {
         if let Role::Follower(follower) = &mut self.role
             && matches!(follower.state, Fetching::Held(_))
         {
@@ -438,6 +456,7 @@ impl Online {
                 self.ask_after(now, pause.min(self.context.config.fetch_backoff))
             }
             _ => {
+                follower.leader_storage_error = code == ErrorCode::KafkaStorageError;
                 let reason = Reason::AskedAgain;
                 out.push(Effect::Emit(ReplicaEvent::fetch_error(code, reason, Some(leader), leader_epoch)));
                 self.back_off(now)

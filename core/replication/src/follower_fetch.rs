@@ -29,6 +29,8 @@ pub struct FollowerFetch {
     pub log_start: Offset,
     /// Its last append lacked disk space or file descriptors.
     pub cannot_append: bool,
+    /// See [`FetchState::set_aside`](crate::FetchState::set_aside).
+    pub set_aside: Option<(LeaderEpoch, Offset)>,
     /// The high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
     /// Whether a change to only those offsets may be delayed until there are records to send.

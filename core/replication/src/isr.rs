@@ -59,6 +59,11 @@ impl Isr {
         self.state != IsrState::Committed
     }
 
+    /// Whether the leader is the only member, and no change is pending.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.committed.len() == 1 && !self.in_flight()
+    }
+
     /// The committed members plus any pending addition, used for the high watermark.
     pub fn maximal(&self) -> BTreeSet<BrokerId> {
         let mut members = self.committed.clone();

@@ -8,6 +8,7 @@ use crate::acks::Waiters;
 use crate::batch_cache::BatchCache;
 use crate::progress::{CaughtUpSamples, Progress};
 use crate::replica::{Context, Online, Role};
+use crate::succession::LogEnd;
 use crate::verification::RecentMarkers;
 use crate::{
     Effect, Isr, IsrDecision, PartitionMetadata, ProduceDone, Reason, Recovery, ReplicaEvent, SeededBug,
@@ -45,7 +46,9 @@ pub(crate) struct Leader {
     /// The storage error, if the last write failed for lack of space.
     pub(crate) no_room: Option<String>,
     /// On a read-only leader: the last epoch and log end of each follower.
-    pub(crate) reported_ends: BTreeMap<BrokerId, (Option<LeaderEpoch>, Offset)>,
+    pub(crate) reported_ends: BTreeMap<BrokerId, LogEnd>,
+    /// On a read-only leader: since when it has waited for those reports.
+    pub(crate) seeking_successor_since: Mono,
 }
 
 impl Leader {
@@ -70,6 +73,7 @@ impl Leader {
             isr_proposed_at: now,
             no_room: None,
             reported_ends: BTreeMap::new(),
+            seeking_successor_since: now,
         }
     }
 

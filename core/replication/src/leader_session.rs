@@ -338,6 +338,7 @@ impl LeaderSession {
             acknowledged,
             log_start: entry.ask.log_start,
             cannot_append: entry.ask.cannot_append,
+            set_aside: entry.ask.set_aside,
             told: entry.told,
             marks_may_wait: entry.marks != Marks::Due,
             limit: if full { ReadLimit { max_bytes: 0, at_least_one: false } } else { limit },
@@ -496,6 +497,7 @@ mod tests {
             leader_epoch: LeaderEpoch(0),
             position: Offset(position),
             last_epoch: None,
+            set_aside: None,
             log_start: Offset(0),
             generation: 1,
         }

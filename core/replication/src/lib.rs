@@ -40,6 +40,8 @@ mod reason;
 mod replica;
 mod replica_selector;
 mod seeded;
+mod set_aside;
+mod succession;
 mod throttle;
 mod transaction;
 #[cfg(test)]
@@ -75,6 +77,7 @@ pub use read::{OffsetLookup, ReadBatches, ReadLimit, ReadPlan};
 pub use reason::{Behind, Late, Reason};
 pub use replica::{Replica, ReplicaStatus, RoleName};
 pub use seeded::{SeededBug, TransactionBug};
+pub use set_aside::SetAsideBatches;
 pub use throttle::{ThrottledReplicas, TokenBucket};
 pub use transaction::{TransactionRefusal, WriteMarker};
 pub use verification::VerificationGuard;

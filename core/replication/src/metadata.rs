@@ -12,6 +12,8 @@ pub struct PartitionMetadata {
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas. Their order carries no meaning.
     pub isr: BTreeSet<BrokerId>,
+    /// The replicas that a reassignment is adding and that cannot be elected yet.
+    pub adding: BTreeSet<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
     /// The leader epoch.
@@ -45,7 +47,11 @@ pub type Brokers = BTreeMap<BrokerId, BrokerMetadata>;
 
 impl From<&PartitionState> for PartitionMetadata {
     fn from(state: &PartitionState) -> PartitionMetadata {
+        let electable = |id: &BrokerId| {
+            state.isr.contains(id) || state.elr.contains(id) || state.last_known_elr == Some(*id)
+        };
         PartitionMetadata {
+            adding: state.adding.iter().copied().filter(|id| !electable(id)).collect(),
             replicas: state.replicas.clone(),
             isr: state.isr_set(),
             leader: state.leader,

@@ -70,6 +70,10 @@ pub(crate) struct Online {
     /// The current fetch generation of a follower.
     pub(crate) generation: u64,
     pub(crate) damage: Option<ReplicaDamage>,
+    /// During a repair: where the committed records of the set-aside log end, and the epoch of the last one.
+    pub(crate) set_aside: Option<(LeaderEpoch, Offset)>,
+    /// Whether the log may date from before this replica was removed from the partition and added again.
+    pub(crate) predates_assignment: bool,
     /// Whether the ISR in the metadata holds every assigned replica.
     pub(crate) all_in_sync: bool,
     pub(crate) transaction_bug: Option<TransactionBug>,
@@ -130,7 +134,7 @@ pub struct ReplicaStatus {
 
 impl Replica {
     /// Creates a replica for an open log. `checkpointed` is the high watermark from
-    /// `replication-offset-checkpoint`; it is clamped to the log bounds and defaults to the log start offset.
+    /// `replication-offset-checkpoint`; see [`Log::initial_high_watermark`].
     pub fn new(
         partition: TopicPartition,
         me: BrokerId,
@@ -138,8 +142,7 @@ impl Replica {
         checkpointed: Option<Offset>,
         config: ReplicaConfig,
     ) -> Replica {
-        let high_watermark =
-            checkpointed.unwrap_or(log.start_offset()).clamp(log.start_offset(), log.end_offset());
+        let high_watermark = log.initial_high_watermark(checkpointed);
         log.forget_stable_transactions(high_watermark);
         let online = Online {
             context: Context { me, config, brokers: Brokers::new(), replicas: Vec::new() },
@@ -152,6 +155,8 @@ impl Replica {
             partition_epoch: None,
             generation: 0,
             damage: None,
+            set_aside: None,
+            predates_assignment: false,
             all_in_sync: false,
             transaction_bug: None,
         };
@@ -662,6 +667,11 @@ impl Online {
             return Ok(());
         }
         let new_epoch = self.partition_epoch.is_none() || facts.leader_epoch > self.leader_epoch();
+        // Removing a replica raises the leader epoch.
+        let missed_removal =
+            new_epoch && self.partition_epoch.is_none_or(|applied| applied.next() < facts.partition_epoch);
+        self.predates_assignment = facts.adding.contains(&self.context.me)
+            && (self.predates_assignment || (missed_removal && !self.log.is_empty()));
         self.partition_epoch = Some(facts.partition_epoch);
         self.context.replicas.clone_from(&facts.replicas);
         self.all_in_sync = facts.replicas.iter().all(|id| facts.isr.contains(id));

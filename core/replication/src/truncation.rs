@@ -110,7 +110,24 @@ impl Online {
         Ok(())
     }
 
-    fn after_cut(&mut self, cut: Truncated, out: &mut Vec<Effect>) {
+    /// Empties a log from an earlier assignment that the leader would continue with compacted records. Markers
+    /// are kept only for assigned replicas, so an open transaction in this log might never learn its outcome,
+    /// and a key might miss its tombstone. A log that continues without a gap is kept, as in Kafka.
+    pub(crate) fn discard_old_log(
+        &mut self,
+        now: WallMs,
+        leader_start: Offset,
+        out: &mut Vec<Effect>,
+    ) -> Result<Next, LogError> {
+        let from = self.log.end_offset();
+        let cut = self.log.truncate_fully_at(leader_start, now)?;
+        self.after_cut(cut, out);
+        (self.high_watermark, self.predates_assignment) = (leader_start, false);
+        out.push(Effect::Emit(ReplicaEvent::StartedAnew { from, at: leader_start }));
+        Ok(self.restart_fetch().map_or(Next::Stop, Next::Ask))
+    }
+
+    pub(crate) fn after_cut(&mut self, cut: Truncated, out: &mut Vec<Effect>) {
         out.extend(cut.epochs.map(Effect::SaveEpochs));
         if !cut.removal.is_empty() {
             out.push(Effect::RemoveFiles(cut.removal));

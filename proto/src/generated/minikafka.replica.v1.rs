@@ -40,6 +40,12 @@ pub struct FetchPartition {
     /// the last append lacked disk space or file descriptors
     #[prost(bool, tag = "9")]
     pub cannot_append: bool,
+    /// during a repair: epoch of the last committed record that is set aside
+    #[prost(int32, optional, tag = "10")]
+    pub set_aside_epoch: ::core::option::Option<i32>,
+    /// and the offset after that record
+    #[prost(int64, tag = "11")]
+    pub set_aside_end_offset: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionKey {

@@ -449,6 +449,7 @@ export const en = {
   "event.repair_blocked": "Repair blocked",
   "event.repair_completed": "Repair completed",
   "event.repair_started": "Repair started",
+  "event.repair_abandoned": "Damaged files restored",
   "event.request_refused": "Request rejected",
   "event.segment_deleted": "Segment deleted",
   "event.shutdown": "Shutdown",

@@ -447,6 +447,7 @@ export const zh = {
   "event.repair_blocked": "修复受阻",
   "event.repair_completed": "修复完成",
   "event.repair_started": "开始修复",
+  "event.repair_abandoned": "已恢复受损文件",
   "event.request_refused": "请求被拒绝",
   "event.segment_deleted": "日志段已删除",
   "event.shutdown": "关闭",

@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use minikafka_metadata::{ConfigResource, Delta, local_plan};
+use minikafka_metadata::{ConfigResource, Delta, PartitionState, local_plan};
 use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid};
-use minikafka_replication::{Effect, PartitionMetadata, Replica, brokers_of};
+use minikafka_replication::{Effect, PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
+use super::copying::Copying;
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
+use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::{MetadataWentBack, fingerprint};
 use crate::runtime::{NewReplica, Runtime};
+use crate::set_aside::{RepairCheckpoint, SetAside};
 use crate::store::{Inventory, Opened, Source};
 use crate::tasks::Garbage;
 use crate::topic_settings::TopicSettings;
@@ -73,15 +76,14 @@ impl<H: Clone> LogManager<H> {
         events.into_iter().for_each(|event| rt.emit(event));
         let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
         let (mut sources, mut wiped_leaders) = (Vec::new(), Vec::new());
-        let mut damaged_copies = BTreeMap::<_, Vec<_>>::new();
+        let mut copying = BTreeMap::<_, Copying>::new();
         for (at, state) in
             image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
         {
             let Some(topic) = image.topic_name(at.topic) else { continue };
             let name = (topic.to_string(), at.partition);
             // An empty log that is elected would make the other replicas truncate everything.
-            let leads_next =
-                state.last_known_elr == Some(self.config.broker) || state.isr == [self.config.broker];
+            let leads_next = self.leads_next(state);
             let source = match partitions.get(&name).cloned() {
                 Some(dir) if self.store.may_hold(&dir, at.topic) => {
                     partitions.remove(&name);
@@ -101,7 +103,11 @@ impl<H: Clone> LogManager<H> {
             };
             sources.push((at, source));
             for copy in damaged.iter().filter(|copy| copy.is_of(topic, at.partition)) {
-                damaged_copies.entry(at).or_default().push(copy.path.clone());
+                // The topic may have been deleted and created again.
+                let checkpoint = RepairCheckpoint::read(&*self.store.disk, &copy.path).ok().flatten();
+                if checkpoint.is_none_or(|it| it.topic == at.topic) {
+                    copying.entry(at).or_default().unread.push(copy.path.clone());
+                }
             }
         }
         lock(&self.metadata_checkpoint).check(
@@ -114,18 +120,19 @@ impl<H: Clone> LogManager<H> {
             self.directory_error(rt, &error);
         }
         let mut orphaned_copies: Vec<_> = damaged.into_iter().map(|it| it.path).collect();
-        orphaned_copies.retain(|it| !damaged_copies.values().flatten().any(|path| path == it));
+        orphaned_copies.retain(|it| !copying.values().flat_map(Copying::paths).any(|path| path == it));
         self.checkpoint_metadata(rt, &image);
 
-        for at in damaged_copies.keys() {
+        for at in copying.keys() {
             self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
         }
         let leaving = partitions.into_keys().map(|name| (name, Departure::Stray)).collect();
         let mut logs = Logs {
+            broker: self.config.broker,
             image,
             hosted: BTreeMap::new(),
             unhealthy: BTreeMap::new(),
-            damaged_copies,
+            copying,
             orphaned_copies,
             leaving,
         };
@@ -138,6 +145,11 @@ impl<H: Clone> LogManager<H> {
         logs.assign_roles(rt, logs.hosted.keys());
         rt.leaders_ready();
         Ok(logs)
+    }
+
+    /// Whether this broker will be elected whatever its log has lost.
+    fn leads_next(&self, state: &PartitionState) -> bool {
+        state.last_known_elr == Some(self.config.broker) || state.isr == [self.config.broker]
     }
 
     fn apply_delta(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, delta: &Delta) {
@@ -173,8 +185,13 @@ impl<H: Clone> LogManager<H> {
             logs.leaving.entry(hosted.name()).or_insert(Departure::Delete(delay));
             logs.unhealthy.remove(&hosted.at);
             lock(&self.repairs).remove(&hosted.at);
-            for path in logs.damaged_copies.remove(&hosted.at).unwrap_or_default() {
-                lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
+            for path in logs.copying.remove(&hosted.at).unwrap_or_default().paths().cloned() {
+                if logs.image.topic(hosted.at.topic).is_some() {
+                    // Nothing has shown that the remaining replicas have these records.
+                    logs.orphaned_copies.push(path);
+                } else {
+                    lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
+                }
             }
         }
         self.rename_leaving(rt, logs);
@@ -274,7 +291,11 @@ impl<H: Clone> LogManager<H> {
         let mut replicas = Vec::with_capacity(to_open.len());
         for (it, result) in to_open.iter().zip(results) {
             logs.unhealthy.insert(it.at, Condition::Unopened(it.source.clone()));
-            let replica = match result {
+            // The first fetch must report what is set aside, or a leader without a log could pick a successor
+            // that has less.
+            let copying = logs.copying.get_mut(&it.at);
+            let loaded = copying.map_or(Ok(()), |copying| copying.load(&self.store, &it.config, now.wall));
+            let mut replica = match result.map(|opened| loaded.and(opened)) {
                 Some(Ok(opened)) => {
                     scanned += usize::from(!matches!(opened, Opened::Healthy { scanned: false, .. }));
                     self.replica_of(rt, logs, it, opened)
@@ -287,6 +308,11 @@ impl<H: Clone> LogManager<H> {
                     Replica::offline(it.at, "an earlier log of this name cannot be renamed yet".to_owned())
                 }
             };
+            if let Some(copying) =
+                logs.copying.get(&it.at).filter(|_| !self.config.has(SeededBug::SetAsideLogForgotten))
+            {
+                replica.report_set_aside(copying.set_aside.iter().filter_map(SetAside::restorable_end).max());
+            }
             replicas.push(NewReplica {
                 topic: Arc::clone(&it.topic),
                 replica,
@@ -306,24 +332,36 @@ impl<H: Clone> LogManager<H> {
             Replica::new(it.at, self.config.broker, log, high_watermark, it.settings.replica.clone())
                 .with_group_commit()
         };
-        let (replica, reason) = match opened {
-            Opened::Healthy { log, change, .. } => {
+        let (log, severity, reason) = match opened {
+            Opened::Healthy { log, change, cut_batches, .. } => {
                 if let Some(reason) = change {
                     let (topic, partition) = (it.topic.to_string(), it.at.partition.0);
                     rt.emit(LogEvent::LogRecovered { topic, partition, reason });
                 }
-                logs.unhealthy.remove(&it.at);
-                return online(log);
+                let (end, committed) = (log.end_offset(), high_watermark.unwrap_or(Offset::ZERO));
+                let reason = format!("the log ends at offset {end}, below its high watermark {committed}");
+                // Followers would truncate to it, although they may have kept more.
+                let state = logs.image.partition(it.at);
+                let misleads = state.is_some_and(|state| self.leads_next(state) && state.replicas.len() > 1);
+                if end < committed && cut_batches && self.config.has(SeededBug::TornTailIsDamage) {
+                    (log, Severity::TailLost(committed), reason)
+                } else if end < committed && misleads {
+                    (log, Severity::Shortened, reason)
+                } else {
+                    logs.unhealthy.remove(&it.at);
+                    return online(log);
+                }
             }
-            Opened::Damaged { log, severity, reason } => {
-                let mut replica = online(log);
-                // Nothing waits on a new replica, so the effects do not matter.
-                replica.mark_damaged(reason.clone(), severity, &mut Vec::new());
-                (replica, reason)
+            Opened::Damaged { log, severity, reason } => (log, severity, reason),
+            Opened::Unusable { reason } => {
+                self.record_damage(rt, logs, it.at, reason.clone(), None, None);
+                return Replica::offline(it.at, reason);
             }
-            Opened::Unusable { reason } => (Replica::offline(it.at, reason.clone()), reason),
         };
-        self.record_damage(rt, logs, it.at, reason, None);
+        let mut replica = online(log);
+        // Nothing waits on a new replica, so the effects do not matter.
+        replica.mark_damaged(reason.clone(), severity, &mut Vec::new());
+        self.record_damage(rt, logs, it.at, reason, Some(severity), None);
         replica
     }
 
@@ -376,7 +414,12 @@ fn with_random_ids<'a>(
 }
 
 impl<H: Clone> Logs<H> {
-    /// Makes these replicas leaders or followers. Their epoch checkpoints are written together.
+    pub(super) fn has_set_aside(&self, at: TopicPartition) -> bool {
+        self.copying.get(&at).is_some_and(|copying| copying.paths().next().is_some())
+    }
+
+    /// Makes these replicas leaders or followers. Their epoch checkpoints are written together. A replica that
+    /// has set its log aside leads only after [`LogManager::prepare_to_lead`].
     pub(super) fn assign_roles<'a>(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -385,6 +428,9 @@ impl<H: Clone> Logs<H> {
         let (now, brokers) = (rt.now(), brokers_of(&self.image));
         let effects = partitions.into_iter().filter_map(|at| {
             let (handle, state) = (&self.hosted.get(at)?.handle, self.image.partition(*at)?);
+            if state.leader == Some(self.broker) && self.has_set_aside(*at) {
+                return None;
+            }
             let facts = PartitionMetadata::from(&**state);
             let ((), effects) = rt.lock(handle, |replica, out| replica.metadata(now, &facts, &brokers, out));
             Some((handle.clone(), effects))

@@ -225,7 +225,7 @@ impl<H: Clone> LogManager<H> {
             if self.config.has(SeededBug::CompactionAboveHighWatermark) {
                 high_watermark = log.end_offset();
             }
-            log.compaction_candidate(config, high_watermark, rt.now().wall)
+            log.compaction_candidate(config, high_watermark, self.expiry_time(rt))
         })?;
         if !rt.update(&hosted.handle, |replica, _| replica.all_replicas_in_sync()) {
             candidate.keep_markers();

@@ -99,6 +99,8 @@ impl<H: Clone> LogManager<H> {
         };
         match job {
             Job::Retry => {
+                // A jump is noticed only between two readings.
+                self.expiry_time(rt);
                 self.manage_space(rt);
                 self.remove_garbage(rt);
                 self.with_logs(|logs| {

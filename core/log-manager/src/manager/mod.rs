@@ -3,6 +3,7 @@
 mod apply;
 mod checkpoints;
 mod cleaner;
+mod copying;
 mod maintenance;
 mod repair;
 mod retention;
@@ -17,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use minikafka_model::{ClusterId, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_model::{BrokerId, ClusterId, LeaderEpoch, Mono, Offset, SteadyClock, TopicPartition, WallMs};
 use minikafka_replication::{Effect, Next, Severity};
 use minikafka_storage::{
     CheckpointName, Damage, DirectoryError, Disk, EpochCheckpoint, LogError, OpenMode, Reach, Reserve,
@@ -57,6 +58,8 @@ pub struct LogManager<H> {
     lease: Mutex<MetadataLease>,
     repairs: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
     last_warning: Mutex<Option<Mono>>,
+    /// Starts with the first tick.
+    clock: Mutex<Option<SteadyClock>>,
     scrub_passes: AtomicU64,
     scrubbed_bytes: AtomicU64,
     failed: AtomicBool,
@@ -72,12 +75,13 @@ enum State<H> {
 /// The replicas, with the metadata that assigns them.
 #[derive(Debug)]
 struct Logs<H> {
+    broker: BrokerId,
     image: RegisteredImage,
     hosted: BTreeMap<TopicPartition, Hosted<H>>,
     /// Replicas that are not fully working.
     unhealthy: BTreeMap<TopicPartition, Condition>,
-    /// The damaged files of replicas under repair.
-    damaged_copies: BTreeMap<TopicPartition, Vec<PathBuf>>,
+    /// The replicas that have set their damaged files aside.
+    copying: BTreeMap<TopicPartition, copying::Copying>,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     orphaned_copies: Vec<PathBuf>,
     /// Directories that could not be renamed yet. Their names are not free for new logs.
@@ -159,6 +163,7 @@ impl<H: Clone> LogManager<H> {
             lease: Mutex::default(),
             repairs: Mutex::default(),
             last_warning: Mutex::default(),
+            clock: Mutex::default(),
             scrub_passes: AtomicU64::new(0),
             scrubbed_bytes: AtomicU64::new(0),
             failed: AtomicBool::new(false),
@@ -291,6 +296,13 @@ impl<H: Clone> LogManager<H> {
             *last = Some(now);
             rt.emit(LogEvent::StorageUnavailable { reason });
         }
+    }
+
+    /// The time by which data expires. What one replica deletes spreads to all as the log start offset once it
+    /// leads, so a clock that is briefly ahead must not count.
+    fn expiry_time(&self, rt: &impl Runtime) -> WallMs {
+        let (mut clock, now) = (lock(&self.clock), rt.now());
+        clock.get_or_insert_with(|| SteadyClock::new(now)).observe(now).0
     }
 
     fn push(&self, rt: &impl Runtime, task: Task, at: TopicPartition) {

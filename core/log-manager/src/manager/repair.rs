@@ -1,21 +1,23 @@
 //! Self-repair of a damaged replica.
 //!
-//! 1. The replica resigns. The controller agrees only if another replica leads afterwards.
+//! 1. The replica resigns. The controller agrees only if a replica with every committed record leads afterwards.
 //! 2. Once the committed metadata shows that it cannot be elected, it sets its files aside and starts empty.
-//! 3. It copies from the leader as any follower does. The old files are removed when it is back in the ISR.
+//! 3. It copies from the leader as any follower does (see `copying`).
 
 use minikafka_metadata::{PartitionState, Recovery};
-use minikafka_model::{LeaderEpoch, TopicPartition, Uuid};
-use minikafka_replication::{IsrProposal, Replica};
-use minikafka_storage::LogError;
+use minikafka_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
+use minikafka_replication::{IsrProposal, Replica, Severity};
+use minikafka_storage::{Checkpoint, LogError};
 
+use super::copying::Copying;
 use super::{Condition, Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
 use crate::metadata::Unelectable;
 use crate::runtime::Runtime;
+use crate::set_aside::{Lineage, RepairCheckpoint, SetAside};
 use crate::store::Source;
-use crate::tasks::{Garbage, Task};
+use crate::tasks::Task;
 
 impl<H: Clone> LogManager<H> {
     /// Starts the repair of a replica that has reported damage or gone offline.
@@ -25,8 +27,16 @@ impl<H: Clone> LogManager<H> {
             replica.damage().map(|damage| damage.reason.clone()).or_else(|| replica.status().offline_reason)
         });
         let Some(reason) = reason else { return };
-        let fetched_in = logs.image.partition(at).map(|state| state.leader_epoch);
-        self.record_damage(rt, logs, at, reason, fetched_in);
+        // Crash recovery truncates at damage above the recovery point, and opens the log read-only if the
+        // damage is in the segment with the recovery point. So move the recovery point past that segment.
+        let now = rt.now().wall;
+        rt.update(&hosted.handle, |replica, out| replica.with_log(out, |log, _| log.roll_now(now)));
+        self.push(rt, Task::SyncAll, at);
+        lock(&self.timers).checkpoint_recovery_points_next();
+
+        let (severity, fetched_in) =
+            (hosted.severity(rt), logs.image.partition(at).map(|it| it.leader_epoch));
+        self.record_damage(rt, logs, at, reason, severity, fetched_in);
         self.advance_repairs(rt, logs, |it| it == at);
     }
 
@@ -36,11 +46,18 @@ impl<H: Clone> LogManager<H> {
         logs: &mut Logs<H>,
         at: TopicPartition,
         reason: String,
+        severity: Option<Severity>,
         fetched_in: Option<LeaderEpoch>,
     ) {
         let topic = logs.image.topic_name(at.topic).map(ToString::to_string).unwrap_or_default();
+        let partition = at.partition.0;
         self.set_stage(rt, at, RepairStage::Resigning, &reason);
-        rt.emit(LogEvent::ReplicaDamaged { topic, partition: at.partition.0, reason: reason.clone() });
+        rt.emit(if severity == Some(Severity::Shortened) {
+            let reason = format!("Looking for a more complete replica: {reason}");
+            LogEvent::LogRecovered { topic, partition, reason }
+        } else {
+            LogEvent::ReplicaDamaged { topic, partition, reason: reason.clone() }
+        });
         logs.unhealthy.insert(at, Condition::Damaged { reason, fetched_in });
     }
 
@@ -52,34 +69,40 @@ impl<H: Clone> LogManager<H> {
         selected: impl Fn(TopicPartition) -> bool,
     ) {
         let me = self.config.broker;
-        let copying = logs.damaged_copies.keys().filter(|at| !logs.unhealthy.contains_key(at));
+        let copying = logs.copying.keys().filter(|at| !logs.unhealthy.contains_key(at));
         let partitions: Vec<_> =
             logs.unhealthy.keys().chain(copying).copied().filter(|at| selected(*at)).collect();
         for at in partitions {
             let Some(hosted) = logs.hosted.get(&at).cloned() else { continue };
             let Some(state) = logs.image.partition(at).cloned() else { continue };
+            if let Some(copying) = logs.copying.get_mut(&at) {
+                copying.observe(&state);
+            }
             let result = match logs.unhealthy.get(&at).cloned() {
+                Some(Condition::Unopened(_)) => {
+                    if state.isr.contains(&me) && self.has_successor(logs, &state) {
+                        self.resign(rt, at, &state);
+                    }
+                    Ok(())
+                }
+                Some(_) if state.leader == Some(me) && logs.has_set_aside(at) => {
+                    self.prepare_to_lead(rt, logs, &hosted, &state)
+                }
                 Some(Condition::Damaged { reason, fetched_in }) => {
                     let forged = Unelectable::forged(self.config.has(SeededBug::RepairWhileElectable));
                     match Unelectable::of(me, &state, fetched_in).or(forged) {
-                        Some(proof) => self.start_copying(rt, logs, &hosted, &state, &reason, proof),
-                        None => {
-                            self.await_successor(rt, logs, &hosted, &state, reason);
-                            Ok(())
+                        Some(_) if hosted.severity(rt) == Some(Severity::Shortened) => {
+                            self.accept_log_end(rt, logs, &hosted, "it follows a more complete replica")
                         }
+                        Some(proof) => self.start_copying(rt, logs, &hosted, &state, &reason, proof),
+                        None => self.await_successor(rt, logs, &hosted, &state, reason),
                     }
                 }
-                Some(Condition::Unopened(_))
-                    if state.isr.contains(&me) && self.has_successor(logs, &state) =>
-                {
-                    self.resign(rt, at, &state);
-                    Ok(())
-                }
-                None if state.isr.contains(&me) => self.finish(rt, logs, &hosted, &state),
-                Some(Condition::Unopened(_)) | None => Ok(()),
+                None if state.leader == Some(me) => self.prepare_to_lead(rt, logs, &hosted, &state),
+                None => self.continue_copying(rt, logs, &hosted, &state),
             };
             if let Err(error) = result {
-                self.directory_error(rt, &error);
+                self.replica_error(rt, &hosted.handle, &error);
             }
         }
     }
@@ -102,26 +125,58 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         state: &PartitionState,
         reason: String,
-    ) {
-        // A new copy is better, because damage below the log start can still stop the cleaner.
-        if !self.has_successor(logs, state) && rt.update(&hosted.handle, Replica::clear_deleted_damage) {
-            logs.unhealthy.remove(&hosted.at);
-            return self.repaired(rt, hosted, "the damaged records are below the log start offset");
+    ) -> Result<(), LogError> {
+        let has_successor = self.has_successor(logs, state);
+        if has_successor || self.config.has(SeededBug::ResignsWithoutSuccessor) {
+            self.resign(rt, hosted.at, state);
         }
-        // Also without a successor: the topic may allow an unclean election.
-        self.resign(rt, hosted.at, state);
-        if self.has_successor(logs, state) {
+        if has_successor {
             self.set_stage(rt, hosted.at, RepairStage::Resigning, &reason);
-        } else if self.set_stage(rt, hosted.at, RepairStage::Blocked, &reason) {
-            let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
-            rt.emit(LogEvent::RepairBlocked { topic, partition, reason });
-            // Writes continue. Crash recovery truncates at damage above the recovery point, so move the recovery
-            // point past the damaged segment.
-            let now = rt.now().wall;
-            rt.update(&hosted.handle, |replica, out| replica.with_log(out, |log, _| log.roll_now(now)));
-            self.push(rt, Task::SyncAll, hosted.at);
-            lock(&self.timers).checkpoint_recovery_points_next();
+            return Ok(());
         }
+        let now = rt.now().mono;
+        match hosted.severity(rt) {
+            Some(Severity::Shortened) => {
+                if rt.update(&hosted.handle, |replica, _| replica.has_most_complete_log(now)) {
+                    self.accept_log_end(rt, logs, hosted, "no other replica has more records")?;
+                }
+            }
+            Some(Severity::Restored) if hosted.settings.unclean_elections => {
+                self.accept_log_end(rt, logs, hosted, "the topic allows unclean elections")?;
+            }
+            // Only without a successor: damage below the log start can still stop the cleaner.
+            _ if rt.update(&hosted.handle, Replica::clear_deleted_damage) => {
+                logs.unhealthy.remove(&hosted.at);
+                self.repaired(rt, hosted, "the damaged records are below the log start offset");
+            }
+            _ if self.set_stage(rt, hosted.at, RepairStage::Blocked, &reason) => {
+                let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+                rt.emit(LogEvent::RepairBlocked { topic, partition, reason });
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Ends the repair of a log whose files are intact.
+    fn accept_log_end(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &mut Logs<H>,
+        hosted: &Hosted<H>,
+        reason: &str,
+    ) -> Result<(), LogError> {
+        self.store.set_restored(&self.store.path_of(&hosted.topic, hosted.at.partition), false)?;
+        logs.unhealthy.remove(&hosted.at);
+        rt.update(&hosted.handle, Replica::accept_log_end);
+        if logs.copying.contains_key(&hosted.at) {
+            self.set_stage(rt, hosted.at, RepairStage::Copying, reason);
+        } else {
+            self.repaired(rt, hosted, reason);
+        }
+        // Worse damage may have been found meanwhile.
+        self.push(rt, Task::InspectDamage, hosted.at);
+        Ok(())
     }
 
     fn start_copying(
@@ -133,17 +188,22 @@ impl<H: Clone> LogManager<H> {
         reason: &str,
         _: Unelectable,
     ) -> Result<(), LogError> {
-        let (at, directory, id) = (hosted.at, &self.store.directory, Uuid(rt.random()));
+        let (at, dir) = (hosted.at, self.store.path_of(&hosted.topic, hosted.at.partition));
+        let exists = self.store.exists(&dir)?;
+        if exists {
+            self.run_task(rt, hosted, Task::SyncAll)?;
+        }
+        let lineage = hosted.lineage(rt).unwrap_or_default();
+        let checkpoint = self.repair_checkpoint(rt, hosted, state, &lineage);
+        if exists {
+            checkpoint.write(&*self.store.disk, &dir)?;
+        }
         drop(hosted.take_log(rt));
-        let copies = logs.damaged_copies.entry(at).or_default();
-        // A leader from an unclean election may lack records that these files hold: keep them for good.
-        let path = if state.recovery == Recovery::Recovering {
-            directory.set_stray(&hosted.topic, at.partition, id)?
-        } else {
-            directory
-                .set_damaged(&hosted.topic, at.partition, id)
-                .inspect(|path| copies.push(path.clone()))?
-        };
+        let path = self.store.directory.set_damaged(&hosted.topic, at.partition, Uuid(rt.random()))?;
+        let clean_until = checkpoint.source_epoch.map(|epoch| (epoch, state.partition_epoch));
+        let copying = logs.copying.entry(at).or_insert_with(|| Copying { clean_until, ..Copying::default() });
+        copying.caught_up = false;
+        copying.set_aside.extend(exists.then(|| SetAside::new(path.clone(), checkpoint, lineage)));
         self.set_stage(rt, at, RepairStage::Copying, reason);
         rt.emit(LogEvent::RepairStarted {
             topic: hosted.topic.to_string(),
@@ -156,34 +216,37 @@ impl<H: Clone> LogManager<H> {
         Ok(())
     }
 
-    fn finish(
+    /// The checkpoints of a read-only log are evidence of what it has lost, so they count if they are higher.
+    fn repair_checkpoint(
         &self,
-        rt: &impl Runtime,
-        logs: &mut Logs<H>,
+        rt: &impl Runtime<Handle = H>,
         hosted: &Hosted<H>,
         state: &PartitionState,
-    ) -> Result<(), LogError> {
-        // An unclean election puts a replica into the ISR without it having caught up.
-        let caught_up = state.recovery == Recovery::Recovered;
-        for path in logs.damaged_copies.get(&hosted.at).into_iter().flatten() {
-            if caught_up {
-                lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(path.clone()));
-            } else {
-                self.store.keep_as_stray(path)?;
-            }
-        }
-        logs.damaged_copies.remove(&hosted.at);
-        self.push(rt, Task::SyncAll, hosted.at);
-        let reason = if caught_up {
-            "it has caught up and rejoined the ISR"
-        } else {
-            "it won an unclean election before it caught up; its old files are kept as *-stray"
+        lineage: &Lineage,
+    ) -> RepairCheckpoint {
+        let at_least = |checkpoint, offset: Option<Offset>| {
+            let stored = self.store.directory.checkpointed(checkpoint, &hosted.topic, hosted.at.partition);
+            stored.max(offset).unwrap_or(Offset::ZERO)
         };
-        self.repaired(rt, hosted, reason);
-        Ok(())
+        let (recovery_point, bounds) = rt.update(&hosted.handle, |replica, _| {
+            (replica.log().map(|it| it.recovery_point()), replica.bounds())
+        });
+        RepairCheckpoint {
+            topic: hosted.at.topic,
+            start: lineage.start,
+            recovery_point: at_least(Checkpoint::RecoveryPoint, recovery_point),
+            high_watermark: at_least(Checkpoint::HighWatermark, bounds.map(|it| it.high_watermark)),
+            end: lineage.end,
+            damaged_at: match hosted.severity(rt) {
+                Some(Severity::Unreadable(offset)) => offset,
+                _ => lineage.start,
+            },
+            source_epoch: (state.recovery == Recovery::Recovered).then_some(state.leader_epoch),
+            needed_to_commit: hosted.settings.replica.min_insync_replicas >= state.replicas.len(),
+        }
     }
 
-    fn repaired(&self, rt: &impl Runtime, hosted: &Hosted<H>, reason: &str) {
+    pub(super) fn repaired(&self, rt: &impl Runtime, hosted: &Hosted<H>, reason: &str) {
         let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
         rt.emit(LogEvent::RepairCompleted { topic, partition, reason: reason.to_owned() });
         lock(&self.repairs).remove(&hosted.at);
@@ -203,5 +266,11 @@ impl<H: Clone> LogManager<H> {
             repairs.insert(at, RepairStatus { stage, reason: reason.to_owned(), since: rt.now().mono });
         }
         changed
+    }
+}
+
+impl<H> Hosted<H> {
+    fn severity(&self, rt: &impl Runtime<Handle = H>) -> Option<Severity> {
+        rt.update(&self.handle, |replica, _| replica.damage().map(|damage| damage.severity))
     }
 }

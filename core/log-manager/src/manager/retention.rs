@@ -39,7 +39,7 @@ impl<H: Clone> LogManager<H> {
 
     /// Returns whether every log was visited.
     pub(super) fn expire_producers(&self, rt: &impl Runtime<Handle = H>) -> bool {
-        let now = rt.now().wall;
+        let now = self.expiry_time(rt);
         self.while_current(rt, |hosted, _| {
             hosted.with_log(rt, |log| log.expire_producers(now));
         })
@@ -52,7 +52,8 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, _: Current) {
-        self.delete_segments(rt, hosted, |log, high_watermark| log.retain(rt.now().wall, high_watermark));
+        let now = self.expiry_time(rt);
+        self.delete_segments(rt, hosted, |log, high_watermark| log.retain(now, high_watermark));
     }
 
     fn delete_segments(

@@ -222,6 +222,7 @@ impl World {
             leader_epoch: ask.leader_epoch,
             position: ask.position,
             last_epoch: ask.last_epoch,
+            set_aside: ask.set_aside,
             acknowledged: Some(ask.position),
             log_start: ask.log_start,
             cannot_append: ask.cannot_append,
@@ -379,6 +380,7 @@ fn facts(
     replicas: Vec<BrokerId>,
 ) -> PartitionMetadata {
     PartitionMetadata {
+        adding: std::collections::BTreeSet::new(),
         replicas,
         isr,
         leader,

@@ -6,11 +6,13 @@ mod names;
 use names::FolderKind;
 pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use minikafka_model::{BrokerEpoch, ClusterId, Offset, PartitionIndex, TopicId, Uuid, WallMs};
+use minikafka_model::{
+    BrokerEpoch, ClusterId, Offset, PartitionIndex, TopicId, TopicPartition, Uuid, WallMs,
+};
 
 use crate::checkpoint::{
     CLEAN_SHUTDOWN_FILE, CheckpointName, CleanShutdown, FileWrite, LOG_START_CHECKPOINT, META_PROPERTIES,
@@ -19,7 +21,7 @@ use crate::checkpoint::{
 };
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::log::{GuardedDir, Log, Opening, RecoveryReport};
 
 /// A log directory cannot be used.
@@ -132,6 +134,8 @@ pub struct LogDirectory {
     path: PathBuf,
     meta: MetaProperties,
     clean: bool,
+    /// The logs that were put back since the start, which the clean shutdown marker does not cover.
+    restored: Mutex<BTreeSet<PathBuf>>,
     /// Locked while a checkpoint is written.
     checkpoints: Mutex<BTreeMap<Checkpoint, CheckpointEntries>>,
     /// The directories of opened logs, so that a rename can wait for operations in progress.
@@ -203,6 +207,7 @@ impl LogDirectory {
             clean: contents.clean.is_some(),
             checkpoints: Mutex::new(checkpoints),
             guards: Mutex::default(),
+            restored: Mutex::default(),
         };
         Ok((directory, contents))
     }
@@ -259,8 +264,9 @@ impl LogDirectory {
 
     fn opening(&self, dir: &PartitionDir, now: WallMs) -> Opening {
         let stored = |checkpoint| self.checkpointed(checkpoint, &dir.topic, dir.partition);
+        let restored = self.restored.lock().unwrap_or_else(PoisonError::into_inner).contains(&dir.path);
         Opening {
-            clean: self.clean,
+            clean: self.clean && !restored,
             // Without any checkpoint `Log::open` would accept missing segments.
             recovery_point: stored(Checkpoint::RecoveryPoint).or(Some(Offset::ZERO)),
             start_offset: stored(Checkpoint::LogStart),
@@ -298,7 +304,8 @@ impl LogDirectory {
         config: LogConfig,
         opening: Opening,
     ) -> Result<(Log, RecoveryReport), LogError> {
-        let (log, report) = Log::open(&self.disk, path, config, opening)?;
+        let (mut log, report) = Log::open(&self.disk, path, config, opening)?;
+        log.enable_start_file();
         self.track(&log);
         Ok((log, report))
     }
@@ -368,6 +375,26 @@ impl LogDirectory {
     /// The rename or the checkpoint update fails.
     pub fn set_damaged(&self, topic: &str, partition: PartitionIndex, id: Uuid) -> Result<PathBuf, LogError> {
         self.set_aside(topic, partition, id, names::DAMAGED)
+    }
+
+    /// Undoes [`LogDirectory::set_damaged`]. The partition's current directory becomes a stray one, whose path
+    /// is returned. The checkpoints must already hold the offsets of `damaged`.
+    ///
+    /// # Errors
+    /// A rename or the sync fails.
+    pub fn restore_damaged(
+        &self,
+        damaged: &Path,
+        topic: &str,
+        at: TopicPartition,
+        id: Uuid,
+    ) -> Result<PathBuf, LogError> {
+        let path = self.path.join(names::dir_name(topic, at.partition));
+        self.restored.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
+        let stray = self.rename_aside(topic, at.partition, id, "stray")?;
+        self.disk.rename(damaged, &path).at(DiskOp::Rename, damaged)?;
+        best_effort(self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path))?;
+        Ok(stray)
     }
 
     /// Lists the directories that [`LogDirectory::set_damaged`] has left.

@@ -127,7 +127,7 @@ impl Log {
     }
 
     /// Whether `flush.messages` calls for a sync after this many more records.
-    fn flush_due(&self, records: u64) -> bool {
+    pub(super) fn flush_due(&self, records: u64) -> bool {
         self.config.flush_messages.is_some_and(|limit| self.unsynced_records + records >= limit)
     }
 

@@ -33,17 +33,17 @@ impl Log {
         opening: Opening,
     ) -> Result<Log, LogError> {
         let dir = Arc::new(GuardedDir::new(dir).read_only());
-        let Found { mut segments, extent } = if disk.exists(&dir).at(DiskOp::List, &dir)? {
+        let Found { mut segments, extent, saved_start } = if disk.exists(&dir).at(DiskOp::List, &dir)? {
             Found::list(disk, &dir, &config)?
         } else {
-            Found { segments: Vec::new(), extent: None }
+            Found { segments: Vec::new(), extent: None, saved_start: None }
         };
         let first = extent.iter().map(|extent| extent.first).chain(segments.first().map(|first| first.base));
         let first = first.min().unwrap_or(Offset::ZERO);
         if segments.is_empty() {
             segments.push(Arc::new(Segment::new(disk, &dir, first, Arc::new(LostFile), 0, 0, None)));
         }
-        let start = opening.start_offset.unwrap_or(first).max(first);
+        let start = saved_start.or(opening.start_offset).unwrap_or(first).max(first);
         let intact_end = segments[segments.len() - 1].rebuild_indexes()?;
         let end = intact_end.max(start);
         dir.limit_gaps(intact_end);
@@ -64,6 +64,7 @@ impl Log {
 
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.start = start;
+        log.superseding_below = extent.map_or(Offset::ZERO, |extent| extent.superseding_below);
         log.recovery_point = opening.recovery_point.unwrap_or(if opening.clean { end } else { Offset::ZERO });
         if end > start {
             match log.restore_read_only(opening.clean, opening.now) {

@@ -13,9 +13,11 @@ mod recovery;
 mod removal;
 mod retention;
 mod snapshots;
+mod start_file;
 mod swap;
 mod sync;
 mod time;
+mod torn_tail;
 mod transactions;
 mod truncate;
 
@@ -68,6 +70,9 @@ pub struct Log {
     tail: Tail,
     prepared: Option<PreparedSegment>,
     start: Offset,
+    /// The offset in the name of the directory's start file, if it has one.
+    saved_start: Option<Offset>,
+    start_file_enabled: bool,
     end: Offset,
     recovery_point: Offset,
     epochs: EpochHistory,

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 use minikafka_model::{Offset, WallMs};
 
 use super::epoch_recovery::{find_wrong_epoch, recover_epochs};
@@ -15,12 +14,12 @@ use super::removal::remove;
 use super::snapshots::Replayed;
 use super::transactions::replace_aborted;
 use super::truncate::{note_path, synced_upto};
-use super::{Cleaned, Extent, GuardedDir, Log};
+use super::{Cleaned, Extent, GuardedDir, Log, start_file, torn_tail};
 use crate::checkpoint::sync_parent;
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
 use crate::epoch_history::EpochHistory;
-use crate::error::{At, Damage, DiskOp, LogError, unless_damaged};
+use crate::error::{At, Damage, DiskOp, LogError, best_effort, unless_damaged};
 use crate::producer::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::names::{DELETED, SegmentFile};
@@ -80,7 +79,8 @@ impl Log {
         let mut report = RecoveryReport { clean: opening.clean, ..RecoveryReport::default() };
         remove_leftovers(&**disk, dir)?;
         let found = Found::list(disk, dir, &config)?;
-        let extent = found.extent;
+        let (extent, saved_start) = (found.extent, found.saved_start);
+        let opening = Opening { start_offset: saved_start.or(opening.start_offset), ..opening };
         let Checked { mut segments, end, epochs, epochs_changed } =
             found.check(dir, &config, &opening, recovery_point, &mut report)?;
         dir.limit_gaps(end);
@@ -91,7 +91,7 @@ impl Log {
         segments[..segments.len() - 1].iter().for_each(|segment| segment.log.release_ahead());
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
-        log.extent = extent;
+        (log.extent, log.saved_start) = (extent, saved_start);
         log.superseding_below = extent.map_or(Offset::ZERO, |extent| extent.superseding_below);
         let cleaned = extent.map(|extent| extent.cleaned).filter(|it| it.first_dirty <= log.newest().base);
         log.cleaned = cleaned.unwrap_or(Cleaned::NOTHING);
@@ -106,13 +106,28 @@ impl Log {
         log.recovery_point = if opening.clean { log.end } else { recovery_point.min(log.end) };
         log.recover_start(&opening, &mut report)?;
         log.recover_producers(&opening, &mut report)?;
+        log.sync_recovered_tail()?;
         report.log_start = Some(log.start);
         report.log_end = Some(log.end);
-        // Only committed records are compacted. A lower high watermark would hide the values that remain.
-        let committed = log.start.max(log.compacted_below());
-        report.high_watermark =
-            Some(opening.high_watermark.unwrap_or(Offset::ZERO).max(committed).min(log.end));
+        report.high_watermark = Some(log.initial_high_watermark(opening.high_watermark));
         Ok((log, report))
+    }
+
+    /// The high watermark with which a replica of this log starts. Only committed records are compacted, and
+    /// a checkpoint from before the compaction would hide the values that remain.
+    pub fn initial_high_watermark(&self, checkpointed: Option<Offset>) -> Offset {
+        let committed = self.start.max(self.compacted_below()).max(self.superseding_below);
+        checkpointed.unwrap_or(Offset::ZERO).max(committed).min(self.end)
+    }
+
+    /// A crashed process may have written the tail without syncing it. Under `flush.messages` it must be
+    /// durable before a retry is acknowledged as a duplicate, or a fetch reports it to the leader.
+    fn sync_recovered_tail(&mut self) -> Result<(), LogError> {
+        self.unsynced_records = self.end.since(self.recovery_point.max(self.start)).max(0).unsigned_abs();
+        if self.unsynced_records > 0 && self.flush_due(0) {
+            best_effort(self.sync())?;
+        }
+        Ok(())
     }
 
     pub(super) fn assemble(
@@ -127,6 +142,8 @@ impl Log {
             dir: Arc::clone(&segments[0].dir),
             config,
             start: segments[0].base,
+            saved_start: None,
+            start_file_enabled: false,
             segments: Arc::new(segments),
             tail: Tail::new(now),
             prepared: None,
@@ -196,6 +213,7 @@ impl Log {
 pub(super) struct Found {
     pub(super) segments: Vec<Arc<Segment>>,
     pub(super) extent: Option<Extent>,
+    pub(super) saved_start: Option<Offset>,
 }
 
 struct Checked {
@@ -213,7 +231,7 @@ impl Found {
         config: &LogConfig,
     ) -> Result<Found, LogError> {
         let mode = if dir.is_read_only() { OpenMode::Read } else { OpenMode::ReadWrite };
-        let (mut segments, mut extents) = (Vec::new(), Vec::new());
+        let (mut segments, mut extents, mut starts) = (Vec::new(), Vec::new(), Vec::new());
         let mut with_aborts = BTreeSet::new();
         for entry in disk.list(dir).at(DiskOp::List, dir)? {
             let file = SegmentFile::parse(&entry.name);
@@ -221,6 +239,7 @@ impl Found {
                 file.filter(|(_, kind)| SegmentFile::TRANSACTIONS.contains(kind)).map(|(base, _)| base),
             );
             extents.extend(Extent::parse(&entry.name));
+            starts.extend(start_file::parse(&entry.name));
             if let (Some((base, SegmentFile::Log)), EntryKind::File) = (file, entry.kind) {
                 let path = dir.join(&entry.name);
                 let file = disk.open(&path, mode).at(DiskOp::Open, &path)?;
@@ -247,7 +266,7 @@ impl Found {
             None => Offset::ZERO,
         });
         dir.set_compacted_below(extent.map_or(Offset::ZERO, |extent| extent.compacted_below));
-        Ok(Found { segments, extent })
+        Ok(Found { segments, extent, saved_start: starts.into_iter().min() })
     }
 
     /// Checks that nothing is missing between the log start and the base of segment `last`.
@@ -297,13 +316,6 @@ impl Found {
         if let Some(offset) = find_wrong_epoch(&self.segments[0], &scans)? {
             scans = self.scan_from(first, config, recovery_point, Some(offset))?;
         }
-        if let Some(torn) = scans.last().and_then(|last| last.torn.clone())
-            && Some(torn.offset) < opening.high_watermark
-            && self.is_corruption(first + scans.len() - 1, &torn)?
-        {
-            let TornTail { path, position, offset, why, .. } = torn;
-            return Err(LogError::Damaged { recovery_point, damage: Damage { path, position, offset, why } });
-        }
         report.scanned_segments = scans.len();
         report.scanned_bytes = scans.iter().map(|scanned| scanned.end.position).sum();
         let mut end = scans.last().map_or(Offset::ZERO, |last| last.end.offset);
@@ -332,16 +344,6 @@ impl Found {
         let (epochs, epochs_changed) = recover_epochs(&self.segments, synced, first, &changes, report)?;
         self.repair(first, &scans, &dropped, report)?;
         Ok(Checked { segments: self.segments, end, epochs, epochs_changed })
-    }
-
-    /// Whether a bad batch lies in the middle of the log, where no interrupted write leaves one. Truncating
-    /// there would discard the intact records after it.
-    fn is_corruption(&self, index: usize, torn: &TornTail) -> Result<bool, LogError> {
-        let segment = &self.segments[index];
-        let header =
-            segment.log.read_bytes_at(torn.position, HEADER_BYTES).at(DiskOp::Read, &segment.path)?;
-        let complete = BatchHeader::parse_prefix(&header).is_ok_and(|it| it.size as u64 <= torn.bytes);
-        Ok(torn.bytes > 0 && (torn.batches_follow || (complete && index + 1 < self.segments.len())))
     }
 
     /// Scans the segments from index `first` up to the first torn one.
@@ -399,6 +401,7 @@ impl Found {
         report.torn = scans.last().and_then(|last| last.torn.clone());
         if let Some(torn) = &mut report.torn {
             torn.later_segments = dropped.iter().map(|segment| (segment.base, segment.size())).collect();
+            torn_tail::keep(torn, newest, dropped)?;
             dropped.iter().rev().try_for_each(|segment| report.removal.take_segment(segment))?;
             newest.disk.sync_dir(&newest.dir).at(DiskOp::SyncDir, &newest.dir)?;
         }
@@ -437,6 +440,7 @@ fn gap(
         why,
         batches_follow: true,
         later_segments: Vec::new(),
+        kept: Vec::new(),
     });
     Ok(())
 }

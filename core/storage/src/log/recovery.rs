@@ -27,11 +27,12 @@ pub struct TornTail {
     pub bytes: u64,
     /// The reason the data was invalid.
     pub why: String,
-    /// A valid batch follows the bad one, which a crash does not cause. Above the recovery point Kafka treats
-    /// both cases alike.
+    /// Batches follow the bad one: the pages reached the disk out of order, or the bytes were damaged.
     pub batches_follow: bool,
     /// Later segments that were dropped with it, with their bytes.
     pub later_segments: Vec<(Offset, u64)>,
+    /// The files in which those batches were kept.
+    pub kept: Vec<PathBuf>,
 }
 
 impl fmt::Display for TornTail {
@@ -41,7 +42,18 @@ impl fmt::Display for TornTail {
         if !self.later_segments.is_empty() {
             write!(f, ", and {} later segments", self.later_segments.len())?;
         }
-        write!(f, "; the log ends at {offset}")
+        write!(f, "; the log ends at {offset}")?;
+        match &self.kept[..] {
+            [] if self.batches_follow && (*bytes > 0 || self.later_segments.iter().any(|it| it.1 > 0)) => {
+                write!(f, ". There was no space to keep the batches that followed")
+            }
+            [] => Ok(()),
+            [only] => write!(f, ". The batches that followed are kept in {}", only.display()),
+            [first, rest @ ..] => {
+                let (first, count) = (first.display(), rest.len());
+                write!(f, ". The batches that followed are kept in {first} and {count} more *.torn files")
+            }
+        }
     }
 }
 
@@ -135,6 +147,7 @@ pub(super) fn scan(
                     why: damage.why,
                     batches_follow: segment.next_intact(end, &[])?.is_some(),
                     later_segments: Vec::new(),
+                    kept: Vec::new(),
                 });
                 break;
             }

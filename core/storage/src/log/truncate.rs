@@ -10,7 +10,7 @@ use super::removal::{Removal, remove, retire, segment_files};
 use super::{Cleaned, EpochCheckpoint, Log, Opening};
 use crate::checkpoint::{FileWrite, entries, malformed, numbered, read_text};
 use crate::disk::Disk;
-use crate::error::{At, DiskOp, LogError};
+use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 use crate::segment::tail::{Tail, create_log_file};
@@ -110,6 +110,7 @@ impl Log {
         if end < self.cleaned.first_dirty {
             self.save_cleaned(Cleaned::NOTHING)?;
         }
+        self.lower_saved_start(end)?;
         self.note_truncation(end)?;
         self.recovery_point = self.recovery_point.min(end);
         let removal = self.replace_segments(keep - 1, &files, || {
@@ -155,6 +156,7 @@ impl Log {
         let interval = self.config.index_interval_bytes;
         let segment = Segment::new(&self.disk, &self.dir, at, file, 0, interval, Some(Default::default()));
 
+        self.lower_saved_start(at)?;
         // Until the new segment has its name, a crash leaves an empty directory: a log that ends at 0.
         self.note_truncation(Offset::ZERO)?;
         self.recovery_point = Offset::ZERO;
@@ -181,13 +183,16 @@ impl Log {
     /// exceed the high watermark. Returns the epoch history to write, if it changed.
     ///
     /// # Errors
-    /// [`LogError::OutOfRange`] if `to` is beyond the log end.
+    /// [`LogError::OutOfRange`] if `to` is beyond the log end, or the disk fails. A full disk is no error.
     pub fn advance_start(&mut self, to: Offset) -> Result<Option<EpochCheckpoint>, LogError> {
         if to > self.end {
             return Err(LogError::OutOfRange { asked: to, start: self.start, end: self.end });
         }
         if to <= self.start {
             return Ok(None);
+        }
+        if to > self.first_segment() {
+            best_effort(self.save_start(to)).map_err(|error| self.dir.classify(&*self.disk, error))?;
         }
         self.start = to;
         if !self.epochs.truncate_start(to) {

@@ -28,6 +28,8 @@ pub enum Unsynced {
     Lost,
     /// A random part, drawn from this seed.
     Torn(u64),
+    /// Everything but some writes, drawn from this seed: pages reach the disk in any order.
+    Reordered(u64),
 }
 
 #[derive(Debug, Clone)]
@@ -173,9 +175,13 @@ impl SimDisk {
         state.faults.clear();
         let mut random = match unsynced {
             Unsynced::Lost => None,
-            Unsynced::Torn(seed) => Some(fastrand::Rng::with_seed(seed)),
+            Unsynced::Torn(seed) | Unsynced::Reordered(seed) => Some(fastrand::Rng::with_seed(seed)),
         };
         for inode in &mut state.inodes {
+            if let (Unsynced::Reordered(_), Some(random)) = (unsynced, &mut random) {
+                inode.pending.retain(|change| matches!(change, Change::SetLen(_)) || random.u8(..8) > 0);
+                inode.sync();
+            }
             let keep = random.as_mut().map_or(0, |random| random.u64(..=inode.pending.len() as u64)) as usize;
             let torn = random.as_mut().is_some_and(fastrand::Rng::bool);
             for (place, change) in inode.pending.drain(..).enumerate().take(keep) {

@@ -7,6 +7,7 @@ mod exhaustion;
 mod faults;
 mod idempotence;
 mod model;
+mod recovery;
 mod retention;
 mod space;
 mod transactions;

@@ -1,0 +1,274 @@
+//! The log that a damaged replica has set aside, and how it compares with the new copy.
+
+use std::path::{Path, PathBuf};
+
+use minikafka_model::{LeaderEpoch, Offset, TopicId, Uuid, WallMs};
+use minikafka_storage::{
+    Disk, DiskOp, EpochHistory, FileWrite, Log, LogConfig, LogError, OpenMode, Opening, Reach,
+};
+
+use crate::store::{Store, io_error};
+
+const REPAIR_CHECKPOINT: &str = "minikafka-repair-checkpoint";
+const MAX_BYTES: usize = 256;
+
+/// What the log directory's checkpoints and the metadata said when the log was set aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RepairCheckpoint {
+    pub(crate) topic: TopicId,
+    pub(crate) start: Offset,
+    pub(crate) recovery_point: Offset,
+    /// Above `end` if the tail was lost.
+    pub(crate) high_watermark: Offset,
+    pub(crate) end: Offset,
+    /// The offset of the unreadable batch, or `start` if the damage is of another kind.
+    pub(crate) damaged_at: Offset,
+    /// The epoch of the leader that it began to copy from, unless that came from an unclean election.
+    pub(crate) source_epoch: Option<LeaderEpoch>,
+    /// Whether `min.insync.replicas` kept the others from committing without this replica.
+    pub(crate) needed_to_commit: bool,
+}
+
+impl RepairCheckpoint {
+    pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
+        FileWrite { path: dir.join(REPAIR_CHECKPOINT), bytes: self.encode() }.run(disk)
+    }
+
+    /// `None` if the file is damaged, or if an earlier release set the directory aside.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<RepairCheckpoint>, LogError> {
+        let path = dir.join(REPAIR_CHECKPOINT);
+        match disk.open(&path, OpenMode::Read).and_then(|file| file.read_bytes_at(0, MAX_BYTES)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            bytes => Ok(RepairCheckpoint::decode(&bytes.map_err(io_error(DiskOp::Read, &path))?)),
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let RepairCheckpoint { start, recovery_point, high_watermark, end, damaged_at, .. } = self;
+        let (topic, epoch) = (self.topic.0.0, self.source_epoch.map_or(-1, |epoch| epoch.0));
+        let offsets = format!("{start} {recovery_point} {high_watermark} {end} {damaged_at}");
+        let body = format!("0\n{topic:032x} {offsets} {epoch} {}\n", self.needed_to_commit);
+        format!("{body}{:08x}\n", crc32fast::hash(body.as_bytes())).into_bytes()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<RepairCheckpoint> {
+        let mut fields = str::from_utf8(bytes).ok()?.lines().nth(1)?.split(' ');
+        let topic = TopicId(Uuid(u128::from_str_radix(fields.next()?, 16).ok()?));
+        let mut offset = || fields.next()?.parse().ok().map(Offset);
+        let checkpoint = RepairCheckpoint {
+            topic,
+            start: offset()?,
+            recovery_point: offset()?,
+            high_watermark: offset()?,
+            end: offset()?,
+            damaged_at: offset()?,
+            source_epoch: Some(LeaderEpoch(fields.next()?.parse().ok()?)).filter(|epoch| epoch.0 >= 0),
+            needed_to_commit: fields.next()?.parse().ok()?,
+        };
+        (checkpoint.encode() == bytes).then_some(checkpoint)
+    }
+}
+
+/// The offsets and epochs of a log. Two logs that have the same epoch at an offset agree up to there.
+#[derive(Debug, Clone)]
+pub(crate) struct Lineage {
+    pub(crate) start: Offset,
+    pub(crate) end: Offset,
+    pub(crate) epochs: EpochHistory,
+}
+
+impl Default for Lineage {
+    fn default() -> Lineage {
+        Lineage { start: Offset::ZERO, end: Offset::ZERO, epochs: EpochHistory::default() }
+    }
+}
+
+impl Lineage {
+    pub(crate) fn of(log: &Log) -> Lineage {
+        Lineage { start: log.start_offset(), end: log.end_offset(), epochs: log.epochs().clone() }
+    }
+
+    fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
+        self.epochs.epoch_at(Offset(end.0 - 1)).filter(|_| end > self.start)
+    }
+
+    /// Whether this log has the records of `other` below `end`, or has passed them with its log start.
+    fn contains(&self, other: &Lineage, end: Offset) -> bool {
+        end <= other.start.max(self.start)
+            || (end <= self.end && self.epoch_before(end) == other.epoch_before(end))
+    }
+
+    /// Whether the records of `other` below `end` are a more complete log than this one.
+    fn is_behind(&self, other: &Lineage, end: Offset) -> bool {
+        end > other.start.max(self.end) && other.epoch_before(end) >= self.epoch_before(self.end)
+    }
+
+    /// Whether `other` continues this log.
+    pub(crate) fn is_prefix_of(&self, other: &Lineage) -> bool {
+        self.end < other.end && other.contains(self, self.end)
+    }
+}
+
+/// A `*-damaged` directory.
+#[derive(Debug)]
+pub(crate) struct SetAside {
+    pub(crate) path: PathBuf,
+    /// Without it the records are not known to belong to this topic, so they are never used.
+    pub(crate) checkpoint: Option<RepairCheckpoint>,
+    pub(crate) lineage: Lineage,
+    /// Opened for the first read.
+    log: Option<Log>,
+}
+
+impl SetAside {
+    pub(crate) fn new(path: PathBuf, checkpoint: RepairCheckpoint, lineage: Lineage) -> SetAside {
+        SetAside { path, checkpoint: Some(checkpoint), lineage, log: None }
+    }
+
+    /// Reads a directory that an earlier process set aside.
+    pub(crate) fn load(
+        store: &Store,
+        path: &Path,
+        config: &LogConfig,
+        now: WallMs,
+    ) -> Result<Self, LogError> {
+        let checkpoint = RepairCheckpoint::read(&*store.disk, path)?;
+        let mut loaded =
+            SetAside { path: path.to_owned(), checkpoint, lineage: Lineage::default(), log: None };
+        match loaded.open(store, config, now) {
+            Ok(log) => loaded.lineage = Lineage::of(log),
+            Err(error) if error.reach() != Reach::Replica => return Err(error),
+            Err(_) => loaded.checkpoint = None,
+        }
+        if let Some(checkpoint) = checkpoint {
+            loaded.lineage.end = loaded.lineage.end.min(checkpoint.end);
+        }
+        loaded.log = None;
+        Ok(loaded)
+    }
+
+    pub(crate) fn open(&mut self, store: &Store, config: &LogConfig, now: WallMs) -> Result<&Log, LogError> {
+        let opening = Opening {
+            clean: false,
+            recovery_point: self.checkpoint.map(|it| it.recovery_point),
+            start_offset: self.checkpoint.map(|it| it.start),
+            high_watermark: None,
+            now,
+        };
+        let log = match self.log.take() {
+            Some(log) => log,
+            None => Log::open_damaged(&store.disk, &self.path, config.clone(), opening)?,
+        };
+        Ok(self.log.insert(log))
+    }
+
+    /// Where its committed records end. Without a checkpoint all of them may be committed.
+    pub(crate) fn committed_end(&self) -> Offset {
+        self.checkpoint.map_or(self.lineage.end, |it| it.high_watermark.min(self.lineage.end))
+    }
+
+    /// That offset with the epoch of the last record below it, if the log can be restored.
+    pub(crate) fn restorable_end(&self) -> Option<(LeaderEpoch, Offset)> {
+        let end = self.committed_end();
+        self.checkpoint.and(self.lineage.epoch_before(end)).map(|epoch| (epoch, end))
+    }
+
+    /// Whether it can be restored and is more complete than `copy`. `committed_only` disregards its tail.
+    pub(crate) fn is_ahead_of(&self, copy: &Lineage, committed_only: bool) -> bool {
+        let end = if committed_only { self.committed_end() } else { self.lineage.end };
+        self.checkpoint.is_some() && copy.is_behind(&self.lineage, end)
+    }
+
+    /// Whether a `copy` that has caught up holds every committed record of these files. `clean` says that no
+    /// election since the damage can have lost any.
+    ///
+    /// The high watermark is only a lower bound of what was committed. The records above it were uncommitted
+    /// if a leader of a clean history lacked them, and a record of that leader's epoch proves that the copy
+    /// continues its log.
+    pub(crate) fn is_replaced_by(&self, copy: &Lineage, clean: bool) -> bool {
+        let high_watermark = self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark);
+        let source_epoch = self.checkpoint.and_then(|it| it.source_epoch);
+        let continues_source =
+            copy.epochs.entries().iter().any(|it| Some(it.epoch) == source_epoch && it.start < copy.end);
+        // Nothing is known about records that could not be read.
+        let has_all = self.lineage.end > Offset::ZERO
+            && self.lineage.end >= high_watermark
+            && copy.contains(&self.lineage, self.lineage.end);
+        copy.end >= high_watermark
+            && copy.contains(&self.lineage, self.committed_end())
+            && (clean || continues_source || has_all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lineage(start: i64, end: i64, entries: &[(i32, i64)]) -> Lineage {
+        let mut epochs = EpochHistory::default();
+        for (epoch, start) in entries {
+            epochs.assign(LeaderEpoch(*epoch), Offset(*start));
+        }
+        Lineage { start: Offset(start), end: Offset(end), epochs }
+    }
+
+    /// 100 records of epoch 1, of which 90 were committed. The source led epoch 2.
+    fn set_aside() -> SetAside {
+        let checkpoint = RepairCheckpoint {
+            topic: TopicId(Uuid(7)),
+            start: Offset(0),
+            recovery_point: Offset(100),
+            high_watermark: Offset(90),
+            end: Offset(100),
+            damaged_at: Offset(40),
+            source_epoch: Some(LeaderEpoch(2)),
+            needed_to_commit: false,
+        };
+        SetAside::new(PathBuf::new(), checkpoint, lineage(0, 100, &[(1, 0)]))
+    }
+
+    #[test]
+    fn files_are_replaced_only_by_a_copy_with_all_their_committed_records() {
+        for (copy, after_clean_history, otherwise) in [
+            (lineage(0, 100, &[(1, 0)]), true, true),
+            (lineage(0, 95, &[(1, 0)]), true, false),
+            (lineage(0, 120, &[(1, 0), (2, 95)]), true, true),
+            (lineage(0, 120, &[(1, 0), (3, 95)]), true, false),
+            (lineage(0, 89, &[(1, 0)]), false, false),
+            (lineage(0, 120, &[(1, 0), (3, 89)]), false, false),
+            (lineage(110, 120, &[(3, 110)]), true, true),
+        ] {
+            let replaced = [true, false].map(|clean| set_aside().is_replaced_by(&copy, clean));
+            assert_eq!(replaced, [after_clean_history, otherwise], "{copy:?}");
+        }
+    }
+
+    #[test]
+    fn files_are_ahead_of_a_shorter_copy_without_newer_records() {
+        for (copy, committed, all) in [
+            (lineage(0, 0, &[]), true, true),
+            (lineage(0, 50, &[(1, 0)]), true, true),
+            (lineage(0, 95, &[(1, 0)]), false, true),
+            (lineage(0, 50, &[(1, 0), (3, 40)]), false, false),
+            (lineage(100, 100, &[]), false, false),
+        ] {
+            assert_eq!(
+                [true, false].map(|it| set_aside().is_ahead_of(&copy, it)),
+                [committed, all],
+                "{copy:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_in_the_checkpoint_goes_unnoticed() {
+        let checkpoint = set_aside().checkpoint.unwrap();
+        let bytes = checkpoint.encode();
+        assert_eq!(RepairCheckpoint::decode(&bytes), Some(checkpoint));
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(RepairCheckpoint::decode(&flipped), None);
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Keeps the bytes that recovery truncates, if there are batches among them.
+//!
+//! Above the recovery point a power loss can leave any page unwritten, so a bad batch ends the log. A flipped
+//! bit looks the same, and then the batches after it may be the only copy of acknowledged records.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use minikafka_model::Offset;
+use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
+
+use super::recovery::TornTail;
+use crate::disk::OpenMode;
+use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::segment::Segment;
+
+const CHUNK_BYTES: usize = 1 << 20;
+/// The position of the magic byte in a batch, and its value.
+const MAGIC: (usize, u8) = (16, 2);
+
+/// Saves what follows the log end in `segment`, and the `later` segments, as `*.torn` files. Without space for
+/// the copy it is skipped, because a log that does not open cannot be shortened to free the disk.
+pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>]) -> Result<(), LogError> {
+    if torn.bytes > 0 && (torn.batches_follow || has_later_header(torn, segment)?) {
+        torn.batches_follow = true;
+        let path = unused_path(segment, torn.offset)?;
+        match best_effort(copy(torn, segment, &path))? {
+            Some(()) => torn.kept.push(path),
+            None => drop(segment.disk.remove_file(&path)),
+        }
+    }
+    // Newest first, so that a crash leaves no gap between the remaining segments.
+    for segment in later.iter().rev().filter(|segment| segment.size() > 0) {
+        torn.batches_follow = true;
+        let path = unused_path(segment, segment.base)?;
+        let renamed = segment.disk.rename(&segment.path, &path).at(DiskOp::Rename, &segment.path);
+        torn.kept.extend(best_effort(renamed)?.map(|()| path));
+    }
+    torn.kept.sort();
+    Ok(())
+}
+
+/// Whether the bytes after the bad batch hold a plausible header. A record value may look like one, which
+/// only keeps bytes needlessly.
+fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError> {
+    let end = torn.position + torn.bytes;
+    for from in (torn.position + 1..end).step_by(CHUNK_BYTES) {
+        let chunk = segment.log.read_bytes_at(from, CHUNK_BYTES + HEADER_BYTES);
+        let chunk = chunk.at(DiskOp::Read, &segment.path)?;
+        let plausible = |(position, bytes): (u64, &[u8])| {
+            bytes[MAGIC.0] == MAGIC.1
+                && BatchHeader::parse_prefix(bytes).is_ok_and(|header| {
+                    let distance = header.base_offset.0.saturating_sub(torn.offset.0);
+                    (1..=i64::from(i32::MAX)).contains(&distance) && position + header.size as u64 <= end
+                })
+        };
+        if (from..).zip(chunk.windows(HEADER_BYTES)).any(plausible) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// `OFFSET.N.torn`, where N counts the crashes that cut the log at this offset.
+fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, LogError> {
+    let mut number = 0_u64;
+    loop {
+        let path = segment.dir.join(format!("{:020}.{number}.torn", offset.0));
+        if !segment.disk.exists(&path).at(DiskOp::List, &path)? {
+            return Ok(path);
+        }
+        number += 1;
+    }
+}
+
+fn copy(torn: &TornTail, segment: &Segment, path: &Path) -> Result<(), LogError> {
+    let file = segment.disk.open(path, OpenMode::Create).at(DiskOp::Create, path)?;
+    for copied in (0..torn.bytes).step_by(CHUNK_BYTES) {
+        let chunk = segment.log.read_bytes_at(torn.position + copied, CHUNK_BYTES);
+        file.write_at(&chunk.at(DiskOp::Read, &segment.path)?, copied).at(DiskOp::Write, path)?;
+    }
+    file.sync().at(DiskOp::Write, path)
+}

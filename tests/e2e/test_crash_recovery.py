@@ -1,0 +1,237 @@
+"""What a broker serves after kill -9, a power loss, a missed reassignment or a clock jump."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+
+import cluster as lab
+import disk_faults
+import pytest
+from clients import TOPIC, ask, codec, elect, read_all
+from config_support import Log, now, restart
+from confluent_kafka import Producer
+from test_compaction import stored
+from test_repair import fetch, kinds, start, write
+from test_repair_faults import reassign, wait
+
+PAGE = 4096
+FAKETIME = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+CONFIG = {
+    "log.cleaner.backoff.ms": 20,
+    "replica.fetch.backoff.ms": 100,
+    "auto.leader.rebalance.enable": "false",
+    "transaction.state.log.num.partitions": 1,
+    "transaction.state.log.replication.factor": 1,
+    "transaction.state.log.min.isr": 1,
+}
+EAGER = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1, "delete.retention.ms": 1}
+
+
+@pytest.fixture(scope="module")
+def c():
+    timers = {**lab.LAB, "broker.session.timeout.ms": 3000, "replica.lag.time.max.ms": 20000}
+    with lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=CONFIG, timers=timers) as running:
+        yield running
+
+
+def fill(log, count=100):
+    for n in range(count):
+        log.append(value=b"%04d" % n + b"." * 300, acks=-1)
+
+
+def checkpointed(log, high_watermark):
+    wait("a checkpoint", lambda: log.checkpoint("replication-offset-checkpoint") == high_watermark)
+
+
+def zero_page(path, page):
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), bytes(PAGE), page * PAGE)
+
+
+def next_offset(node, topic):
+    return wait("a write", lambda: (result := write(node, topic))[0] == 0 and result)[1]
+
+
+def delete_records(log, offset):
+    topics = [{"Name": log.name, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]
+    response = ask(log.broker, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 20000})
+    assert response["Topics"][0]["Partitions"][0]["LowWatermark"] == offset
+
+
+@pytest.mark.parametrize("segment_bytes", [1 << 20, 10_000])
+def test_an_unwritten_page_is_a_torn_tail_and_the_batches_after_it_are_kept(whole, segment_bytes):
+    log = Log(whole, {"internal.segment.bytes": segment_bytes})
+    fill(log)
+    checkpointed(log, 100)
+    log.broker.kill()
+    assert log.checkpoint("recovery-point-offset-checkpoint") == 0
+    first = log.directory / f"{0:020}.log"
+    intact = sum("count" in batch for batch in codec.batches(first.read_bytes()[:PAGE]))
+    zero_page(first, 1)
+    start(log.broker)
+    assert next_offset(log.broker, log.name) == intact
+    assert log.state()["repair"] is None
+    kept = b"".join(path.read_bytes() for path in log.directory.glob("*.torn"))
+    assert all(b"%04d..." % n in kept for n in range(2 * intact + 3, 100))
+    assert ".torn" in log.broker.log()
+
+
+@pytest.mark.parametrize("follower", ["has more", "has less", "stays down"])
+def test_a_last_leader_that_lost_committed_records_leads_only_if_no_follower_has_more(whole, follower):
+    log, other = Log(whole, replicas=(1, 2)), whole.brokers[2]
+    fill(log)
+    checkpointed(log, 100)
+    other.kill()
+    wait("a lone leader", lambda: whole.partition(log.name)["isr"] == [1])
+    log.broker.kill()
+    zero_page(log.directory / f"{0:020}.log", 2)
+    if follower == "has less":
+        zero_page(other.data / log.directory.name / f"{0:020}.log", 1)
+    if follower != "stays down":
+        start(other)
+    start(log.broker)
+    if follower == "has more":
+        assert next_offset(other, log.name) == 100
+    else:
+        assert 0 < next_offset(log.broker, log.name) < 100
+    assert "replica_damaged" not in kinds(whole, log.name, 1)
+    if follower != "stays down":
+        wait("a full ISR", lambda: whole.partition(log.name)["isr"] == [1, 2])
+
+
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace to hold a sync")
+def test_a_retry_is_acknowledged_only_after_the_recovered_tail_is_synced(whole):
+    log = Log(whole, {"flush.messages": 1})
+    segment, batch = log.directory / f"{0:020}.log", {"pid": 4711, "pepoch": 0, "seq": 0}
+    flags = f"-f -e trace=fdatasync -e inject=fdatasync:signal=KILL -o /dev/null -p {log.broker.pid}".split()
+    with subprocess.Popen(["strace", *flags, "-P", segment], stderr=subprocess.PIPE, text=True) as strace:
+        assert "attached" in strace.stderr.readline()
+        with pytest.raises((AssertionError, OSError)):
+            log.append(**batch)
+    log.broker.gone()
+    assert segment.stat().st_size > 0
+    start(log.broker)
+    wait("the retry is acknowledged", lambda: log.produce(acks=-1, **batch) == 0)
+    assert log.state()["log_end_offset"] == 1, "as a duplicate"
+    disk_faults.power_loss(log.broker)
+    start(log.broker)
+    assert next_offset(log.broker, log.name) == 1
+
+
+def test_a_compacted_topic_shows_every_key_although_the_checkpoint_is_older(whole):
+    log = Log(whole, EAGER | {"min.insync.replicas": 2}, replicas=(1, 2))
+    keys = [b"%d" % n for n in range(10)]
+    for key in keys:
+        log.append(key=key, acks=-1)
+    checkpointed(log, 10)
+    checkpoint = log.broker.data / "replication-offset-checkpoint"
+    old = checkpoint.read_text()
+    for key in keys:
+        log.append(key=key, acks=-1)
+    wait("the first values are gone", lambda: stored(log) == list(range(10, 20)))
+    whole.brokers[2].kill()
+    wait("a lone leader", lambda: whole.partition(log.name)["isr"] == [1])
+    # A change of the minimum clears the ELR, so that the leader is elected again without its follower.
+    log.alter(TOPIC, log.name, {"min.insync.replicas": 3})
+    log.broker.kill()
+    checkpoint.write_text(old)
+    start(log.broker)
+    wait("it leads", lambda: log.state().get("role") == "leader")
+    assert stored(log) == list(range(10, 20))
+
+
+def test_deleted_records_stay_deleted_after_all_brokers_are_killed(whole):
+    log = Log(whole, replicas=(1, 2))
+    fill(log)
+    delete_records(log, 60)
+    for node in whole.brokers.values():
+        node.kill()
+    for node in whole.brokers.values():
+        start(node)
+    assert [log.state(at)["log_start_offset"] for at in (1, 2)] == [60, 60]
+
+
+def test_an_old_log_start_does_not_hide_records_written_after_an_unclean_truncation(whole):
+    log = Log(whole, {"unclean.leader.election.enable": "true"}, replicas=(1, 2))
+    first, second = whole.brokers[1], whole.brokers[2]
+    fill(log, 10)
+    second.stop()
+    fill(log, 90)
+    delete_records(log, 60)
+    first.stop()
+    assert log.checkpoint("log-start-offset-checkpoint") == 60
+    start(second)
+    assert next_offset(second, log.name) == 10
+    start(first)
+    for _ in range(70):
+        write(second, log.name)
+    wait("the follower has the new records", lambda: log.state(1).get("high_watermark") == 81)
+    first.kill()
+    start(first)
+    assert log.state(1)["log_start_offset"] <= 10
+    assert fetch(second, log.name, 20)["ErrorCode"] == 0
+
+
+@pytest.mark.parametrize("missed", ["marker", "tombstone"])
+def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(whole, missed):
+    c, log, returning = whole, Log(whole, EAGER, replicas=(1, 2)), whole.brokers[2]
+    # The coordinator must be on the broker that stays.
+    returning.stop()
+    producer = Producer({"bootstrap.servers": log.broker.kafka, "transactional.id": log.name, "log_level": 0})
+    producer.init_transactions(60)
+    start(returning)
+    wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
+
+    def transaction(key, value, commit=True):
+        producer.begin_transaction()
+        producer.produce(log.name, value, key=key, partition=0, timestamp=now())
+        assert producer.flush(60) == 0
+        if commit:
+            producer.commit_transaction(60)
+
+    transaction(b"stale", b"stale", commit=missed == "tombstone")
+    end = wait(
+        "replication",
+        lambda: (end := log.state()["log_end_offset"]) == log.state(2)["log_end_offset"] and end,
+    )
+    returning.stop()
+    reassign(c, log.name, [1])
+    if missed == "marker":
+        producer.abort_transaction(60)
+    else:
+        transaction(b"stale", None)
+
+    def expired():
+        transaction(b"fresh", b"fresh")
+        return min(stored(log)) > end + 1
+
+    wait("the leader has removed what the replica missed", expired)
+    reassign(c, log.name, [2, 1])
+    restart(returning, {})
+    wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
+    assert elect(log.broker, log.name) == 0
+    wait("it leads", lambda: log.state(2)["role"] == "leader")
+    assert {value for _, value in read_all(returning.kafka, log.name)} == {b"fresh"}
+
+
+@pytest.mark.skipif(not FAKETIME, reason="needs libfaketime to move a broker's clock")
+def test_a_clock_that_is_briefly_ahead_deletes_nothing(whole, tmp_path, monkeypatch):
+    offset, follower = tmp_path / "offset", whole.brokers[2]
+    offset.write_text("+0")
+    with monkeypatch.context() as patch:
+        patch.setenv("LD_PRELOAD", str(FAKETIME))
+        patch.setenv("FAKETIME_TIMESTAMP_FILE", str(offset))
+        for name in ("FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"):
+            patch.setenv(name, "1")
+        restart(follower, {"log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0})
+    log, expiring = Log(whole, replicas=(1, 2)), Log(whole, {"retention.ms": 1}, replicas=(2,))
+    fill(log, 10)
+    wait("replication", lambda: log.state(2)["high_watermark"] == 10)
+    (tmp_path / "next").write_text("+30d")
+    (tmp_path / "next").replace(offset)
+    for end in (1, 2):
+        expiring.append(age=1000)
+        wait("retention has run", lambda end=end: expiring.state()["log_start_offset"] == end)
+    assert log.state(2)["log_start_offset"] == 0
+    follower.stop()

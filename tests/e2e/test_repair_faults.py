@@ -1,0 +1,246 @@
+"""A repair never leaves a partition with less than doing nothing would, whatever else fails meanwhile."""
+
+import shutil
+
+import cluster as lab
+import pytest
+from clients import BROKER, TOPIC, Raw, ask, codec, configure, produce_all, read_all
+from config_support import restart
+from test_repair import (
+    RECORDS,
+    SCRUB_RATE,
+    STORAGE_ERROR,
+    VALUES,
+    blocked,
+    contents,
+    fetch,
+    flip,
+    kinds,
+    segments,
+    start,
+    write,
+)
+
+END = len(VALUES)
+THROTTLED = "leader_replication_throttled_replicas"
+UNCLEAN = "unclean_leader_election_enable"
+CONFIG = {SCRUB_RATE: 0, "replica.fetch.backoff.ms": 100, "replica.fetch.max.bytes": 3000}
+
+
+@pytest.fixture(scope="module")
+def c():
+    """Without the scrub and with long sessions, so that only the test moves leaders."""
+    timers = {**lab.LAB, "broker.session.timeout.ms": 4000, "replica.lag.time.max.ms": 20000}
+    config = CONFIG | {"auto.leader.rebalance.enable": "false"}
+    with lab.Cluster("--brokers=2", "--controllers=1", config=config, timers=timers) as running:
+        yield running
+
+
+def wait(what, condition):
+    return lab.eventually(what, condition, 60)
+
+
+def fill(c, topic, replicas=(1, 2), **config):
+    c.create(topic, [list(replicas)], internal_segment_bytes=20000, **config)
+    outcomes = produce_all(c.bootstrap, topic, VALUES, batch_num_messages=10, enable_idempotence=True)
+    assert not any(error for _, error, _ in outcomes)
+    wait("all know the end", lambda: all(c.state(topic, 0, at)["high_watermark"] == END for at in replicas))
+
+
+def directory(c, topic, broker):
+    return c.brokers[broker].data / f"{topic}-0"
+
+
+def damage(c, topic, broker, segment):
+    """Flips a bit in the first batch of a segment, and returns that batch's offsets."""
+    path = segments(directory(c, topic, broker))[segment]
+    first = codec.batches(path.read_bytes())[0]
+    flip(path, 100)
+    return range(first["base"], first["base"] + first["count"])
+
+
+def start_slow_repair(c, topic, segment):
+    """Broker 1 sets its damaged log aside, and the throttle stalls its copy after the first batches."""
+    assert configure(c.brokers[2], BROKER, "2", leader_replication_throttled_rate=1)[0] == 0
+    assert configure(c.brokers[1], TOPIC, topic, **{THROTTLED: "*"})[0] == 0
+    bad = damage(c, topic, 1, segment)
+    wait("the read fails", lambda: fetch(c.brokers[1], topic, bad.start)["ErrorCode"])
+    wait("the repair starts", lambda: "repair_started" in kinds(c, topic, 1))
+    return bad
+
+
+def lift_throttle(c, topic):
+    assert configure(c.brokers[1], TOPIC, topic, **{THROTTLED: None})[0] == 0
+
+
+def wipe(node):
+    node.kill()
+    shutil.rmtree(node.data)
+    node.data.mkdir()
+    start(node)
+
+
+def served(node, topic):
+    """The offsets that a broker serves, skipping those that it cannot read."""
+    found, offset = set(), 0
+    while offset < END:
+        batches = codec.batches(fetch(node, topic, offset)["Records"])
+        found |= {batch["base"] + n for batch in batches for n in range(batch["count"])}
+        offset = max([offset, *found]) + 1
+    return found
+
+
+def delete(c, topic):
+    ask(c.brokers[1], "DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 20000})
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_replica_that_loses_its_source_restores_its_old_files(whole, topic, restarts):
+    c, node = whole, whole.brokers[1]
+    fill(c, topic, min_insync_replicas=2)
+    bad = start_slow_repair(c, topic, -2)
+    if restarts:
+        node.stop()
+    wipe(c.brokers[2])
+    if restarts:
+        start(node)
+    wait("the files are restored", lambda: "repair_abandoned" in kinds(c, topic, 1))
+    wait("it leads", lambda: c.state(topic, 0, 1)["role"] == "leader")
+    assert served(node, topic) == set(range(END)) - set(bad)
+    assert write(node, topic) == (0, END), "nothing can have been committed without this replica"
+    delete(c, topic)
+
+
+def test_a_copy_that_has_passed_the_bad_batch_is_completed_from_the_old_files(whole, topic):
+    c = whole
+    fill(c, topic, min_insync_replicas=2)
+    bad = start_slow_repair(c, topic, 0)
+    wait("the bad batch is copied", lambda: c.state(topic, 0, 1)["log_end_offset"] >= bad.stop)
+    assert c.state(topic, 0, 1)["log_end_offset"] < END
+    wipe(c.brokers[2])
+    wait("it leads", lambda: c.state(topic, 0, 1)["role"] == "leader")
+    lift_throttle(c, topic)
+    wait("a full ISR", lambda: c.partition(topic)["isr"] == [1, 2])
+    assert read_all(c.bootstrap, topic, count=END) == RECORDS
+    assert [path.name.rsplit("-", 1)[1] for path in c.brokers[1].data.glob(f"{topic}-0.*")] == ["stray"]
+
+
+@pytest.mark.parametrize("remedy", ["unclean", "accept-data-loss"])
+def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(whole, topic, remedy):
+    c, node = whole, whole.brokers[1]
+    fill(c, topic)
+    bad = start_slow_repair(c, topic, -2)
+    assert produce_all(c.bootstrap, topic, [b"only on the source"])[0][1:] == (None, END)
+    wipe(c.brokers[2])
+    for _ in range(2):
+        blocked(c, topic, 1)
+        assert "unclean.leader.election.enable" in c.state(topic, 0, 1)["repair"]["reason"]
+        assert write(node, topic)[0] == STORAGE_ERROR
+        assert served(node, topic) == set(range(END)) - set(bad)
+        restart(node, {})
+    if remedy == "unclean":
+        assert configure(node, TOPIC, topic, **{UNCLEAN: "true"})[0] == 0
+    else:
+        (directory(c, topic, 1) / remedy).touch()
+        restart(node, {})
+    assert wait("a write", lambda: (result := write(node, topic))[0] == 0 and result) == (0, END)
+    assert served(node, topic) >= set(range(END)) - set(bad)
+    delete(c, topic)
+
+
+def test_an_unclean_election_during_the_copy_elects_the_old_files(whole, topic):
+    c, node = whole, whole.brokers[1]
+    fill(c, topic, **{UNCLEAN: "true"})
+    bad = start_slow_repair(c, topic, -2)
+    c.brokers[2].stop()
+    wait("it leads", lambda: c.state(topic, 0, 1)["role"] == "leader")
+    assert wait("a write", lambda: (result := write(node, topic))[0] == 0 and result) == (0, END)
+    assert served(node, topic) >= set(range(END)) - set(bad)
+    delete(c, topic)
+
+
+def test_the_old_files_are_kept_if_the_new_copy_lacks_their_records(whole, topic):
+    c, source = whole, whole.brokers[2]
+    fill(c, topic)
+    start_slow_repair(c, topic, -2)
+    (set_aside,) = c.brokers[1].data.glob(f"{topic}-0.*-damaged")
+    before = contents(set_aside)
+    c.brokers[1].stop()
+    source.stop()
+    shutil.rmtree(directory(c, topic, 2))
+    directory(c, topic, 2).mkdir()
+    (directory(c, topic, 2) / "accept-data-loss").touch()
+    start(source)
+    wait("the source reuses an offset", lambda: write(source, topic) == (0, 0))
+    start(c.brokers[1])
+    lift_throttle(c, topic)
+    wait("the repair ends", lambda: "repair_completed" in kinds(c, topic, 1))
+    (stray,) = c.brokers[1].data.glob(f"{topic}-0.*")
+    assert stray.name.endswith("-stray") and contents(stray) == before
+
+
+def test_moving_the_replica_away_keeps_its_old_files(whole, topic):
+    c = whole
+    fill(c, topic)
+    start_slow_repair(c, topic, -2)
+    reassign(c, topic, [2])
+    wait("the files are a stray", lambda: list(c.brokers[1].data.glob(f"{topic}-0.*-stray")))
+
+
+def reassign(c, topic, replicas):
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Replicas": replicas}]}]
+    node = next(it for it in c.brokers.values() if it.alive())
+    response = ask(node, "AlterPartitionReassignments", 0, {"TimeoutMs": 10000, "Topics": topics})
+    assert response["Responses"][0]["Partitions"][0]["ErrorCode"] == 0
+
+
+def test_a_damaged_leader_does_not_resign_to_a_new_replica_where_unclean_elections_are_on(whole, topic):
+    c, node = whole, whole.brokers[1]
+    fill(c, topic, [1], **{UNCLEAN: "true"})
+    bad = damage(c, topic, 1, 1)
+    reassign(c, topic, [1, 2])
+    blocked(c, topic, 1)
+    wait("the new replica is stuck", lambda: kinds(c, topic, 2).count("fetch_error") > 3)
+    assert c.state(topic, 0, 2)["log_end_offset"] == bad.start
+    assert c.partition(topic)["leader"] == 1
+    assert write(node, topic) == (0, END)
+    assert served(node, topic) >= set(range(END)) - set(bad)
+    delete(c, topic)
+
+
+@pytest.mark.parametrize("found", ["by a read", "at start"])
+def test_two_replicas_with_different_bad_batches_repair_each_other(whole, topic, found):
+    c = whole
+    fill(c, topic, min_insync_replicas=2)
+    if found == "at start":
+        for broker in (2, 1):
+            c.brokers[broker].stop()
+        last = segments(directory(c, topic, 2))[-1]
+        flip(last, last.stat().st_size - 10)
+    else:
+        damage(c, topic, 2, 2)
+    bad = damage(c, topic, 1, 1)
+    for node in c.brokers.values():
+        if not node.alive():
+            start(node)
+    wait("the read fails", lambda: fetch(c.brokers[1], topic, bad.start)["ErrorCode"])
+    wait("both are repaired", lambda: all("repair_completed" in kinds(c, topic, at) for at in (1, 2)))
+    assert read_all(c.bootstrap, topic, count=END) == RECORDS
+    assert contents(directory(c, topic, 1)) == contents(directory(c, topic, 2))
+    wait("no old files", lambda: not list(c.data.glob(f"*/{topic}-0.*")))
+
+
+def test_damage_found_while_running_is_not_truncated_after_a_crash(whole, topic):
+    c, node = whole, whole.brokers[1]
+    c.create(topic, [[1]])
+    raw = Raw(node)
+    assert all(raw.produce(topic, value)[0] == 0 for value in VALUES[:20])
+    raw.close()
+    bad = damage(c, topic, 1, 0)
+    assert fetch(node, topic, 0)["ErrorCode"] == STORAGE_ERROR
+    checkpoint = node.data / "recovery-point-offset-checkpoint"
+    wait("the recovery point passes the damage", lambda: f"{topic} 0 20" in checkpoint.read_text())
+    node.kill()
+    start(node)
+    assert wait("a write", lambda: (result := write(node, topic))[0] == 0 and result) == (0, 20)
+    assert len(codec.batches(fetch(node, topic, bad.stop)["Records"])) >= 19
