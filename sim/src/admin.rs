@@ -1,8 +1,8 @@
 //! The topics of a run, and the administrator's commands.
 
 use minikafka_control::{
-    Command, ConfigOp, CreateTopics, DeleteTopics, IncrementalAlterConfigs, NamedResource, NewTopic,
-    PartitionName, ReassignPartitions, Reassignment, TopicSelector,
+    Command, ConfigOp, CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs, NamedResource,
+    NewPartitions, NewTopic, PartitionName, ReassignPartitions, Reassignment, TopicSelector,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
@@ -30,6 +30,7 @@ pub(crate) fn has_plain_records(name: &str) -> bool {
 
 pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
     let events = name == EVENTS;
+    let unclean_percent = if cx.setup.has_operator() { 50 } else { 20 };
     let configs = [
         ("min.insync.replicas", &*cx.setup.config.min_insync_replicas.to_string()),
         ("cleanup.policy", if cx.setup.compacts() { "compact,delete" } else { "delete" }),
@@ -42,10 +43,14 @@ pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
             },
         ),
         ("retention.ms", if events { cx.pick(&["-1", "1500", "4000"]) } else { "-1" }),
-        ("unclean.leader.election.enable", if events && cx.chance(20) { "true" } else { "false" }),
+        (
+            "unclean.leader.election.enable",
+            if events && cx.chance(unclean_percent) { "true" } else { "false" },
+        ),
     ]
     .into_iter()
     .chain((name == PAYMENTS).then_some(("delete.retention.ms", "2000")))
+    .chain(cx.setup.syncs_every_write().then_some(("flush.messages", "1")))
     .map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
     .collect();
     let topic = NewTopic {
@@ -56,6 +61,11 @@ pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
         configs,
     };
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
+}
+
+pub(crate) fn add_partition(topic: &str, existing: usize) -> Command {
+    let more = NewPartitions { topic: topic.to_owned(), count: existing as i32 + 1, assignments: None };
+    Command::CreatePartitions(CreatePartitions { topics: vec![more], validate_only: false })
 }
 
 pub(crate) fn delete_topic(name: &str) -> Command {

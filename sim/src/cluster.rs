@@ -125,6 +125,14 @@ impl Cluster {
         active.map(|id| Node::Controller(*id)).find(|node| self.machines[node].paused.is_none())
     }
 
+    pub(crate) fn count_survivors(&mut self) {
+        self.checker.count_survivors(self.machines.values().map(|it| &it.disk));
+    }
+
+    pub(crate) fn check_survivors(&self) -> Checked {
+        self.checker.check_survivors(self.machines.values().map(|it| &it.disk))
+    }
+
     /// Returns whether there was an active controller to take the command.
     pub(crate) fn submit(&mut self, command: Command) -> Checked<bool> {
         let Some(controller) = self.active_controller() else { return Ok(false) };

@@ -40,8 +40,17 @@ pub(crate) struct Controller {
 fn open(cx: &Context, disk: &SimDisk, config: EngineConfig) -> Result<Engine<ReplyTo>, QuorumError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     #[cfg(feature = "seeded-bugs")]
-    if let Some(crate::setup::Bug::Quorum(bug)) = cx.bug {
-        return Engine::open_with_bug(&disk, config, cx.random(), cx.clocks(), bug);
+    match cx.bug {
+        Some(crate::setup::Bug::Quorum(bug)) => {
+            return Engine::open_with_bug(&disk, config, cx.random(), cx.clocks(), bug);
+        }
+        // Brokers and controllers both enforce this rule.
+        Some(crate::setup::Bug::LogManager(minikafka_log_manager::SeededBug::ResignsWithoutSuccessor)) => {
+            let faults = minikafka_control::Faults::plant(minikafka_control::SeededBug::UncleanResignation);
+            let config = EngineConfig { control: ControlConfig { faults, ..config.control }, ..config };
+            return Engine::open(&disk, config, cx.random(), cx.clocks());
+        }
+        _ => {}
     }
     Engine::open(&disk, config, cx.random(), cx.clocks())
 }

@@ -46,6 +46,14 @@ kinds! {
         ConfigChange,
         TopicDeletion,
         Reassignment,
+        RecordDeletion,
+        PartitionAdded,
+        ExtremeConfig,
+        MoveAwayAndBack,
+        AllDisksFull,
+        ClusterPowerLoss,
+        FaultDuringRepair,
+        OverlappingDamage,
     }
 }
 
@@ -80,6 +88,9 @@ kinds! {
         RepairBlocked,
         RepairStarted,
         RepairCompleted,
+        RepairAbandoned,
+        TornTailKept,
+        DataLossAccepted,
         QuorumElection,
         ControllerStalled,
         ControllerOpenedSnapshot,
@@ -130,7 +141,7 @@ impl Coverage {
             timeouts: of(Event::WriteTimedOut),
             quorum_elections: of(Event::QuorumElection),
             faults: self.faults.values().sum(),
-            power_losses: [Fault::BrokerPowerLoss, Fault::LastReplicaPowerLoss]
+            power_losses: [Fault::BrokerPowerLoss, Fault::LastReplicaPowerLoss, Fault::ClusterPowerLoss]
                 .iter()
                 .filter_map(|it| self.faults.get(it))
                 .sum(),

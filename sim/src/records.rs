@@ -9,7 +9,7 @@ use minikafka_model::{LeaderEpoch, Offset, WallMs};
 use minikafka_storage::{Log, LogError, ReadLimit};
 
 /// A record as it is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Record {
     pub(crate) offset: Offset,
     pub(crate) epoch: Option<LeaderEpoch>,
@@ -33,6 +33,21 @@ pub(crate) fn decode(batches: Bytes) -> impl Iterator<Item = Record> {
     split_batches(batches)
         .filter(|batch| !batch.as_ref().is_ok_and(|batch| batch.len() == HEADER_BYTES))
         .map(|batch| batch.ok().as_ref().and_then(decode_batch).expect("a log served a malformed batch"))
+}
+
+/// The records of all intact batches in a file, wherever they start.
+pub(crate) fn salvage(file: &Bytes) -> Vec<Record> {
+    let (mut position, mut records) = (0, Vec::new());
+    while position + HEADER_BYTES <= file.len() {
+        let header = BatchHeader::parse_prefix(&file[position..]).ok();
+        let batch = header.filter(|it| position + it.size <= file.len()).and_then(|header| {
+            let batch = file.slice(position..position + header.size);
+            header.verify(&batch).is_ok().then_some(batch)
+        });
+        position += batch.as_ref().map_or(1, Bytes::len);
+        records.extend(batch.as_ref().and_then(decode_batch));
+    }
+    records
 }
 
 fn decode_batch(batch: &Bytes) -> Option<Record> {

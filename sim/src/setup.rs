@@ -78,6 +78,16 @@ impl Setup {
         self.seed.is_multiple_of(5)
     }
 
+    /// Whether an operator is at work and faults may exceed the budget, as with half of the seeds.
+    pub(crate) fn has_operator(&self) -> bool {
+        self.seed % 4 < 2
+    }
+
+    /// Whether all topics have `flush.messages=1`, as they do with every seventh of those seeds.
+    pub(crate) fn syncs_every_write(&self) -> bool {
+        self.has_operator() && self.seed.is_multiple_of(7)
+    }
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {

@@ -155,6 +155,10 @@ impl Broker {
             LogEvent::StorageUnavailable { .. } => self.cx.count(Event::StorageUnavailable),
             LogEvent::RepairBlocked { .. } => self.cx.count(Event::RepairBlocked),
             LogEvent::RepairCompleted { .. } => self.cx.count(Event::RepairCompleted),
+            LogEvent::RepairAbandoned { .. } => self.cx.count(Event::RepairAbandoned),
+            LogEvent::LogRecovered { reason, .. } if reason.contains(".torn") => {
+                self.cx.count(Event::TornTailKept);
+            }
             LogEvent::ReplicaDamaged { topic, partition, .. }
             | LogEvent::RepairStarted { topic, partition, .. } => {
                 if let Some(topic) = self.image.topic_id(topic) {

@@ -233,7 +233,9 @@ fn serve_partition(
     };
     let Some(handle) = rt.get(at) else { return refuse(NotServed::NotLeader) };
     let response = rt.update(&handle, |replica, out| replica.follower_fetch(cx.now(), request, out));
-    if !matches!(response, FollowerFetchResult::Refused(_)) {
+    // A read-only leader notes the follower's log end, although it refuses the fetch.
+    let noted = || handle.replica.borrow().leader().is_some_and(|(_, epoch)| epoch == request.leader_epoch);
+    if !matches!(response, FollowerFetchResult::Refused(reason) if reason != NotServed::Offline || !noted()) {
         let FollowerFetch { broker: follower, broker_epoch, leader_epoch, .. } = *request;
         cx.observe(Observation::Follower(at, FollowerEvent::Served { follower, broker_epoch, leader_epoch }));
     }

@@ -38,6 +38,8 @@ pub(crate) struct Durability {
     views: BTreeMap<BrokerId, LogView>,
     last_acknowledged: BTreeMap<u16, Option<Offset>>,
     max_log_start: i64,
+    /// The highest offset of a DeleteRecords request.
+    deleted_below: i64,
     compacted: bool,
     /// Producers whose acknowledged records have all expired at some time. A broker may have forgotten them.
     forgotten: BTreeSet<u16>,
@@ -50,6 +52,10 @@ impl Durability {
 
     pub(super) fn end(&self) -> Offset {
         Offset(self.committed.len() as i64)
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        self.committed.iter().filter_map(|it| it.record)
     }
 
     /// The end of what was committed before a leader epoch began.
@@ -66,6 +72,12 @@ impl Durability {
                 |it: Record| it.offset < view.bounds.log_start || view.epochs.epoch_at(it.offset) == it.epoch;
             view.bounds.log_end >= end && last.record.is_none_or(matches)
         })
+    }
+
+    pub(super) fn forget_if_empty(&mut self, broker: BrokerId, hosted: &Hosted) {
+        if hosted.replica.borrow().log().is_some_and(|log| log.is_empty()) {
+            self.views.remove(&broker);
+        }
     }
 
     /// Checks what has changed in a replica since the last call.
@@ -144,10 +156,19 @@ impl Durability {
         Ok(())
     }
 
+    pub(super) fn records_deleted(&mut self, below: Offset) {
+        self.deleted_below = self.deleted_below.max(below.0);
+        self.history.expire_before(below);
+    }
+
     fn log_start_rose(&mut self, now: Mono, start: Offset) {
         if let Some(cutoff) = self.retention.cutoff(now) {
             // A compacted segment expires by the records that it still has.
-            let may_go = |it: Record| it.timestamp < cutoff || (self.compacted && self.is_superseded(it));
+            let may_go = |it: Record| {
+                it.timestamp < cutoff
+                    || it.offset.0 < self.deleted_below
+                    || (self.compacted && self.is_superseded(it))
+            };
             let expired = self.committed.iter().take_while(|it| it.record.is_none_or(may_go));
             self.history.expire_before(Offset(expired.count() as i64));
         }

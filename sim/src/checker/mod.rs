@@ -5,19 +5,20 @@ mod fencing;
 mod groups;
 mod quorum;
 mod retention;
+mod survival;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use minikafka_history::{Anomaly, History, Report};
 use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
-use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use minikafka_raft::Entry;
 use minikafka_replication::{Replica, ReplicaEvent};
-use minikafka_storage::PARTITION_METADATA;
+use minikafka_storage::{PARTITION_METADATA, SimDisk};
 
-use crate::admin::has_plain_records;
+use crate::admin::{self, ARCHIVE, has_plain_records};
 use crate::broker::Broker;
 use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observation};
 use crate::coverage::Event;
@@ -27,6 +28,7 @@ use fencing::Fencing;
 use groups::GroupChecker;
 use quorum::QuorumChecker;
 pub(crate) use retention::MAX_STALENESS;
+use survival::Survivors;
 
 struct Partition {
     name: String,
@@ -51,6 +53,14 @@ impl Partition {
     }
 }
 
+/// A period beyond the fault budget.
+struct Suspension {
+    /// Only the power fails, and every committed record is synced.
+    lossless: bool,
+    /// Those of [`ARCHIVE`], which nothing but a fault may take.
+    survivors: Option<Survivors>,
+}
+
 pub(crate) struct Checker {
     cx: Rc<Context>,
     pub(crate) quorum: QuorumChecker,
@@ -61,6 +71,8 @@ pub(crate) struct Checker {
     /// The broker that was wiped last.
     pub(crate) wiped: Option<BrokerId>,
     beyond_budget: bool,
+    /// Set while several brokers may have lost data.
+    suspension: Option<Suspension>,
     groups: GroupChecker,
 }
 
@@ -78,6 +90,7 @@ impl Checker {
             impaired: None,
             wiped: None,
             beyond_budget: false,
+            suspension: None,
             groups: GroupChecker::default(),
         }
     }
@@ -94,6 +107,64 @@ impl Checker {
 
     pub(crate) fn expect_damage(&mut self, broker: BrokerId, at: TopicPartition) {
         self.partition(at).durability.damaged.insert(broker);
+    }
+
+    pub(crate) fn expect_wipe(&mut self, broker: BrokerId) {
+        for partition in self.partitions.values_mut() {
+            partition.durability.damaged.insert(broker);
+        }
+    }
+
+    /// Until [`Checker::renew_budget`], a partition may lose records once it has needed an unclean election.
+    /// Without ELR that is any election, because the last member of an ISR stays in it whatever it has lost.
+    pub(crate) fn suspend_budget(&mut self, lossless: bool) {
+        self.suspension = Some(Suspension { lossless, survivors: None });
+        if !self.cx.setup.elr && !lossless {
+            self.partitions.values_mut().for_each(|it| it.may_lose = true);
+        }
+    }
+
+    pub(crate) fn renew_budget(&mut self) {
+        self.suspension = None;
+    }
+
+    pub(crate) fn is_budget_suspended(&self) -> bool {
+        self.suspension.is_some()
+    }
+
+    pub(crate) fn accept_loss(&mut self, at: TopicPartition) {
+        self.partition(at).may_lose = true;
+    }
+
+    pub(crate) fn records_deleted(&mut self, at: TopicPartition, below: Offset) {
+        self.partition(at).durability.records_deleted(below);
+    }
+
+    /// The partition that never deletes a record, with what the disks hold of it.
+    fn archive<'a>(
+        &self,
+        disks: impl Iterator<Item = &'a SimDisk>,
+    ) -> Option<(&Partition, BTreeSet<Record>)> {
+        let at = admin::partition(&self.quorum.image, ARCHIVE, 0).filter(|_| !self.cx.setup.compacts())?;
+        let partition = &self.partitions[&at];
+        Some((partition, survival::on_disks(&partition.name, disks)))
+    }
+
+    /// Notes which committed records a fault has spared.
+    pub(crate) fn count_survivors<'a>(&mut self, disks: impl Iterator<Item = &'a SimDisk>) {
+        let survivors = self.archive(disks).filter(|(partition, _)| !partition.has_lost);
+        let survivors =
+            survivors.map(|(partition, found)| Survivors::new(partition.durability.records(), &found));
+        if let Some(suspension) = &mut self.suspension {
+            suspension.survivors = survivors;
+        }
+    }
+
+    pub(crate) fn check_survivors<'a>(&self, disks: impl Iterator<Item = &'a SimDisk>) -> Checked {
+        let Some(survivors) = self.suspension.as_ref().and_then(|it| it.survivors.as_ref()) else {
+            return Ok(());
+        };
+        self.archive(disks).map_or(Ok(()), |(_, found)| survivors.check(&found))
     }
 
     pub(crate) fn losses(&self) -> u64 {
@@ -131,8 +202,13 @@ impl Checker {
             if self.partitions.values().any(|it| it.name == name) {
                 self.cx.count(Event::TopicRecreated);
             }
-            let (durability, fencing) =
+            let (mut durability, fencing) =
                 (Durability::new(&name, self.cx.setup.compacts()), Fencing::default());
+            if let Some(first) =
+                self.partitions.get(&TopicPartition { partition: PartitionIndex::ZERO, ..at })
+            {
+                durability.retention.clone_from(&first.durability.retention);
+            }
             self.partitions.insert(
                 at,
                 Partition { name, durability, fencing, may_lose: self.beyond_budget, has_lost: false },
@@ -140,10 +216,14 @@ impl Checker {
             return Ok(());
         };
         let unclean = image.config(ConfigResource::Topic(at.topic), "unclean.leader.election.enable");
-        if unclean == Some("true") && after.recovery == Recovery::Recovering && after.leader != before.leader
-        {
-            self.cx.count(Event::UncleanElection);
-            self.partition(at).may_lose = true;
+        if after.recovery == Recovery::Recovering && after.leader != before.leader {
+            let deposed = before.leader.filter(|id| image.is_active(*id) && after.replicas.contains(id));
+            ensure!(deposed.is_none(), "an unclean election replaced the live leader of {at:?}");
+            let lossy = self.suspension.as_ref().is_some_and(|it| !it.lossless);
+            if unclean == Some("true") || lossy {
+                self.cx.count(Event::UncleanElection);
+                self.partition(at).may_lose = true;
+            }
         }
         if after.leader.is_some_and(|leader| before.elr.contains(&leader)) {
             self.cx.count(Event::ElectionFromElr);
@@ -154,6 +234,9 @@ impl Checker {
         {
             self.cx.count(Event::ReassignmentCompleted);
         }
+        if self.suspension.is_some() {
+            return Ok(());
+        }
         self.partition(at).check(|it| it.check_members(&after.isr, impaired))
     }
 
@@ -162,8 +245,13 @@ impl Checker {
             let partition = self.partitions.get_mut(at).expect("brokers host only committed partitions");
             partition.check(|it| {
                 let end = it.end();
+                // A replica that is being added may discard the log of an earlier assignment.
+                if broker.image.partition(*at).is_some_and(|state| state.adding.contains(&broker.id)) {
+                    it.forget_if_empty(broker.id, hosted);
+                }
                 it.inspect(self.cx.now(), broker.id, hosted)?;
                 if it.end() > end
+                    && self.suspension.is_none()
                     && let Some(state) = self.quorum.image.partition(*at)
                 {
                     it.check_members(&state.isr, self.impaired)?;
@@ -185,7 +273,17 @@ impl Checker {
         let replica = hosted.replica.borrow();
         match observation {
             Observation::Follower(_, event) => self.partition(at).fencing.follower_event(*event, &replica),
-            Observation::Replica(_, event) => self.replica_event(broker, &replica, event),
+            Observation::Replica(_, event) => {
+                let partition = &self.partitions[&at];
+                if let ReplicaEvent::Truncation { from, to, .. } = event
+                    && partition.may_lose
+                    && partition.name.starts_with(ARCHIVE)
+                    && let Some(survivors) = self.suspension.as_mut().and_then(|it| it.survivors.as_mut())
+                {
+                    survivors.truncated(*to..*from);
+                }
+                self.replica_event(broker, &replica, event)
+            }
             Observation::Log(_, event @ LogEvent::ReplicaDamaged { reason, .. }) => {
                 self.cx.count(Event::DamageFound);
                 // A wiped broker reports the logs that it would have to lead as missing.

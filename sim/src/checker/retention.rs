@@ -11,7 +11,7 @@ use crate::context::wall_clock;
 pub(crate) const MAX_STALENESS: Duration = Duration::from_secs(5);
 
 /// The finite values that a topic's `retention.ms` has had, and when each was replaced.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(super) struct Retention(Vec<(i64, Option<Mono>)>);
 
 impl Retention {

@@ -14,9 +14,9 @@ use crate::message::Node;
 use crate::setup::{DATA_DIR, Power, SESSION, ms};
 
 /// A file and its size.
-type File = (PathBuf, u64);
+pub(super) type File = (PathBuf, u64);
 
-fn is_segment((path, _): &File) -> bool {
+pub(super) fn is_segment((path, _): &File) -> bool {
     path.extension().is_some_and(|it| it == "log")
 }
 
@@ -27,9 +27,13 @@ fn is_in_base_offset(disk: &SimDisk, path: &Path, position: u64) -> bool {
 }
 
 impl Injector {
-    fn lose_power(&mut self, node: Node) {
+    pub(super) fn lose_power(&mut self, node: Node) {
         self.cluster.kill(node);
-        let unsynced = self.cx.pick(&[Unsynced::Lost, Unsynced::Torn(self.cx.random() as u64)]);
+        let seed = self.cx.random() as u64;
+        let mut unsynced = self.cx.pick(&[Unsynced::Lost, Unsynced::Torn(seed)]);
+        if self.cx.setup.has_operator() && matches!(node, Node::Broker(_)) && self.cx.chance(50) {
+            unsynced = Unsynced::Reordered(seed);
+        }
         self.cluster.machine(node).disk.power_loss(unsynced);
     }
 
@@ -55,7 +59,7 @@ impl Injector {
     }
 
     /// Waits until earlier faults can no longer expire a session or shrink an ISR.
-    fn settle(&mut self) -> Checked {
+    pub(super) fn settle(&mut self) -> Checked {
         self.recover()?;
         self.wait(SESSION)?;
         self.recover()
@@ -114,7 +118,7 @@ impl Injector {
         self.scrub_passes_needed = self.cluster.broker(id).map_or(0, |it| it.rt.logs.scrub_passes()) + 2;
     }
 
-    fn replica_files(&self, id: BrokerId, at: TopicPartition) -> Vec<File> {
+    pub(super) fn replica_files(&self, id: BrokerId, at: TopicPartition) -> Vec<File> {
         let directory = Path::new(DATA_DIR).join(self.cluster.name(at));
         let files = self.cluster.machines[&Node::Broker(id)].disk.files();
         files.into_iter().filter(|(path, size)| path.starts_with(&directory) && *size > 0).collect()
@@ -141,7 +145,7 @@ impl Injector {
     }
 
     /// Flips a bit. The file of a stopped node may also be shortened or deleted.
-    fn damage_file(&self, node: Node, (path, size): &File) -> bool {
+    pub(super) fn damage_file(&self, node: Node, (path, size): &File) -> bool {
         let (disk, position) = (&self.cluster.machines[&node].disk, self.cx.range(0..*size));
         let (what, result) = match self.cx.range(u64::from(self.cluster.is_running(node)) * 2..4) {
             0 => ("deleted", disk.lose_file(path)),

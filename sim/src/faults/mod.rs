@@ -5,8 +5,12 @@
 //! - One broker at a time loses power, is damaged or is wiped. [`Power`] says what else may happen until it has
 //!   recovered. Damage and wipes start from a healthy cluster.
 //! - One controller at a time is damaged or wiped, starting from a healthy quorum.
+//!
+//! The faults in `beyond_budget` ignore it, and have checks of their own.
 
+mod beyond_budget;
 mod damage;
+mod operator;
 mod scenarios;
 mod transactions;
 mod transient;
@@ -48,6 +52,8 @@ pub(crate) struct Injector {
     unreliable: BTreeSet<BrokerId>,
     /// The impaired broker may have undetected damage until its scrub has completed this many passes.
     scrub_passes_needed: u64,
+    /// When a node was last down, or the budget last applied.
+    disturbed_at: Mono,
 }
 
 impl Injector {
@@ -58,6 +64,7 @@ impl Injector {
             pending: BTreeMap::new(),
             unreliable: BTreeSet::new(),
             scrub_passes_needed: 0,
+            disturbed_at: cx.now(),
         }
     }
 
@@ -110,6 +117,17 @@ impl Injector {
                 }
                 Fault::LossyNetwork | Fault::FullDisk | Fault::NoDescriptors | Fault::ConfigChange => (35, 2),
                 Fault::ControllerDamage | Fault::ControllerPowerLoss | Fault::TopicDeletion => (30, 2),
+                Fault::RecordDeletion
+                | Fault::PartitionAdded
+                | Fault::ExtremeConfig
+                | Fault::MoveAwayAndBack
+                | Fault::AllDisksFull
+                | Fault::ClusterPowerLoss
+                | Fault::FaultDuringRepair
+                | Fault::OverlappingDamage => match self.cx.setup.has_operator() {
+                    true => (40, 3),
+                    false => continue,
+                },
                 _ => (15, 2),
             };
             if self.cx.chance(percent) {
@@ -127,7 +145,16 @@ impl Injector {
                 self.disturb_network(fault);
                 Ok(true)
             }
-            Fault::FullDisk | Fault::NoDescriptors => Ok(self.exhaust(fault)),
+            Fault::FullDisk | Fault::NoDescriptors => Ok(self.exhaust(self.pick_node(), fault)),
+            Fault::AllDisksFull => Ok(self.all_may_become_unreliable()
+                && self.nodes().into_iter().all(|node| self.exhaust(node, Fault::FullDisk))),
+            Fault::RecordDeletion => self.delete_records(),
+            Fault::PartitionAdded => self.add_partition(),
+            Fault::ExtremeConfig => self.set_extreme_config(),
+            Fault::MoveAwayAndBack => self.move_away_and_back(),
+            Fault::ClusterPowerLoss | Fault::FaultDuringRepair | Fault::OverlappingDamage => {
+                self.exceed_budget(fault)
+            }
             Fault::ConfigChange => self.change_config(),
             Fault::TopicDeletion => self.cluster.submit(admin::delete_topic(EVENTS)),
             Fault::Reassignment => self.reassign(),
@@ -247,7 +274,7 @@ impl Injector {
             self.cluster.checker.impaired = None;
             self.unreliable.clear();
         }
-        Ok(())
+        self.accept_data_loss()
     }
 
     fn has_recovered(&self) -> Checked {
@@ -273,7 +300,9 @@ impl Injector {
     }
 
     fn eventually(&mut self, condition: impl Fn(&Injector) -> Checked) -> Checked {
-        let (begun, limit) = (self.cx.now(), self.cx.setup.healing);
+        // Each blocked partition may need the operator.
+        let factor = if self.cluster.checker.is_budget_suspended() { 4 } else { 1 };
+        let (begun, limit) = (self.cx.now(), self.cx.setup.healing * factor);
         loop {
             self.maintain()?;
             let Err(missing) = condition(self) else { return Ok(()) };

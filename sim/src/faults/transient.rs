@@ -91,8 +91,7 @@ impl Injector {
         self.after(duration, Action::Reconnect(links));
     }
 
-    pub(super) fn exhaust(&mut self, fault: Fault) -> bool {
-        let node = self.pick_node();
+    pub(super) fn exhaust(&mut self, node: Node, fault: Fault) -> bool {
         // The node cannot write a clean shutdown marker meanwhile.
         if !self.may_become_unreliable(node) {
             return false;
@@ -118,6 +117,9 @@ impl Injector {
             (any, "flush.ms", [0, 2000, i64::MAX]),
             (any, "min.insync.replicas", [2, 2, 3]),
         ]);
+        if key == "flush.messages" && self.cx.setup.syncs_every_write() {
+            return Ok(false);
+        }
         // Changing the minimum clears the ELR.
         if key == "min.insync.replicas" && !self.all_may_become_unreliable() {
             return Ok(false);

@@ -1,0 +1,44 @@
+//! Beyond the fault budget, checks that no node deletes the last copy of a committed record.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use minikafka_model::Offset;
+use minikafka_storage::SimDisk;
+
+use crate::context::Checked;
+use crate::records::{self, Record};
+
+/// The committed records of one partition that the faults so far have left on some disk.
+pub(super) struct Survivors(Vec<Record>);
+
+/// The intact records in all files of a partition, also those that are set aside.
+pub(super) fn on_disks<'a>(name: &str, disks: impl Iterator<Item = &'a SimDisk>) -> BTreeSet<Record> {
+    let mut found = BTreeSet::new();
+    for disk in disks {
+        for (path, _) in disk.files() {
+            let directory = path.parent().and_then(|it| it.file_name()?.to_str()).unwrap_or_default();
+            let kept = directory.split('.').next() == Some(name) && !directory.ends_with("-delete");
+            if kept && path.extension().is_some_and(|it| it == "log" || it == "torn") {
+                found.extend(records::salvage(&disk.content(&path).unwrap_or_default().into()));
+            }
+        }
+    }
+    found
+}
+
+impl Survivors {
+    pub(super) fn new(committed: impl Iterator<Item = Record>, on_disks: &BTreeSet<Record>) -> Survivors {
+        Survivors(committed.filter(|record| on_disks.contains(record)).collect())
+    }
+
+    /// After an unclean election that was needed, followers truncate as they do in Kafka.
+    pub(super) fn truncated(&mut self, offsets: Range<Offset>) {
+        self.0.retain(|record| !offsets.contains(&record.offset));
+    }
+
+    pub(super) fn check(&self, on_disks: &BTreeSet<Record>) -> Checked {
+        let deleted = self.0.iter().find(|record| !on_disks.contains(record));
+        deleted.map_or(Ok(()), |record| Err(format!("a node deleted the last copy of {record:?}")))
+    }
+}
