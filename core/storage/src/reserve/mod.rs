@@ -203,7 +203,7 @@ impl Reserve {
         loop {
             match operation() {
                 Err(error) if is_out_of_space(&error) && self.release(amount) => {
-                    amount = amount.saturating_mul(2)
+                    amount = amount.saturating_mul(2);
                 }
                 outcome => return outcome,
             }
