@@ -7,7 +7,7 @@ use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
 use minikafka_replication::{
     Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
 };
-use minikafka_storage::{AbortedTransaction, LogError};
+use minikafka_storage::{AbortedTransaction, LogError, ReadStop};
 use tokio::sync::Notify;
 
 use super::replicas::ReplicaManager;
@@ -26,7 +26,13 @@ pub(crate) struct ReadRequest {
 #[derive(Debug)]
 pub(crate) enum ReadResult {
     /// Zero or more batches and, for `read_committed`, the aborted transactions among them.
-    Records { records: Vec<Bytes>, aborted: Vec<AbortedTransaction>, bounds: Bounds, last_stable: Offset },
+    Records {
+        records: Vec<Bytes>,
+        aborted: Vec<AbortedTransaction>,
+        stop: ReadStop,
+        bounds: Bounds,
+        last_stable: Offset,
+    },
     /// The consumer has read records that this log does not contain.
     Diverging { divergence: Divergence, bounds: Bounds, last_stable: Offset },
     /// The offset is outside the log.
@@ -69,17 +75,25 @@ impl ReplicaManager {
         };
         match result {
             ConsumerFetchResult::Read { plan, bounds } => match run(plan) {
-                Ok((read, aborted)) => {
-                    ReadResult::Records { records: read.batches, aborted, bounds, last_stable }
-                }
+                Ok((read, aborted)) => ReadResult::Records {
+                    records: read.batches,
+                    aborted,
+                    stop: read.stop,
+                    bounds,
+                    last_stable,
+                },
                 Err(error) => {
                     self.read_failed(hosted, &error);
                     ReadResult::Refused(NotServed::Offline)
                 }
             },
-            ConsumerFetchResult::Empty { bounds } => {
-                ReadResult::Records { records: Vec::new(), aborted: Vec::new(), bounds, last_stable }
-            }
+            ConsumerFetchResult::Empty { bounds } => ReadResult::Records {
+                records: Vec::new(),
+                aborted: Vec::new(),
+                stop: ReadStop::End,
+                bounds,
+                last_stable,
+            },
             ConsumerFetchResult::Diverging(divergence, bounds) => {
                 ReadResult::Diverging { divergence, bounds, last_stable }
             }

@@ -3,6 +3,7 @@
 use minikafka_model::{LeaderEpoch, Offset, Ticket, WallMs};
 
 use crate::follower_fetch::Place;
+use crate::read::Plan;
 use crate::replica::{Online, Role};
 use crate::{Bounds, Divergence, NotServed, OffsetLookup, ReadLimit, ReadPlan, SeededBug};
 
@@ -134,8 +135,9 @@ impl Online {
             self.readable_end(isolation)
         };
         if ask.position < upto {
-            let plan = self.plan_read(ask.position, upto, ask.limit);
-            ConsumerFetchResult::Read { plan, bounds }
+            let plan =
+                Plan::Consumer { reader: self.log.reader(), from: ask.position, upto, limit: ask.limit };
+            ConsumerFetchResult::Read { plan: ReadPlan(plan), bounds }
         } else {
             ConsumerFetchResult::Empty { bounds }
         }

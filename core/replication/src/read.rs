@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
-use minikafka_storage::{AbortedTransaction, LogError, LogReader, TimeHit};
+use minikafka_storage::{AbortedTransaction, LogError, LogReader, ReadStop, TimeHit};
 
 use crate::ListOffsetsResult;
 
@@ -24,6 +24,8 @@ pub struct ReadBatches {
     pub end: Option<Offset>,
     /// Epoch of the last batch.
     pub last_epoch: Option<LeaderEpoch>,
+    /// What ended the read, if it was a consumer's.
+    pub stop: ReadStop,
 }
 
 impl ReadBatches {
@@ -43,6 +45,8 @@ pub(crate) enum Plan {
     BatchCache(ReadBatches),
     /// A range to read from a snapshot of the log.
     Log { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
+    /// The same for a consumer, which is spared the empty batches.
+    Consumer { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
 }
 
 impl ReadPlan {
@@ -64,19 +68,28 @@ impl ReadPlan {
     }
 
     fn read(self, list_aborted: bool) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+        let for_consumer = matches!(self.0, Plan::Consumer { .. });
         let (reader, from, upto, limit) = match self.0 {
             Plan::BatchCache(read) => return Ok((read, Vec::new())),
-            Plan::Log { reader, from, upto, limit } => (reader, from, upto, limit),
+            Plan::Log { reader, from, upto, limit } | Plan::Consumer { reader, from, upto, limit } => {
+                (reader, from, upto, limit)
+            }
         };
         let ReadLimit { max_bytes, at_least_one } = limit;
-        match reader.read(from, minikafka_storage::ReadLimit { max_bytes, upto, at_least_one }) {
+        let limit = minikafka_storage::ReadLimit { max_bytes, upto, at_least_one };
+        let read = if for_consumer {
+            reader.read_for_consumer(from, limit)
+        } else {
+            reader.read(from, limit).map(|read| (read, ReadStop::default()))
+        };
+        match read {
             Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
                 Ok(Default::default())
             }
-            Ok(read) => {
+            Ok((read, stop)) => {
                 let aborted = if list_aborted { reader.aborted_transactions(&read)? } else { Vec::new() };
                 let batches = if read.records.is_empty() { Vec::new() } else { vec![read.records] };
-                Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch }, aborted))
+                Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch, stop }, aborted))
             }
             Err(error) => Err(error),
         }

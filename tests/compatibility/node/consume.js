@@ -2,7 +2,7 @@
 import process from "node:process";
 import { Kafka } from "kafkajs";
 
-const [bootstrap, groupId, topic] = process.argv.slice(2);
+const [bootstrap, groupId, topics] = process.argv.slice(2);
 const consumer = new Kafka({ brokers: bootstrap.split(",") }).consumer({ groupId });
 
 /** @param {import("kafkajs").EachMessagePayload} payload */
@@ -12,5 +12,5 @@ async function eachMessage({ message }) {
 
 process.once("SIGTERM", () => consumer.disconnect().then(() => process.exit()));
 await consumer.connect();
-await consumer.subscribe({ topics: [topic] });
+await consumer.subscribe({ topics: topics.split(",") });
 await consumer.run({ eachMessage });

@@ -10,6 +10,7 @@ use minikafka_model::acl::Operation;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::Clock;
 use minikafka_replication::{ConsumerFetch, Isolation, NotServed, ReadLimit};
+use minikafka_storage::ReadStop;
 use minikafka_wire::Records;
 use minikafka_wire::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
@@ -36,6 +37,8 @@ const SENDS_LEADERS: i16 = 16;
 const UNSENT_LIMIT: usize = 256 << 20;
 /// Upper limit on `max_wait_ms`.
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+/// Added to `max_wait_ms`, which a client has rounded down from its own deadline.
+const WAIT_ROUNDING: Duration = Duration::from_millis(1);
 
 /// The components that Fetch requests use.
 #[derive(Debug)]
@@ -66,12 +69,15 @@ struct Fetch {
 }
 
 /// The result of reading every partition once.
+#[derive(Default)]
 struct Round {
     responses: Vec<PartitionResponse>,
     /// The offset to wait at, for each partition that was read.
     wait_at: Vec<(TopicPartition, Offset)>,
     bytes: usize,
-    /// Respond immediately, because of an error or a diverging epoch.
+    /// The bytes that count towards `min_bytes`.
+    available: usize,
+    /// Respond immediately, because of an error, a diverging epoch or records in a later segment.
     immediate: bool,
 }
 
@@ -119,7 +125,7 @@ pub(crate) fn handle(
         let response = fetch.finish(round.responses);
         return responder.now(&response);
     }
-    let deadline = Instant::now() + wait;
+    let deadline = Instant::now() + wait + WAIT_ROUNDING;
     Ok(responder.later(fetch.wait(round, deadline)))
 }
 
@@ -133,7 +139,7 @@ impl Fetch {
 
     fn enough(&self, round: &Round) -> bool {
         let min_bytes = usize::try_from(self.request.min_bytes).unwrap_or(0);
-        round.immediate || round.bytes >= min_bytes || self.context.wanted().is_empty()
+        round.immediate || round.available >= min_bytes || self.context.wanted().is_empty()
     }
 
     /// Reads each partition once, in order and within the size limits. The first batch may exceed them
@@ -144,7 +150,7 @@ impl Fetch {
         let unsent = UNSENT_LIMIT.saturating_sub(self.handler.unsent.load(Ordering::Relaxed));
         let limit = self.handler.max_bytes.min(unsent);
         let max = self.request.max_bytes.min(i32::try_from(limit).unwrap_or(i32::MAX));
-        let mut round = Round { responses: Vec::new(), wait_at: Vec::new(), bytes: 0, immediate: false };
+        let mut round = Round::default();
         let access = self.access.as_ref().map(|access| access.in_image(&image));
         for wanted in self.context.wanted() {
             let allowed = authorize(access.as_ref(), self.follower, wanted);
@@ -267,13 +273,24 @@ impl Fetch {
         let code = response.code();
         let committed = self.isolation() == Isolation::ReadCommitted;
         match response {
-            ReadResult::Records { records, aborted, bounds, last_stable } => {
+            ReadResult::Records { records, aborted, stop, bounds, last_stable } => {
                 let aborted = aborted.iter().map(|it| AbortedTransaction {
                     producer_id: it.producer.0,
                     first_offset: it.first_offset.0,
                 });
                 let records = Records::from(records);
                 round.bytes += records.len();
+                round.immediate |= stop == ReadStop::OlderSegment;
+                round.available += match stop {
+                    ReadStop::End | ReadStop::OlderSegment => records.len(),
+                    // Kafka fills the limit with a part of the next batch.
+                    ReadStop::SizeLimit => {
+                        records.len().max(usize::try_from(wanted.params.partition_max_bytes).unwrap_or(0))
+                    }
+                    // Some clients do not advance over an empty batch. If it came before their deadline,
+                    // KafkaJS would fetch in a busy loop, and kafka-go would start again at offset 1.
+                    ReadStop::EmptyEnd => 0,
+                };
                 // The last stable offset advances when the high watermark passes a marker.
                 let position = Offset(wanted.params.fetch_offset).max(bounds.high_watermark);
                 round.wait_at.push((at, position));

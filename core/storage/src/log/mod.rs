@@ -2,6 +2,7 @@
 
 mod append;
 mod compaction;
+mod consumer_read;
 mod damaged;
 mod epoch_file;
 mod epoch_recovery;
@@ -23,6 +24,7 @@ mod truncate;
 
 pub use append::Appended;
 pub use compaction::{Backlog, Candidate, CompactionError, Round, RoundStats};
+pub use consumer_read::ReadStop;
 pub use epoch_file::EpochCheckpoint;
 pub use open::Opening;
 pub use read::{LogReader, ReadLimit, ReadRecords, Verified};

@@ -71,14 +71,14 @@ impl Writer {
     }
 }
 
-fn log_of(segments: &[&str]) -> (SimDisk, Log) {
+pub(super) fn log_of(segments: &[&str]) -> (SimDisk, Log) {
     let (disk, mut log) = new_log();
     segments.iter().for_each(|batches| Writer::default().segment(&mut log, batches));
     (disk, log)
 }
 
 /// Three epochs, a producer whose records are all superseded, and more live data than one segment holds.
-fn busy_log() -> (SimDisk, Log) {
+pub(super) fn busy_log() -> (SimDisk, Log) {
     let (disk, mut log) = log_of(&["az b cy a"]);
     for sequence in 0..8 {
         Writer { epoch: 1, sequence: Some(sequence), ..Writer::default() }.put(&mut log, "a");
@@ -126,7 +126,7 @@ fn compact(log: &mut Log, at: WallMs) -> Result<RoundStats, CompactionError> {
     run(log, backlog(log, EAGER, at))
 }
 
-fn compact_fully(log: &mut Log) -> Result<RoundStats, CompactionError> {
+pub(super) fn compact_fully(log: &mut Log) -> Result<RoundStats, CompactionError> {
     compact(log, now()).and_then(|_| compact(log, after(100)))
 }
 

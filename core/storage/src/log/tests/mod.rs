@@ -2,6 +2,7 @@
 
 mod append;
 mod compaction;
+mod consumer_read;
 mod damage;
 mod exhaustion;
 mod faults;
