@@ -51,6 +51,7 @@ class Generator:
         self.open, self.retriable = set(), {}
         # The probe in the last segment before all open transactions.
         self.probe_before_open = None
+        self.leader_changes_since_write = 0
 
     def run(self):
         weights = {
@@ -74,6 +75,7 @@ class Generator:
 
     def append(self, producer, records, codec=0):
         self.time += 100
+        self.leader_changes_since_write = 0
         stamped = [(key, value, self.time + self.rng.randrange(150)) for key, value in records]
         self.timestamps += [timestamp for _, _, timestamp in stamped]
         self.steps.append(("write", producer, codec, stamped))
@@ -123,8 +125,12 @@ class Generator:
     def change_leader(self):
         """Elects the follower, or a new replica that has to copy the log first."""
         self.steps.append(("change_leader", self.rng.random() < 0.4))
+        self.leader_changes_since_write += 1
 
     def delete_records(self):
+        # On Kafka, DeleteRecords can time out if the follower has led an epoch without records.
+        if self.leader_changes_since_write > 1:
+            self.write()
         offset = self.rng.choice([self.end, *(self.rng.randint(self.start, self.end) for _ in range(5))])
         self.steps.append(("delete_records", offset))
         if "delete" in self.config["cleanup.policy"]:

@@ -229,12 +229,11 @@ class Runner:
             found = self.list_offsets(timestamp, isolation)
             name = str(timestamp if timestamp < 0 else show_time(timestamp))
             lookups[name] = [found["ErrorCode"], found["Offset"], show_time(found["Timestamp"])]
-        return {
-            "librdkafka": self.consume(isolation_name),
-            "fetch": scans,
-            "empty": empty,
-            "offsets": lookups,
-        }
+        result = {"fetch": scans, "empty": empty, "offsets": lookups}
+        # librdkafka reports no end of the partition if the latest offset is below the earliest.
+        if lookups["-1"][1] >= self.start:
+            result["librdkafka"] = self.consume(isolation_name)
+        return result
 
     def scan(self, broker, position, isolation, max_bytes):
         """Fetches to the end as the Java consumer does, and describes the batches that it would not skip."""

@@ -1,0 +1,74 @@
+"""Three combined nodes of Apache Kafka on the loopback interface. Needs Java 17 and Maven."""
+
+import contextlib
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+
+import probe
+from cluster import ROOT, eventually
+from ports import free_base, release
+from sequence_generator import BROKERS
+
+POM = pathlib.Path(__file__).with_name("pom.xml")
+JARS = ROOT / "target" / "kafka-server"
+JAVA = ["java", "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}/*"]
+CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
+
+
+def install():
+    if not (shutil.which("mvn") and shutil.which("java")):
+        sys.exit("Kafka needs Java 17 and Maven: install them, or compare with recorded answers")
+    installed = JARS / POM.name
+    if not installed.exists() or installed.read_text() != POM.read_text():
+        shutil.rmtree(JARS, ignore_errors=True)
+        command = ["mvn", "-q", "-B", "-f", POM, "dependency:copy-dependencies", f"-DoutputDirectory={JARS}"]
+        subprocess.run(command, check=True)
+        shutil.copy(POM, installed)
+
+
+def properties(node, base, directory):
+    return {
+        "process.roles": "broker,controller",
+        "node.id": node,
+        "listeners": f"PLAINTEXT://127.0.0.1:{base + node},CONTROLLER://127.0.0.1:{base + 100 + node}",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.voters": ",".join(f"{it}@127.0.0.1:{base + 100 + it}" for it in BROKERS),
+        "log.dirs": directory / str(node),
+        # The cleaner clears this buffer in every round.
+        "log.cleaner.dedupe.buffer.size": 2 << 20,
+    }
+
+
+@contextlib.contextmanager
+def kafka_cluster(config):
+    """Yields the brokers' ids and addresses. The nodes log to target/kafka-server."""
+    install()
+    with contextlib.ExitStack() as stack:
+        directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kafka-")))
+        base = free_base()
+        stack.callback(release, base)
+        for node in BROKERS:
+            file = directory / f"{node}.properties"
+            settings = properties(node, base, directory) | config
+            file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+            log = stack.enter_context((JARS / f"node-{node}.log").open("wb"))
+            command = [*JAVA, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file]
+            subprocess.run(command, stdout=log, stderr=log, check=True)
+            process = subprocess.Popen([*JAVA, "kafka.Kafka", file], stdout=log, stderr=log)
+            stack.callback(process.wait)
+            stack.callback(process.kill)
+        brokers = [(node, ("127.0.0.1", base + node)) for node in BROKERS]
+        eventually(
+            f"Kafka has started (see {JARS})", lambda: all(is_ready(it) for _, it in brokers), 180, 0.5
+        )
+        yield brokers
+
+
+def is_ready(address):
+    connection = probe.Conn(address)
+    with connection.s:
+        response = connection.call("Metadata", 12, {"Topics": []})
+    return not isinstance(response, str) and len(response["Brokers"]) == len(BROKERS)
