@@ -8,10 +8,11 @@ import sys
 import threading
 import time
 
+import compacted_logs
 from cluster import ROOT, Cluster, eventually
 from group_support import OFFSETS, Group
 from programs import go, java, kafkajs, kcat, python
-from scenarios import LOGS, PARTITIONS, TIMEOUT, TOPIC, Connect, Feed, Scenario, Streams
+from scenarios import COMPACTED, LOGS, PARTITIONS, TIMEOUT, TOPIC, Connect, Feed, Scenario, Streams
 
 # Name: title, scenario, and the function that installs the program.
 CLIENTS = {
@@ -29,7 +30,7 @@ CLIENTS = {
     "streams": ("Kafka Streams", Streams, lambda: java("WordCount", "state")),
     "connect": ("Kafka Connect", Connect, lambda: java("org.apache.kafka.connect.cli.ConnectDistributed")),
 }
-CHECKS = ["consume", "rebalance", "failover", "resume", "complete"]
+CHECKS = ["consume", "rebalance", "failover", "resume", "complete", "compacted"]
 CONFIG = {
     "default.replication.factor": 3,
     "min.insync.replicas": 2,
@@ -80,6 +81,7 @@ def run_cluster(programs):
         first = Group(cluster).node.id
         brokers = sorted(cluster.brokers, key=lambda broker: broker != first)
         cluster.create(TOPIC, [brokers[p:] + brokers[:p] for p in PARTITIONS])
+        compacted_logs.write(cluster, [COMPACTED])
         feed = Feed(cluster)
         feed.start()
         stack.callback(feed.stop)
@@ -95,6 +97,9 @@ def run_cluster(programs):
         run_checks(scenarios, results, "failover", "resume")
         feed.stop()
         run_checks(scenarios, results, "complete")
+        coordinator.start()
+        coordinator.ready(TIMEOUT)
+        run_checks(scenarios, results, "compacted")
     return results
 
 

@@ -10,12 +10,14 @@ import threading
 import urllib.request
 
 from cluster import eventually
+from compacted_logs import LOGS as COMPACTED_LOGS
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from group_support import Group
 from programs import TARGET
 
 LOGS = TARGET / "logs"
 TOPIC = "input"
+COMPACTED = "leader-change"
 PARTITIONS = range(3)
 # In seconds. Several of the clients' default timeouts are 30 to 60 s.
 TIMEOUT = 180
@@ -45,10 +47,11 @@ class Feed(threading.Thread):
 
 
 class Member:
-    """A client process. `offsets` lists what it has printed for each partition."""
+    """A client process. `offsets` lists what it has printed for each partition of the input."""
 
     def __init__(self, command, directory):
         self.offsets = [[] for _ in PARTITIONS]
+        self.compacted_offsets = []
         log = (directory / "output.log").open("ab", buffering=0)
         self.process = subprocess.Popen(
             command, cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log
@@ -62,6 +65,8 @@ class Member:
                 log.write(line)
                 if match := re.fullmatch(rb"record (\d+) (\d+)\n", line):
                     self.offsets[int(match[1])].append(int(match[2]))
+                elif match := re.fullmatch(rf"{COMPACTED} (\d+)\n".encode(), line):
+                    self.compacted_offsets.append(int(match[1]))
 
     def partitions(self, offset):
         """The partitions from which this member has received the record at `offset`."""
@@ -72,13 +77,14 @@ class Scenario:
     def __init__(self, name, program, cluster, feed):
         self.name, self.program, self.cluster, self.feed = name, program, cluster, feed
         self.members, self.running = [], []
+        self.topic = TOPIC
 
     @property
     def group(self):
-        return self.name
+        return self.name if self.topic == TOPIC else f"{self.name}-{self.topic}"
 
     def arguments(self, directory):
-        return [self.cluster.bootstrap, self.group, TOPIC]
+        return [self.cluster.bootstrap, self.group, self.topic]
 
     def start(self):
         directory = LOGS / f"{self.name}-{len(self.members) + 1}"
@@ -166,6 +172,19 @@ class Scenario:
             skipped = set(range(min(received), end)) - received
             assert not skipped, f"skipped offsets {sorted(skipped)} of partition {p}"
 
+    def subscribe_to_compacted(self):
+        self.stop_oldest()
+        self.topic = COMPACTED
+        self.wait("the group starts at 0", lambda: Group(self.cluster, self.group).commit(COMPACTED, 0) == 0)
+        self.start()
+
+    def compacted(self):
+        self.subscribe_to_compacted()
+        received, expected = self.running[0].compacted_offsets, COMPACTED_LOGS[COMPACTED].offsets
+        self.wait("the compacted records arrive", lambda: len(received) >= len(expected))
+        self.stop_oldest()
+        assert received == expected, f"received {received[:50]} instead of {expected}"
+
     def read_output(self, topic):
         """All records of a topic with one partition."""
         config = {"group.id": "output", "enable.auto.commit": False, "enable.partition.eof": True}
@@ -237,6 +256,9 @@ class Connect(Scenario):
         url, headers = f"{self.url}/connectors/{name}/config", {"content-type": "application/json"}
         with urllib.request.urlopen(urllib.request.Request(url, body, headers, method="PUT"), timeout=90):
             return True
+
+    def subscribe_to_compacted(self):
+        self.wait("the sink is changed", lambda: self.create("Print", {"topics": COMPACTED}))
 
     def numbers(self):
         return [int(record.value()) for record in self.read_output("numbers")]
