@@ -6,10 +6,11 @@ import cluster as lab
 import pytest
 from acl_cases import EVERY_ACL
 from clients import TOPIC, ask, configure, produce_all, read_all
+from confluent_kafka import OFFSET_BEGINNING
 from group_support import Group
 from upgrade_fixture import AUTHORIZER, COMPACTED, FIXTURES, PARTITIONS, in_sync, transact, values
 
-FORMAT_VERSIONS = [1, 2, 3, 4]
+FORMAT_VERSIONS = [1, 2, 3, 4, 5]
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
@@ -35,6 +36,8 @@ def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
                 assert Group(c, "stored").offsets() == [42]
             if version >= 4:
                 check_transactions(c, commits=1 + len(added))
+            if version >= 5:
+                assert read_all(c.bootstrap, "trimmed", start=OFFSET_BEGINNING, count=1) == [(1, b"kept")]
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
     assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"

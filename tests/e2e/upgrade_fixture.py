@@ -79,6 +79,15 @@ def transact(c, *endings):
             getattr(producer, f"{ending}_transaction")(60)
 
 
+def fill_trimmed(c):
+    """Leaves a log start that only the partition's directory records after a kill."""
+    c.create("trimmed", [[1, 2, 3]], retention_ms=-1, segment_index_bytes=1024)
+    produce_all(c.bootstrap, "trimmed", [b"deleted", b"kept"])
+    topics = [{"Name": "trimmed", "Partitions": [{"PartitionIndex": 0, "Offset": 1}]}]
+    response = ask(c.brokers[1], "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 20000})
+    assert response["Topics"][0]["Partitions"][0]["LowWatermark"] == 1
+
+
 def fill_security(c):
     for api, version, request in [
         ("CreateAcls", 3, {"Creations": [acl("alice", "Read Topic", name="orders")]}),
@@ -108,6 +117,8 @@ def write(version, ending):
             if int(version) >= 4:
                 c.create("transactional", [[1, 2, 3]], retention_ms=-1, segment_index_bytes=1024)
                 transact(c, "commit", "abort", "open")
+            if int(version) >= 5:
+                fill_trimmed(c)
             for node in [*c.brokers.values(), *c.controllers.values()]:
                 if ending == "killed":
                     node.kill()
@@ -115,6 +126,8 @@ def write(version, ending):
                     node.stop()
         # `up` writes these at each start, and they hold paths of this machine.
         skipped = [f"--exclude={name}" for name in ("config", "server.log", "restarts.log", "*ready*")]
+        # A megabyte of filler that a start creates again.
+        skipped.append("--exclude=minikafka-*reserve")
         archive = FIXTURES / f"format-{version}-{ending}.tar.gz"
         subprocess.run(["tar", "czSf", archive, *skipped, "-C", data, "."], check=True)
 
