@@ -15,6 +15,21 @@ pub(crate) enum Event {
     Log(LogEvent),
 }
 
+impl Event {
+    /// Whether it reports a full disk or damage.
+    pub(crate) fn needs_attention(&self) -> bool {
+        matches!(
+            self,
+            Event::Log(
+                LogEvent::StorageUnavailable { .. }
+                    | LogEvent::ReplicaDamaged { .. }
+                    | LogEvent::RepairBlocked { .. }
+                    | LogEvent::RepairAbandoned { .. }
+            )
+        )
+    }
+}
+
 impl From<BrokerEvent> for Event {
     fn from(event: BrokerEvent) -> Event {
         Event::Broker(event)

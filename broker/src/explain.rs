@@ -41,6 +41,7 @@ const RECENT: usize = 3;
 const RECENT_MS: i64 = 60_000;
 /// Maximum number of transactions that a coordinator reports for one partition, oldest first.
 const MAX_TRANSACTIONS: usize = 100;
+const MAX_BLOCKED_REPAIRS: usize = 100;
 /// How long a query waits for a replica's lock, which an append to a slow disk holds.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
@@ -138,6 +139,9 @@ impl Explainer {
                 .chain(self.injected_faults())
                 .collect(),
             shortage: self.logs.describe_shortage(),
+            blocked_repairs: (self.logs.blocked_repairs().into_iter().take(MAX_BLOCKED_REPAIRS))
+                .filter_map(|at| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
+                .collect(),
         }
     }
 

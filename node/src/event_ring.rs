@@ -55,6 +55,17 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
     pub fn tell(&self, time: WallMs, event: E) {
         let text = event.to_string();
         tracing::info!("{text}");
+        self.record(time, text, event);
+    }
+
+    /// Records an event, and logs it as a warning.
+    pub fn warn(&self, time: WallMs, event: E) {
+        let text = event.to_string();
+        tracing::warn!("{text}");
+        self.record(time, text, event);
+    }
+
+    fn record(&self, time: WallMs, text: String, event: E) {
         let mut last = self.order.0.lock();
         *last += 1;
         let mut kept = self.kept.lock();

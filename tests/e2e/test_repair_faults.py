@@ -1,11 +1,14 @@
 """A repair never leaves a partition with less than doing nothing would, whatever else fails meanwhile."""
 
 import shutil
+import subprocess
 
 import cluster as lab
+import disk_faults
 import pytest
 from clients import BROKER, TOPIC, Raw, ask, codec, configure, produce_all, read_all
-from config_support import restart
+from config_support import Log, restart
+from test_compaction import stored
 from test_repair import (
     RECORDS,
     SCRUB_RATE,
@@ -31,8 +34,8 @@ CONFIG = {SCRUB_RATE: 0, "replica.fetch.backoff.ms": 100, "replica.fetch.max.byt
 def c():
     """Without the scrub and with long sessions, so that only the test moves leaders."""
     timers = {**lab.LAB, "broker.session.timeout.ms": 4000, "replica.lag.time.max.ms": 20000}
-    config = CONFIG | {"auto.leader.rebalance.enable": "false"}
-    with lab.Cluster("--brokers=2", "--controllers=1", config=config, timers=timers) as running:
+    config = CONFIG | {"auto.leader.rebalance.enable": "false", "log.cleaner.backoff.ms": 20}
+    with lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=config, timers=timers) as running:
         yield running
 
 
@@ -90,6 +93,11 @@ def served(node, topic):
     return found
 
 
+def command(c, line):
+    arguments = [lab.BINARY, *line.split(), "--bootstrap-server", c.bootstrap]
+    return subprocess.run(arguments, capture_output=True, text=True, timeout=60, check=False).stdout
+
+
 def delete(c, topic):
     ask(c.brokers[1], "DeleteTopics", 5, {"TopicNames": [topic], "TimeoutMs": 20000})
 
@@ -138,6 +146,12 @@ def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(whole, topic,
         assert write(node, topic)[0] == STORAGE_ERROR
         assert served(node, topic) == set(range(END)) - set(bad)
         restart(node, {})
+    blocked(c, topic, 1)
+    assert f"only eligible replica of {topic}-0" in command(c, "explain --cluster")
+    assert (
+        len(command(c, f"consume {topic} --from beginning --timeout 2s -X fetch.max.bytes=5000").split())
+        == bad.start
+    )
     if remedy == "unclean":
         assert configure(node, TOPIC, topic, **{UNCLEAN: "true"})[0] == 0
     else:
@@ -244,3 +258,51 @@ def test_damage_found_while_running_is_not_truncated_after_a_crash(whole, topic)
     start(node)
     assert wait("a write", lambda: (result := write(node, topic))[0] == 0 and result) == (0, 20)
     assert len(codec.batches(fetch(node, topic, bad.stop)["Records"])) >= 19
+
+
+@pytest.mark.parametrize("free, restarts", [(0, False), (300_000, True)])
+def test_deleting_records_frees_the_old_files_of_a_copy_that_does_not_fit(whole, free, restarts):
+    c, log = whole, Log(whole, {"internal.segment.bytes": 100_000}, replicas=(1, 2))
+    for _ in range(50):
+        log.append(value=bytes(20_000), acks=-1)
+    bad = damage(c, log.name, 1, 1)
+    disk_faults.limit(log.broker, free)
+    try:
+        wait("the read fails", lambda: fetch(log.broker, log.name, bad.start)["ErrorCode"] == STORAGE_ERROR)
+        wait("the repair starts", lambda: "repair_started" in kinds(c, log.name, 1))
+        if restarts:
+            restart(log.broker, {})
+        topics = [{"Name": log.name, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}]
+        ask(c.brokers[2], "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 20000})
+        wait("space", lambda: disk_faults.free_bytes(log.broker) > 800_000)
+        wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
+    finally:
+        disk_faults.unlimit(log.broker)
+
+
+def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(whole):
+    c, source = whole, whole.brokers[2]
+    restart(source, {"log.cleaner.enable": "false"})
+    config = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1, "delete.retention.ms": 1}
+    log = Log(c, config | {"internal.segment.bytes": 20_000, "min.insync.replicas": 2}, replicas=(1, 2))
+    wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
+    log.append(key=b"first", value=bytes(200), acks=-1)
+    log.append(key=b"stale", value=b"stale", acks=-1)
+    for n in range(60):
+        log.append(key=b"%d" % n, value=bytes(1000), acks=-1)
+    log.append(key=b"stale", value=None, acks=-1)
+
+    def expired():
+        log.append(key=b"fresh", acks=-1)
+        return not {1, 62} & set(stored(log))
+
+    wait("the tombstone expires on broker 1", expired)
+    log.alter(TOPIC, log.name, {"min.compaction.lag.ms": 10**9, "max.compaction.lag.ms": 10**9})
+    start_slow_repair(c, log.name, 0)
+    wait("the stale record is copied", lambda: log.state()["log_end_offset"] >= 2)
+    wipe(source)
+    wait("the files are restored", lambda: "repair_abandoned" in kinds(c, log.name, 1))
+    wait("it leads", lambda: log.state()["role"] == "leader")
+    assert codec.batches(fetch(log.broker, log.name, 2)["Records"])[0]["base"] == 2
+    assert b"stale" not in contents(log.directory)
+    delete(c, log.name)

@@ -61,7 +61,10 @@ impl Diagnostics {
 
     /// Logs an event and stores it in the event ring.
     pub(crate) fn emit(&self, event: impl Into<Event>) {
-        self.events.tell(self.clock.wall(), event.into());
+        match event.into() {
+            event if event.needs_attention() => self.events.warn(self.clock.wall(), event),
+            event => self.events.tell(self.clock.wall(), event),
+        }
     }
 
     /// Counts a failed write and emits a rate-limited event. `why` is called only if an event is emitted.

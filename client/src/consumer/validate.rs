@@ -115,6 +115,8 @@ impl ResponseHandler {
                     // Every record is older than the timestamp, so start at the end.
                     None => position.start = Some(Start::Latest),
                 }
+                // What this leader serves needs no check against its own log.
+                position.validated = leader_epoch;
                 Vec::new()
             }
             // The leader does not know the epoch, so the logs diverge at an unknown offset.

@@ -132,13 +132,16 @@ impl ClusterView<'_> {
         );
         format!(
             "An unclean election ({}) would choose broker {candidate}, whose log ends at {end}. All \
-             records from that offset on would be lost, {} of them known to be committed.",
+             records from that offset on would be lost, {}.",
             if partition.unclean_allowed {
                 "enabled, so it happens automatically"
             } else {
                 "unclean.leader.election.enable=false: only on demand"
             },
-            (mark - end).max(0)
+            match mark - end {
+                ..=0 => "and they may include acknowledged ones".to_owned(),
+                committed => format!("at least {committed} of them committed"),
+            }
         )
     }
 

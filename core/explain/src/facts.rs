@@ -86,6 +86,9 @@ pub struct BrokerFacts {
     /// Why it cannot append, if it lacks disk space or file descriptors.
     #[serde(default)]
     pub shortage: Option<String>,
+    /// Some of its partitions whose repair is blocked, as `topic-partition`.
+    #[serde(default)]
+    pub blocked_repairs: Vec<String>,
 }
 
 /// The size limits for a write, in bytes.

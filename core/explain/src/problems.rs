@@ -17,6 +17,14 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
     let question = Question::without_partition();
     let view = ClusterView::of(&question, reports);
     let mut problems = view.problems();
+    for (id, broker) in view.brokers.iter().filter(|(_, broker)| !broker.blocked_repairs.is_empty()) {
+        let text = format!(
+            "Broker {id} has the only eligible replica of {}, which is damaged or incomplete (see \"A damaged \
+             broker\" in docs/operations.md).",
+            some_names(&broker.blocked_repairs)
+        );
+        problems.push(on_broker(*id, Cause::ReplicaOffline, text));
+    }
     if !leaderless.is_empty() {
         let text = format!("There is no leader for {}.", some_names(leaderless));
         problems.push(Problem { cause: Cause::NoLeader, node: None, text });

@@ -179,6 +179,12 @@ impl SetAside {
         self.checkpoint.is_some() && copy.is_behind(&self.lineage, end)
     }
 
+    /// Whether a log start has passed all its records. That is not known of a log that could not be read.
+    pub(crate) fn lies_below(&self, log_start: Offset) -> bool {
+        let high_watermark = self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark);
+        self.lineage.end > Offset::ZERO && self.lineage.end.max(high_watermark) <= log_start
+    }
+
     /// Whether a `copy` that has caught up holds every committed record of these files. `clean` says that no
     /// election since the damage can have lost any.
     ///

@@ -136,8 +136,11 @@ pub(crate) struct Received {
 }
 
 /// Whether compaction has removed records from batches that are to be appended at `end`.
-fn skips_records(mut end: Offset, batches: &VecDeque<Batch<Replicated>>) -> bool {
-    batches.iter().map(Batch::header).any(|header| {
+pub(crate) fn skips_records<'a>(
+    mut end: Offset,
+    batches: impl IntoIterator<Item = &'a Batch<Replicated>>,
+) -> bool {
+    batches.into_iter().map(Batch::header).any(|header| {
         let expected = std::mem::replace(&mut end, header.next_offset());
         header.base_offset > expected || header.count <= header.last_offset_delta
     })

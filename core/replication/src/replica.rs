@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Now, Offset, PartitionEpoch, Ticket, TopicPartition};
 
-use minikafka_storage::{Log, LogError, Reach};
+use minikafka_storage::{Log, LogConfig, LogError, Reach};
 
 use crate::follower::Follower;
 use crate::leader::Leader;
@@ -310,6 +310,13 @@ impl Replica {
             online.raise_high_watermark(now, out);
             Ok(())
         });
+    }
+
+    /// Replaces the log's settings, also while it is read-only: it may become writable again.
+    pub fn set_log_config(&mut self, config: LogConfig) {
+        if let Some(online) = self.online_mut() {
+            online.log.set_config(config);
+        }
     }
 
     /// Appends a client's batch. Where transactions are in use, call [`Replica::produce_verified`].

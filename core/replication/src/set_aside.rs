@@ -1,12 +1,14 @@
 //! Lets a replica under repair use the log that it has set aside.
 //!
-//! Any prefix of that log is a valid follower log: the next fetch finds a divergence as it always does.
+//! Any prefix of that log is a valid follower log: the next fetch finds a divergence as it always does. A
+//! compacted part is not, because the new log may hold a record whose tombstone or marker has expired there.
 
 use bytes::Bytes;
 use minikafka_model::batch::{Batch, split_batches};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use crate::Effect;
+use crate::follower::skips_records;
 use crate::replica::{Replica, Role};
 
 /// Batches of the set-aside log that continue the new one.
@@ -36,7 +38,8 @@ impl Replica {
         }
     }
 
-    /// Appends on a follower, and restarts its fetch. Returns whether the log grew.
+    /// Appends on a follower, and restarts its fetch. Returns whether the log grew, which it does not if
+    /// compaction has removed records among the batches.
     pub fn append_set_aside(&mut self, now: WallMs, read: SetAsideBatches, out: &mut Vec<Effect>) -> bool {
         let grown = self.run(out, |online, out| {
             if online.is_read_only() || !matches!(online.role, Role::Follower(_)) {
@@ -55,6 +58,9 @@ impl Replica {
             let batches: Vec<_> = batches.collect();
             // A fetch has appended since the read.
             if batches.first().is_some_and(|it| it.header().base_offset < end && !online.log.is_empty()) {
+                return Ok(false);
+            }
+            if skips_records(end, &batches) {
                 return Ok(false);
             }
             let appended = online.log.append_fetched(&batches, read.high_watermark, now)?;

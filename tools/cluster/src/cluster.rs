@@ -174,7 +174,9 @@ impl Cluster {
         let Spec { program, environment, .. } = &self.spec;
         let mut processes = self.processes.lock();
         processes.remove(&node.id);
-        let process = Process::spawn(program, node, *environment, overrides)
+        // A wiped node has no directory for its log.
+        let process = std::fs::create_dir_all(&node.data)
+            .and_then(|()| Process::spawn(program, node, *environment, overrides))
             .map_err(|source| Error::Spawn { node: node.to_string(), program: program.clone(), source })?;
         processes.insert(node.id, process);
         Ok(())

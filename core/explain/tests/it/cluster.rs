@@ -67,6 +67,7 @@ impl Cluster {
         let following = ReplicaFacts { fetching: Some(fetching), ..replica(Role::Follower) };
         let broker = |id, replica| BrokerFacts {
             shortage: None,
+            blocked_repairs: Vec::new(),
             id: BrokerId(id),
             fenced: false,
             controller_silence_ms: Some(20),

@@ -385,10 +385,7 @@ impl<H: Clone> LogManager<H> {
             rt.configure(&hosted.handle, Arc::clone(&hosted.settings));
             let config = hosted.settings.log_config(rt.random());
             rt.update(&hosted.handle, |replica, out| {
-                replica.with_log(out, |log, _| {
-                    log.set_config(config);
-                    Ok(())
-                });
+                replica.set_log_config(config);
                 replica.reconfigure(now, hosted.settings.replica.clone(), out);
             });
         }

@@ -75,7 +75,7 @@ impl Copying {
 enum Appended {
     All,
     Some,
-    /// The next batch is damaged, or there is no space for it.
+    /// The next batch is damaged or compacted, or there is no space for it.
     Stuck,
 }
 
@@ -98,20 +98,19 @@ impl<H: Clone> LogManager<H> {
         if copying.caught_up {
             return self.finish_copying(rt, logs, hosted, "it has caught up and rejoined the ISR");
         }
-        if copying.clean_until.is_some() {
-            // Retention and DeleteRecords must free this space too, or the copy might never fit.
-            let deleted = |it: &mut SetAside| it.lineage.end <= copy.start && it.is_replaced_by(&copy, false);
-            for obsolete in copying.set_aside.extract_if(.., deleted) {
-                lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(obsolete.path));
-            }
+        // Retention and DeleteRecords must free this space too, or the copy might never fit.
+        for obsolete in copying.set_aside.extract_if(.., |it| it.lies_below(copy.start)) {
+            lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(obsolete.path));
         }
         if rt.update(&hosted.handle, |replica, _| replica.take_leader_storage_error())
             && !in_isr
             && let Some(best) = copying.best(|it| it.checkpoint.is_some() && copy.is_prefix_of(&it.lineage))
         {
             let set_aside = &mut copying.set_aside[best];
-            // Beyond its high watermark the log may diverge from the leader's, so take one batch at a time.
-            let upto = Some(set_aside.committed_end()).filter(|end| *end > copy.end);
+            // Beyond its high watermark the log may diverge from the leader's, and the leader of a compacted
+            // topic may have removed records that are still here. Then take one batch at a time.
+            let compacted = hosted.settings.compaction.is_some();
+            let upto = Some(set_aside.committed_end()).filter(|end| *end > copy.end && !compacted);
             self.append_set_aside(rt, hosted, set_aside, upto)?;
         }
         Ok(())

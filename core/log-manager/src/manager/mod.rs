@@ -26,7 +26,7 @@ use minikafka_storage::{
 };
 
 use crate::config::LogManagerConfig;
-use crate::event::{LogEvent, RepairStatus};
+use crate::event::{LogEvent, RepairStage, RepairStatus};
 use crate::metadata::{MetadataLease, RegisteredImage};
 use crate::metadata_checkpoint::MetadataCheckpoint;
 use crate::runtime::Runtime;
@@ -190,6 +190,12 @@ impl<H: Clone> LogManager<H> {
         lock(&self.repairs).get(&at).cloned()
     }
 
+    /// The replicas whose repair is blocked.
+    pub fn blocked_repairs(&self) -> Vec<TopicPartition> {
+        let repairs = lock(&self.repairs);
+        repairs.iter().filter(|(_, it)| it.stage == RepairStage::Blocked).map(|(at, _)| *at).collect()
+    }
+
     /// The number of replicas that are damaged or still copying.
     pub fn repairs_in_progress(&self) -> usize {
         lock(&self.repairs).len()
@@ -301,8 +307,13 @@ impl<H: Clone> LogManager<H> {
     /// The time by which data expires. What one replica deletes spreads to all as the log start offset once it
     /// leads, so a clock that is briefly ahead must not count.
     fn expiry_time(&self, rt: &impl Runtime) -> WallMs {
+        self.clock_range(rt).0
+    }
+
+    /// The earliest and the latest time that it may be.
+    fn clock_range(&self, rt: &impl Runtime) -> (WallMs, WallMs) {
         let (mut clock, now) = (lock(&self.clock), rt.now());
-        clock.get_or_insert_with(|| SteadyClock::new(now)).observe(now).0
+        clock.get_or_insert_with(|| SteadyClock::new(now)).observe(now)
     }
 
     fn push(&self, rt: &impl Runtime, task: Task, at: TopicPartition) {

@@ -211,7 +211,8 @@ impl<H: Clone> LogManager<H> {
             leader: state.leader,
             path: path.display().to_string(),
         });
-        self.open_logs(rt, logs, vec![(at, Source::New)]);
+        // On a full disk the old files can go only when a new log learns that the log start has passed them.
+        self.reserve.create_partition(&dir, || self.open_logs(rt, logs, vec![(at, Source::New)]));
         logs.assign_roles(rt, [&at]);
         Ok(())
     }

@@ -44,7 +44,7 @@ pub(super) struct ReservingDisk(pub(super) Arc<Reserve>);
 
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let (reserve, priority) = (&self.0, (self.0.priority_of)(path));
+        let (reserve, priority) = (&self.0, self.0.priority(path));
         let open = || reserve.disk.open(path, mode);
         let opened = match (mode, priority) {
             (OpenMode::Read, _) => return open(),
@@ -65,7 +65,7 @@ impl Disk for ReservingDisk {
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let create = || self.0.disk.create_dir(path);
-        match (self.0.priority_of)(path) {
+        match self.0.priority(path) {
             Priority::Essential => self.0.spend(0, create),
             Priority::Records | Priority::Deferrable => {
                 self.0.admit(Priority::Deferrable).and_then(|()| create())

@@ -49,6 +49,8 @@ pub struct Reserve {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     priority_of: fn(&Path) -> Priority,
+    /// A partition directory that is being created from the reserve.
+    essential_dir: Mutex<Option<PathBuf>>,
     /// The smallest size of the reserve. The other amounts are fractions of it.
     base: u64,
     state: Mutex<State>,
@@ -97,6 +99,7 @@ impl Reserve {
             disk,
             path,
             priority_of,
+            essential_dir: Mutex::default(),
             base,
             state: Mutex::new(State { target: base, incomplete: true, ..State::default() }),
             restricted: AtomicBool::new(false),
@@ -108,6 +111,26 @@ impl Reserve {
     /// The disk through which all files of the directory must be written.
     pub fn disk(self: &Arc<Self>) -> Arc<dyn Disk> {
         Arc::new(ReservingDisk(Arc::clone(self)))
+    }
+
+    /// Lets `create` take the directory `dir` and its `partition.metadata` from the reserve. Calls must not
+    /// overlap.
+    pub fn create_partition<T>(&self, dir: &Path, create: impl FnOnce() -> T) -> T {
+        let set = |dir| *self.essential_dir.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = dir;
+        set(Some(dir.to_owned()));
+        let created = create();
+        set(None);
+        created
+    }
+
+    fn priority(&self, path: &Path) -> Priority {
+        let essential = self.essential_dir.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        match essential.as_deref() {
+            Some(dir) if path == dir || path.with_extension("") == dir.join(crate::PARTITION_METADATA) => {
+                Priority::Essential
+            }
+            _ => (self.priority_of)(path),
+        }
     }
 
     /// What is lacking, as of the last failed append or [`Reserve::check`]. Never waits.
