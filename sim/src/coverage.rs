@@ -51,6 +51,7 @@ kinds! {
         ExtremeConfig,
         MoveAwayAndBack,
         AllDisksFull,
+        DisksFullUntilFreed,
         ClusterPowerLoss,
         FaultDuringRepair,
         OverlappingDamage,

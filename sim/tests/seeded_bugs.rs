@@ -65,3 +65,8 @@ fn each_transaction_anomaly_is_caught() {
         assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
     }
 }
+
+#[test]
+fn the_bug_of_a_full_follower_is_caught() {
+    assert_caught([Bug::Replication(minikafka_replication::SeededBug::FailedAppendIgnoresOffsets)]);
+}

@@ -68,13 +68,14 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    /// The bugs that need no full disk to show.
+    /// Every bug.
     pub const ALL: &[SeededBug] = &[
         SeededBug::RetentionBeforeMetadata,
         SeededBug::RetentionOnStaleMetadata,
         SeededBug::DamagedReplicaStays,
         SeededBug::RepairWhileElectable,
         SeededBug::CompactionAboveHighWatermark,
+        SeededBug::DeletionNeedsLease,
         SeededBug::SetAsideLogForgotten,
         SeededBug::ResignsWithoutSuccessor,
         SeededBug::TornTailIsDamage,

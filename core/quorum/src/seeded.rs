@@ -10,8 +10,8 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    /// The bugs that need no full disk to show.
-    pub const ALL: &[SeededBug] = &[SeededBug::DamageCutAsTornTail];
+    /// Every bug.
+    pub const ALL: &[SeededBug] = &[SeededBug::DamageCutAsTornTail, SeededBug::NoReserve];
 
     /// Whether this is the planted bug. Without the feature this is the constant `false`.
     pub(crate) fn is(self, planted: Option<SeededBug>) -> bool {

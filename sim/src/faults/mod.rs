@@ -10,6 +10,7 @@
 
 mod beyond_budget;
 mod damage;
+mod full_disk;
 mod operator;
 mod scenarios;
 mod transactions;
@@ -122,6 +123,7 @@ impl Injector {
                 | Fault::ExtremeConfig
                 | Fault::MoveAwayAndBack
                 | Fault::AllDisksFull
+                | Fault::DisksFullUntilFreed
                 | Fault::ClusterPowerLoss
                 | Fault::FaultDuringRepair
                 | Fault::OverlappingDamage => match self.cx.setup.has_operator() {
@@ -148,6 +150,7 @@ impl Injector {
             Fault::FullDisk | Fault::NoDescriptors => Ok(self.exhaust(self.pick_node(), fault)),
             Fault::AllDisksFull => Ok(self.all_may_become_unreliable()
                 && self.nodes().into_iter().all(|node| self.exhaust(node, Fault::FullDisk))),
+            Fault::DisksFullUntilFreed => self.fill_and_free_disks(),
             Fault::RecordDeletion => self.delete_records(),
             Fault::PartitionAdded => self.add_partition(),
             Fault::ExtremeConfig => self.set_extreme_config(),

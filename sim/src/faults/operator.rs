@@ -1,7 +1,7 @@
 //! What an operator does to a running cluster, besides the changes in `transient`.
 
 use minikafka_log_manager::Runtime;
-use minikafka_model::Offset;
+use minikafka_model::{Offset, TopicPartition};
 use minikafka_replication::Deletion;
 
 use super::Injector;
@@ -14,20 +14,28 @@ const MAX_PARTITIONS: usize = 3;
 
 impl Injector {
     pub(super) fn delete_records(&mut self) -> Checked<bool> {
-        let Some((at, leader, _)) = self.roles(EVENTS) else { return Ok(false) };
-        let Some(broker) = self.cluster.broker(leader) else { return Ok(false) };
-        let Some(hosted) = broker.rt.get(at) else { return Ok(false) };
-        let deletion = broker.rt.update(&hosted, |replica, out| {
-            let committed = replica.bounds().map_or(0, |it| it.high_watermark.0.unsigned_abs());
-            let below = self.cx.chance(70).then(|| Offset(self.cx.range(0..committed + 1) as i64));
-            replica.delete_records(below, out)
-        });
-        if let Deletion::Begun(below) = deletion {
-            self.cluster.checker.records_deleted(at, below);
-        }
+        let Some((at, ..)) = self.roles(EVENTS) else { return Ok(false) };
+        Ok(self.delete_records_of(at, self.cx.chance(30))?.is_some())
+    }
+
+    /// Deletes some or all committed records. Returns the new log start, unless the leader refuses.
+    pub(super) fn delete_records_of(&mut self, at: TopicPartition, all: bool) -> Checked<Option<Offset>> {
+        let leader = self.cluster.image().partition(at).and_then(|state| self.cluster.broker(state.leader?));
+        let Some((broker, hosted)) = leader.and_then(|it| Some((it, it.rt.get(at)?))) else {
+            return Ok(None);
+        };
+        let (node, deletion) = (
+            Node::Broker(broker.id),
+            broker.rt.update(&hosted, |replica, out| {
+                let committed = replica.bounds().map_or(0, |it| it.high_watermark.0.unsigned_abs());
+                replica.delete_records((!all).then(|| Offset(self.cx.range(0..committed + 1) as i64)), out)
+            }),
+        );
+        let below = if let Deletion::Begun(below) = deletion { Some(below) } else { None };
+        below.into_iter().for_each(|below| self.cluster.checker.records_deleted(at, below));
         // The broker performs the effects in its next step.
-        self.cluster.step(Node::Broker(leader), Input::Timer(Timer::Replica(at)))?;
-        Ok(matches!(deletion, Deletion::Begun(_)))
+        self.cluster.step(node, Input::Timer(Timer::Replica(at)))?;
+        Ok(below)
     }
 
     pub(super) fn add_partition(&mut self) -> Checked<bool> {

@@ -116,7 +116,7 @@ impl Reserve {
     /// Lets `create` take the directory `dir` and its `partition.metadata` from the reserve. Calls must not
     /// overlap.
     pub fn create_partition<T>(&self, dir: &Path, create: impl FnOnce() -> T) -> T {
-        let set = |dir| *self.essential_dir.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = dir;
+        let set = |dir| *self.essential_dir.lock().unwrap_or_else(PoisonError::into_inner) = dir;
         set(Some(dir.to_owned()));
         let created = create();
         set(None);
@@ -124,7 +124,7 @@ impl Reserve {
     }
 
     fn priority(&self, path: &Path) -> Priority {
-        let essential = self.essential_dir.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let essential = self.essential_dir.lock().unwrap_or_else(PoisonError::into_inner);
         match essential.as_deref() {
             Some(dir) if path == dir || path.with_extension("") == dir.join(crate::PARTITION_METADATA) => {
                 Priority::Essential
