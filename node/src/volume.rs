@@ -13,7 +13,7 @@ pub struct VolumeSpace {
 }
 
 impl VolumeSpace {
-    /// Returns the capacity of the volume that contains `directory`, or the limit that an injected fault has set.
+    /// Returns the capacity of the volume that contains `directory`, or the limit set by a disk fault.
     ///
     /// # Errors
     /// An I/O operation fails.

@@ -16,6 +16,8 @@ KINDS = {
     *("kill", "stop", "pause", "cut", "slow-disk", "restart-all", "restart-leader", "kill-leader"),
     *("wipe", "damage-broker", "damage-controller"),
 }
+DISK_KINDS = {"full-disk", "full-disk-all", "power-loss", "power-loss-all", "second-fault"}
+OPERATOR_KINDS = {"delete-records", "alter-config", "move-replica", "add-partitions"}
 
 
 class Run:
@@ -72,10 +74,10 @@ def chaos(directory, flags):
 
 
 def test_no_anomaly_under_every_kind_of_fault(tmp_path):
-    with chaos(tmp_path, "--seed 1 --faults 70 --writes 200000") as run:
+    with chaos(tmp_path, "--seed 1 --faults 130 --writes 200000") as run:
         verdict = run.verdict("passed", 0)
-    assert verdict["faults"] >= 70
-    assert set(verdict["faults_by_kind"]) == KINDS
+    assert verdict["faults"] >= 130
+    assert set(verdict["faults_by_kind"]) == KINDS | DISK_KINDS | OPERATOR_KINDS
     assert verdict["acknowledged"] >= 200_000
     assert verdict["verified"] >= 0.75 * verdict["acknowledged"]
     assert min(verdict["expired"], verdict["reassignments"], verdict["topics_deleted"]) > 0
@@ -160,7 +162,7 @@ def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
             run.wait_for("recovered")
             eventually("all records are delivered and read", lambda: clients.poll() >= clients.sent, 120)
         run.interrupt()
-        assert set(run.verdict("passed", 0)["faults_by_kind"]) == KINDS
+        assert set(run.verdict("passed", 0)["faults_by_kind"]) >= KINDS
     assert clients.sent > 100
     values = list(range(clients.sent))
     for acknowledged, consumed in zip(clients.acknowledged, clients.consumed, strict=True):

@@ -11,8 +11,8 @@ use minikafka_command::{duration, key_and_value};
 /// Inject faults into a temporary local cluster and check that no acknowledged record is lost
 ///
 /// Three brokers and three controllers run on free loopback ports, under producers, consumers, retention,
-/// topic deletion and reassignment. Wipes and damage stay within a budget: one node at a time, and only
-/// with full ISRs and all voters present.
+/// topic deletion and reassignment. Wipes, damage and power loss stay within a budget: one node at a time,
+/// and only with full ISRs and all voters present. Faults beyond it are checked on scratch topics.
 ///
 /// Faults continue until every given target (--duration, --faults, --writes) is reached, or for one minute
 /// if none is given. Ctrl-C ends them early. The exit code is 0 only if the run passed.
@@ -56,7 +56,7 @@ pub(crate) struct Chaos {
     /// Run no consumer groups (implied by --unclean-elections)
     #[arg(long)]
     pub(crate) no_groups: bool,
-    /// Also run transactions, and check that they are atomic, isolated and durable
+    /// Also run transactions, on a compacted topic too, and check that they are atomic, isolated and durable
     #[arg(long)]
     pub(crate) transactions: bool,
     /// Fail if the cluster takes longer to recover from a fault

@@ -13,6 +13,7 @@ mod partitions;
 mod producers;
 mod quorum;
 mod reassignments;
+mod records;
 mod scram;
 mod topics;
 mod transactions;

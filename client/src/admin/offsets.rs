@@ -82,7 +82,7 @@ pub struct EpochEnd {
 /// A topic name and partition index.
 pub(crate) type PartitionKey = (String, PartitionIndex);
 
-fn partition_result<T>(place: &PartitionKey, error_code: i16, value: T) -> Result<T, Error> {
+pub(super) fn partition_result<T>(place: &PartitionKey, error_code: i16, value: T) -> Result<T, Error> {
     let (topic, partition) = place;
     BrokerError::check(error_code, None)
         .map(|()| value)
@@ -257,7 +257,7 @@ async fn find_offset_once(
     responses.into_iter().next().map_or_else(|| Err(left_out(place, leader.id)), |(_, result)| result)
 }
 
-fn left_out(place: &PartitionKey, broker: BrokerId) -> Error {
+pub(super) fn left_out(place: &PartitionKey, broker: BrokerId) -> Error {
     let message = Some(format!("the response from broker {broker} omits this partition"));
     let error = BrokerError::from_wire(ErrorCode::UnknownServerError.code(), message);
     Error::broker(format!("partition {}-{}", place.0, place.1), error.expect("not zero"))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use minikafka_model::Offset;
+use minikafka_model::{BrokerId, Offset};
 use serde::Serialize;
 
 use crate::report::Findings;
@@ -131,6 +131,8 @@ enum Outcome {
 #[derive(Debug, Clone)]
 struct Write {
     partition: i32,
+    /// Set if compaction may remove the record once its producer has written this key again.
+    key: Option<u32>,
     read_at: Option<Offset>,
     consumed: bool,
     in_final_read: bool,
@@ -145,7 +147,7 @@ struct Transaction {
     visible: bool,
 }
 
-/// What transactional producers did and `read_committed` consumers saw. The topic must keep all its records.
+/// What transactional producers did and `read_committed` consumers saw. Only keyed records may be removed.
 #[derive(Debug, Default, Clone)]
 pub struct TransactionHistory {
     transactions: BTreeMap<TransactionId, Transaction>,
@@ -163,8 +165,20 @@ impl TransactionHistory {
     pub fn sent(&mut self, transaction: TransactionId, partition: i32) -> TransactionalRecord {
         let writes = &mut self.entry(transaction).writes;
         let index = u16::try_from(writes.len()).expect("a test transaction has at most 65,536 records");
-        writes.push(Write { partition, read_at: None, consumed: false, in_final_read: false });
+        writes.push(Write { partition, key: None, read_at: None, consumed: false, in_final_read: false });
         TransactionalRecord { transaction, index }
+    }
+
+    /// Like [`sent`](Self::sent), for a compacted partition. Each producer has keys of its own.
+    pub fn sent_with_key(
+        &mut self,
+        transaction: TransactionId,
+        partition: i32,
+        key: u32,
+    ) -> TransactionalRecord {
+        let record = self.sent(transaction, partition);
+        self.entry(transaction).writes[usize::from(record.index)].key = Some(key);
+        record
     }
 
     /// Records that a transaction commits its own number as a group offset that only its producer uses.
@@ -250,6 +264,39 @@ impl TransactionHistory {
             self.evident.add(TransactionAnomaly::HangingTransaction, text);
         } else {
             self.complete.push(partition);
+        }
+    }
+
+    /// Adds the committed records in one replica of a compacted partition, after every transaction has ended.
+    /// They must include the last committed record of each key.
+    pub fn final_compacted_log(
+        &mut self,
+        partition: i32,
+        replica: BrokerId,
+        records: impl IntoIterator<Item = (Offset, TransactionalRecord)>,
+    ) {
+        let mut latest = BTreeMap::new();
+        for (offset, record) in records {
+            self.read(partition, offset, record);
+            if let Some(key) = self.write(partition, record).and_then(|write| write.key) {
+                latest.insert((record.transaction.producer, key), record);
+            }
+        }
+        let committed =
+            self.transactions.iter().filter(|(_, it)| it.outcome == Outcome::Committed || it.visible);
+        let mut expected = BTreeMap::new();
+        for (id, transaction) in committed {
+            for (index, write) in (0..).zip(&transaction.writes).filter(|(_, it)| it.partition == partition) {
+                let record = TransactionalRecord { transaction: *id, index };
+                expected.extend(write.key.map(|key| ((id.producer, key), record)));
+            }
+        }
+        for (key, record) in expected.iter().filter(|(key, record)| latest.get(*key) < Some(*record)) {
+            let text = format_args!(
+                "partition {partition}: broker {replica} lacks {record}, the last of key {}",
+                key.1
+            );
+            self.evident.add(TransactionAnomaly::LostCommit, text);
         }
     }
 
@@ -422,5 +469,25 @@ mod tests {
         let mut history = history(Outcome::Committed);
         history.final_read(0, Offset(0), Offset(3), []);
         assert_eq!(Vec::from_iter(history.check().anomalies.into_keys()), [HangingTransaction]);
+    }
+
+    #[test]
+    fn a_compacted_log_keeps_the_last_committed_record_of_each_key() {
+        let anomalies = |kept: &[usize]| {
+            let mut history = TransactionHistory::default();
+            let ids = [1, 2, 3].map(|number| TransactionId { producer: 0, number });
+            let records = ids.map(|id| history.sent_with_key(id, 0, 7));
+            ids[..2].iter().for_each(|id| history.committed(*id));
+            history.aborted(ids[2]);
+            history.final_compacted_log(
+                0,
+                BrokerId(1),
+                kept.iter().map(|n| (Offset(*n as i64), records[*n])),
+            );
+            history.check().anomalies.into_keys().collect::<Vec<_>>()
+        };
+        assert_eq!((anomalies(&[0, 1]), anomalies(&[1])), (vec![], vec![]));
+        assert_eq!(anomalies(&[0]), [LostCommit]);
+        assert_eq!(anomalies(&[2]), [AbortedRead]);
     }
 }

@@ -74,7 +74,22 @@ impl DiskFaults {
     /// # Errors
     /// The node is running, or an I/O operation fails.
     pub fn lose_power(&self, loss: PowerLoss) -> io::Result<PowerLossReport> {
-        power_loss::apply(&self.directory, loss)
+        self.lose_power_except(loss, |_| false)
+    }
+
+    /// Like [`DiskFaults::lose_power`], as if the kernel had just written back some entries of the data
+    /// directory, with everything below them. `spared` selects those by name.
+    ///
+    /// # Errors
+    /// The node is running, or an I/O operation fails.
+    pub fn lose_power_except(
+        &self,
+        loss: PowerLoss,
+        spared: impl Fn(&str) -> bool,
+    ) -> io::Result<PowerLossReport> {
+        let spared =
+            |relative: &Path| relative.iter().next().and_then(|name| name.to_str()).is_some_and(&spared);
+        power_loss::apply(&self.directory, loss, spared)
     }
 }
 

@@ -37,7 +37,11 @@ pub struct PowerLossReport {
     pub names: usize,
 }
 
-pub(super) fn apply(directory: &Path, loss: PowerLoss) -> io::Result<PowerLossReport> {
+pub(super) fn apply(
+    directory: &Path,
+    loss: PowerLoss,
+    spared: impl Fn(&Path) -> bool,
+) -> io::Result<PowerLossReport> {
     let _lock = DirLock::take(directory).map_err(|error| {
         io::Error::new(io::ErrorKind::ResourceBusy, format!("{error}; kill the node first"))
     })?;
@@ -46,7 +50,9 @@ pub(super) fn apply(directory: &Path, loss: PowerLoss) -> io::Result<PowerLossRe
     let mut report = PowerLossReport::default();
 
     let mut by_directory: BTreeMap<Option<&Path>, Vec<&NameChange>> = BTreeMap::new();
-    journal.names.iter().for_each(|it| by_directory.entry(it.path.parent()).or_default().push(it));
+    for change in journal.names.iter().filter(|change| !spared(&change.path)) {
+        by_directory.entry(change.path.parent()).or_default().push(change);
+    }
     // A directory comes after those below it, because their paths hold only until its own name changes.
     for changes in by_directory.values().rev() {
         let surviving = match loss {
@@ -62,7 +68,9 @@ pub(super) fn apply(directory: &Path, loss: PowerLoss) -> io::Result<PowerLossRe
 
     let mut tails = BTreeMap::new();
     walk(directory, &mut |path, metadata| {
-        if let Some(&start) = journal.tails.get(&FileId::of(metadata)).filter(|it| **it < metadata.len()) {
+        if let Some(&start) = journal.tails.get(&FileId::of(metadata)).filter(|it| **it < metadata.len())
+            && !path.strip_prefix(directory).is_ok_and(&spared)
+        {
             tails.insert(path.to_owned(), start..metadata.len());
         }
     })?;

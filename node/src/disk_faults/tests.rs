@@ -158,6 +158,16 @@ fn no_power_loss_drops_what_was_synced() {
 }
 
 #[test]
+fn spared_entries_keep_their_unsynced_changes() {
+    let node = Node::new();
+    node.disk.create_dir(&node.path("spared")).unwrap();
+    node.create("spared/segment", b"records").unwrap();
+    node.create("other", b"records").unwrap();
+    node.faults.lose_power_except(PowerLoss::All, |name| name == "spared").unwrap();
+    assert_eq!((node.read("spared/segment"), node.read("other")), (Some(b"records".to_vec()), None));
+}
+
+#[test]
 fn a_running_node_cannot_lose_power() {
     let node = Node::new();
     let _lock = DirLock::take(node.directory.path()).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! Nodes can have stale views, so the cluster counts as healthy only if they all agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
@@ -11,11 +11,10 @@ use minikafka_cluster::{Cluster, Node};
 use minikafka_model::Offset;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use crate::error::Error;
 use crate::recorder::Recorder;
-use crate::topics::ARCHIVE;
+use crate::topics::{ARCHIVE, COMPACTED};
 use crate::workload::Workload;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -102,8 +101,20 @@ pub(crate) struct Replica {
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) log_end_offset: Option<i64>,
     high_watermark: Option<i64>,
+    last_stable_offset: Option<i64>,
     offline_reason: Option<String>,
-    repair: Option<IgnoredAny>,
+    repair: Option<Repair>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Repair {
+    stage: String,
+}
+
+impl Replica {
+    pub(crate) fn repair_stage(&self) -> Option<&str> {
+        self.repair.as_ref().map(|repair| repair.stage.as_str())
+    }
 }
 
 impl NodeState {
@@ -120,6 +131,12 @@ impl NodeState {
 pub(crate) struct Snapshot(BTreeMap<i32, NodeState>);
 
 impl Snapshot {
+    pub(crate) async fn fetch(cluster: &Cluster) -> Result<Self, Pending> {
+        let nodes = cluster.nodes();
+        let states = try_join_all(nodes.iter().map(|node| NodeState::fetch(cluster, node))).await?;
+        Ok(Self(nodes.iter().map(|node| node.id).zip(states).collect()))
+    }
+
     /// The replicas of a partition with their brokers, leader first.
     pub(crate) fn replicas(&self, topic: &str, partition: i32) -> Vec<(i32, &Replica)> {
         let mut replicas: Vec<_> =
@@ -167,19 +184,19 @@ impl Snapshot {
         Ok(())
     }
 
-    fn check_topics(&self, view: &ClusterView) -> Result<(), Pending> {
-        for (name, topic) in &view.topics {
+    fn check_topics(&self, view: &ClusterView, ignored: &BTreeSet<String>) -> Result<(), Pending> {
+        for (name, topic) in view.topics.iter().filter(|(name, _)| !ignored.contains(*name)) {
             topic.partitions.values().try_for_each(|partition| self.check_partition(name, partition))?;
         }
         self.0.values().flat_map(|state| &state.replicas).try_for_each(|Replica { topic, .. }| {
             require(
-                view.topics.contains_key(topic),
+                view.topics.contains_key(topic) || ignored.contains(topic),
                 format_args!("deleted topic {topic} still has a replica"),
             )
         })
     }
 
-    fn check_partition(&self, topic: &str, view: &PartitionView) -> Result<(), Pending> {
+    pub(crate) fn check_partition(&self, topic: &str, view: &PartitionView) -> Result<(), Pending> {
         let name = format!("{topic}-{}", view.index);
         let replicas = self.replicas(topic, view.index.0);
         let assigned: Vec<i32> = view.replicas.iter().map(|id| id.0).collect();
@@ -274,20 +291,27 @@ impl Monitor<'_> {
                     format_args!("the consumer of {name} is stuck at offset {position}"),
                 )?;
             }
+            let compacted = snapshot.replicas(COMPACTED, 0);
+            if let Some((_, Replica { log_end_offset: end, last_stable_offset: stable, .. })) =
+                compacted.first()
+            {
+                let replicated = compacted.iter().all(|(_, replica)| replica.high_watermark == *end);
+                require(replicated && stable == end, format_args!("{COMPACTED}-0 has an open transaction"))?;
+            }
             self.check_groups()?;
             Ok(snapshot)
         })
         .await
     }
 
-    async fn check(&self) -> Result<Snapshot, Pending> {
+    /// Fails unless the cluster is healthy now.
+    pub(crate) async fn check(&self) -> Result<Snapshot, Pending> {
         // Read first, so that the snapshot reflects every operation that counts as finished.
         let unfinished = self.workload.unfinished();
-        let nodes = self.cluster.nodes();
-        let states = try_join_all(nodes.iter().map(|node| NodeState::fetch(self.cluster, node))).await?;
-        let snapshot = Snapshot(nodes.iter().map(|node| node.id).zip(states).collect());
+        let snapshot = Snapshot::fetch(self.cluster).await?;
         snapshot.check_nodes()?;
-        snapshot.check_topics(&self.admin.describe_all_topics().await?)?;
+        let view = self.admin.describe_all_topics().await?;
+        snapshot.check_topics(&view, &self.recorder.lock().scratch)?;
         if let Some(reason) = unfinished {
             return Err(Pending(reason));
         }

@@ -10,6 +10,7 @@
 mod damage;
 mod error;
 mod event;
+mod fault;
 mod health;
 mod injector;
 mod options;
@@ -18,6 +19,7 @@ mod recorder;
 mod replica_log;
 mod run;
 mod schedule;
+mod scratch;
 mod topics;
 mod verdict;
 mod workload;

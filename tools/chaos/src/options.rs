@@ -31,11 +31,29 @@ pub enum FaultKind {
     DamageBroker,
     /// A controller's log, snapshot or vote file is corrupted, truncated or deleted.
     DamageController,
+    /// One node's disk fills up, and the operator frees it.
+    FullDisk,
+    /// The disks of all brokers fill up, and the operator frees them.
+    FullDiskAll,
+    /// A node is killed and loses changes that it has not synced.
+    PowerLoss,
+    /// All nodes lose power at once.
+    PowerLossAll,
+    /// A replica is damaged, and something else happens during its repair.
+    SecondFault,
+    /// The operator deletes records.
+    DeleteRecords,
+    /// The operator sets a config to an extreme value.
+    AlterConfig,
+    /// The operator moves replicas off a broker and back.
+    MoveReplica,
+    /// The operator adds a partition to a topic.
+    AddPartitions,
 }
 
 impl FaultKind {
     /// Every kind, with its name on the command line.
-    pub const ALL: [(Self, &'static str); 11] = [
+    pub const ALL: [(Self, &'static str); 20] = [
         (Self::Kill, "kill"),
         (Self::Stop, "stop"),
         (Self::Pause, "pause"),
@@ -47,6 +65,15 @@ impl FaultKind {
         (Self::Wipe, "wipe"),
         (Self::DamageBroker, "damage-broker"),
         (Self::DamageController, "damage-controller"),
+        (Self::FullDisk, "full-disk"),
+        (Self::FullDiskAll, "full-disk-all"),
+        (Self::PowerLoss, "power-loss"),
+        (Self::PowerLossAll, "power-loss-all"),
+        (Self::SecondFault, "second-fault"),
+        (Self::DeleteRecords, "delete-records"),
+        (Self::AlterConfig, "alter-config"),
+        (Self::MoveReplica, "move-replica"),
+        (Self::AddPartitions, "add-partitions"),
     ];
 }
 

@@ -1,6 +1,6 @@
 //! Collects what the clients observe, and defines the values that they write.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -51,6 +51,9 @@ pub(crate) struct Partition {
     /// The first acknowledged offset of each timestamp that is not known to have expired.
     unexpired: VecDeque<(i64, Offset)>,
     log_start: Offset,
+    last_acknowledged: Offset,
+    /// The highest offset of a DeleteRecords request.
+    deleted_before: Offset,
 }
 
 impl Partition {
@@ -66,14 +69,26 @@ impl Partition {
             retention: topic.retention,
             unexpired: VecDeque::new(),
             log_start: Offset(0),
+            last_acknowledged: Offset(0),
+            deleted_before: Offset(0),
         }
     }
 
     pub(crate) fn acknowledged(&mut self, offset: Offset, id: RecordId, timestamp: i64) {
         self.history.acknowledged(offset, id);
+        self.last_acknowledged = offset;
         if self.retention.is_some() && self.unexpired.back().is_none_or(|(last, _)| *last != timestamp) {
             self.unexpired.push_back((timestamp, offset));
         }
+    }
+
+    /// Allows the deletion of a share of the remaining records, and returns the offset for DeleteRecords. The
+    /// last acknowledged record stays, so that the state of its producer can be rebuilt from the log.
+    pub(crate) fn delete_share(&mut self, percent: u8) -> Offset {
+        let remaining = (self.last_acknowledged.0 - self.deleted_before.0).max(0);
+        self.deleted_before.0 += remaining * i64::from(percent) / 100;
+        self.history.expire_before(self.deleted_before);
+        self.deleted_before
     }
 
     /// Tells the history what retention may have deleted by now, given that some log starts at `start`.
@@ -105,6 +120,8 @@ pub(crate) struct Recorder {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) groups: Vec<GroupRecord>,
     pub(crate) transactions: TransactionHistory,
+    /// The scratch topics that exist. The health of the cluster does not depend on them.
+    pub(crate) scratch: BTreeSet<String>,
     /// The counts and findings so far.
     pub(crate) verdict: Verdict,
 }

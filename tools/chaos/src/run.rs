@@ -19,6 +19,7 @@ use crate::options::Options;
 use crate::recorder::Recorder;
 use crate::replica_log;
 use crate::schedule::Schedule;
+use crate::topics::{COMPACTED, COMPACTED_PARTITION};
 use crate::verdict::{Outcome, Verdict};
 use crate::workload::Workload;
 
@@ -27,6 +28,8 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("auto.create.topics.enable", "false"),
     ("broker.heartbeat.interval.ms", "200"),
     ("broker.session.timeout.ms", "1200"),
+    // Slow enough to interrupt a repair. Only scratch topics are throttled.
+    ("follower.replication.throttled.rate", "1000"),
     ("group.consumer.heartbeat.interval.ms", "300"),
     ("group.consumer.min.heartbeat.interval.ms", "300"),
     ("group.consumer.min.session.timeout.ms", "2000"),
@@ -34,6 +37,7 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.min.session.timeout.ms", "2000"),
     ("leader.imbalance.check.interval.seconds", "5"),
+    ("log.cleaner.backoff.ms", "500"),
     ("log.flush.offset.checkpoint.interval.ms", "2000"),
     ("log.initial.task.delay.ms", "200"),
     ("log.retention.check.interval.ms", "500"),
@@ -183,18 +187,21 @@ async fn inject_faults(
         let long_enough = started.elapsed() >= options.min_duration
             && verdict.faults >= options.min_faults
             && verdict.acknowledged >= options.min_writes;
-        long_enough || stop.initialized() || verdict.fatal_client_errors.count > 0
+        long_enough || stop.initialized() || verdict.has_findings()
     };
     let controllers = voters(monitor.cluster).map(|(id, _)| id).collect();
     let mut schedule = Schedule::new(options.seed, controllers, options.only.clone());
     schedule.transactions = options.transactions;
     for number in (1..).take_while(|_| !finished()) {
         let round = schedule.next_round();
-        if let Some(operation) = round.admin {
-            monitor.workload.submit(operation);
+        if round.has_power_loss() {
+            monitor.healthy().await?;
+        }
+        if let Some(operation) = &round.admin {
+            monitor.workload.submit(operation.clone());
         }
         try_join_all(round.faults.iter().map(|(delay_ms, fault)| injector.perform(*delay_ms, fault))).await?;
-        if number % ROUNDS_PER_RECOVERY == 0 {
+        if number % ROUNDS_PER_RECOVERY == 0 || round.has_power_loss() {
             monitor.serving().await?;
         }
     }
@@ -203,7 +210,7 @@ async fn inject_faults(
 
 /// Adds the log of every replica to the histories. The nodes must have exited.
 fn read_final_logs(cluster: &Cluster, snapshot: &Snapshot, recorder: &mut Recorder) -> Result<(), Error> {
-    let Recorder { partitions, verdict, .. } = recorder;
+    let Recorder { partitions, transactions, verdict, .. } = recorder;
     for partition in partitions.iter_mut().filter(|partition| !partition.deleted) {
         let name = format!("{}-{}", partition.topic, partition.index);
         for (id, replica) in snapshot.replicas(&partition.topic, partition.index) {
@@ -218,6 +225,16 @@ fn read_final_logs(cluster: &Cluster, snapshot: &Snapshot, recorder: &mut Record
                 }
                 Err(error) => verdict.recovery_failures.add(1, error),
             }
+        }
+    }
+    for (id, _) in snapshot.replicas(COMPACTED, 0) {
+        match replica_log::read_committed(&cluster.node(id)?.data.join(format!("{COMPACTED}-0"))) {
+            Ok(Some(records)) => {
+                transactions.final_compacted_log(COMPACTED_PARTITION, BrokerId(id), records);
+                verdict.replicas_checked += 1;
+            }
+            Ok(None) => {}
+            Err(error) => verdict.recovery_failures.add(1, error),
         }
     }
     Ok(())

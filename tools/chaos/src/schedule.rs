@@ -1,162 +1,54 @@
 //! Generates the schedule. It depends on the seed and the layout, never on the state of the cluster.
 //!
-//! The schedule is an endless series of cycles. A cycle contains every kind of round in a random order, so
-//! that even a short run covers them all.
+//! The schedule is an endless series of cycles. A cycle contains every kind of round, so that even a short
+//! run covers them all. Each of its halves is in a random order.
 
-use std::fmt;
-
-use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec};
+use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec, PowerLoss};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::damage::{Damage, Method};
+use crate::fault::{
+    AdminOperation, Blackout, Fault, FullDisk, Interruption, Operation, Remedy, SecondFault, Shutdown,
+};
 use crate::options::FaultKind;
-use crate::topics::{ARCHIVE, TRANSACTIONAL};
+use crate::topics::{ARCHIVE, BROKERS, COMPACTED, DURABLE, METADATA_DIRECTORY, OPERATED, TRANSACTIONAL};
 
-const BROKERS: [i32; 3] = [1, 2, 3];
-const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
-const OVERLAPPING_ROUNDS_PER_CYCLE: usize = 8;
+/// For each half of a cycle.
+const OVERLAPPING_ROUNDS: [usize; 2] = [4, 6];
 /// Longer than several retention checks, which must not run before a broker has its metadata.
 const LATE_START_MS: u64 = 1500;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shutdown {
-    Kill,
-    Stop,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fault {
-    Restart {
-        node: i32,
-        how: Shutdown,
-        down_ms: u64,
-    },
-    Pause {
-        node: i32,
-        for_ms: u64,
-    },
-    /// A cut or a slow disk, through the node's `/v1/faults`.
-    Inject {
-        node: i32,
-        spec: FaultSpec,
-    },
-    /// Closes and refuses the connections that one controller opens to another.
-    CutQuorum {
-        from: i32,
-        to: i32,
-        for_ms: u64,
-    },
-    /// `order` has each node with the delay in milliseconds before its start.
-    RestartAll {
-        how: Shutdown,
-        order: Vec<(i32, u64)>,
-    },
-    RestartLeader,
-    KillLeader,
-    Wipe {
-        node: i32,
-        how: Shutdown,
-    },
-    /// Without `how`, the broker keeps running.
-    DamageBroker {
-        node: i32,
-        how: Option<Shutdown>,
-        damage: Damage,
-    },
-    DamageController {
-        node: i32,
-        how: Shutdown,
-        damage: Damage,
-    },
-}
-
-impl Fault {
-    /// Whether both disturb the same link or disk, so that the second would add nothing.
-    fn same_link(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::CutQuorum { from, to, .. }, Self::CutQuorum { from: a, to: b, .. }) => {
-                (from, to) == (a, b)
-            }
-            (Self::Inject { node, spec }, Self::Inject { node: id, spec: theirs }) => {
-                (node, spec.kind, &spec.peer) == (id, theirs.kind, &theirs.peer)
-            }
-            _ => false,
-        }
-    }
-
-    pub(crate) fn kind(&self) -> FaultKind {
-        match self {
-            Self::Restart { how: Shutdown::Kill, .. } => FaultKind::Kill,
-            Self::Restart { how: Shutdown::Stop, .. } => FaultKind::Stop,
-            Self::Pause { .. } => FaultKind::Pause,
-            Self::Inject { spec, .. } if spec.kind == Traffic::Disk => FaultKind::SlowDisk,
-            Self::Inject { .. } | Self::CutQuorum { .. } => FaultKind::Cut,
-            Self::RestartAll { .. } => FaultKind::RestartAll,
-            Self::RestartLeader => FaultKind::RestartLeader,
-            Self::KillLeader => FaultKind::KillLeader,
-            Self::Wipe { .. } => FaultKind::Wipe,
-            Self::DamageBroker { .. } => FaultKind::DamageBroker,
-            Self::DamageController { .. } => FaultKind::DamageController,
-        }
-    }
-}
-
-impl fmt::Display for Shutdown {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Kill => "kill",
-            Self::Stop => "stop",
-        })
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Restart { node, how, down_ms } => write!(f, "{how} node {node} for {down_ms} ms"),
-            Self::Pause { node, for_ms } => write!(f, "pause node {node} for {for_ms} ms"),
-            Self::Inject { node, spec: FaultSpec { kind: Traffic::Disk, delay_ms, for_ms, .. } } => {
-                write!(f, "delay each append on node {node} by {delay_ms} ms for {for_ms} ms")
-            }
-            Self::Inject { node, spec: FaultSpec { kind, peer, direction, action, for_ms, .. } } => {
-                let verb = if *action == Action::Hold { "hold" } else { "drop" };
-                let node = &node.to_string();
-                let (from, to) = if *direction == Direction::In { (peer, node) } else { (node, peer) };
-                write!(f, "{verb} {} traffic {from} -> {to} for {for_ms} ms", kind.word())
-            }
-            Self::CutQuorum { from, to, for_ms } => {
-                write!(f, "drop quorum traffic {from} -> {to} for {for_ms} ms")
-            }
-            Self::RestartAll { how, order } => {
-                write!(f, "{how} all nodes, then start")?;
-                order.iter().try_for_each(|(node, delay)| match delay {
-                    0 => write!(f, " {node}"),
-                    _ => write!(f, " (+{delay} ms) {node}"),
-                })
-            }
-            Self::RestartLeader => f.write_str("pause a follower and restart its leader"),
-            Self::KillLeader => f.write_str("kill a leader that is ahead of its follower"),
-            Self::Wipe { node, how } => write!(f, "{how} and wipe node {node}"),
-            Self::DamageBroker { node, how: None, damage } => write!(f, "{damage} of running node {node}"),
-            Self::DamageBroker { node, how: Some(how), damage }
-            | Self::DamageController { node, how, damage } => {
-                write!(f, "{how} node {node} and {damage}")
-            }
-        }
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum AdminOperation {
-    /// Creates the initial topics.
-    CreateTopics,
-    /// Moves the partition of the `moving` topic to these replicas.
-    Reassign(Vec<i32>),
-    /// Deletes the temporary topic and creates the next one.
-    ReplaceTopic,
-}
+const MAX_INT: &str = "2147483647";
+const MAX_LONG: &str = "9223372036854775807";
+/// Values at and beyond the limits, by topic and key. None of them may lose a record or fail a client.
+const EXTREME_CONFIGS: &[(Option<&str>, &str, &[&str])] = &[
+    (Some(OPERATED), "compression.type", &["gzip", "zstd", "lz4"]),
+    (Some(OPERATED), "file.delete.delay.ms", &["0", MAX_LONG]),
+    (Some(OPERATED), "flush.messages", &["0", "1", "2"]),
+    (Some(OPERATED), "flush.ms", &["0", "1"]),
+    (Some(OPERATED), "index.interval.bytes", &["0", MAX_INT]),
+    (Some(OPERATED), "max.message.bytes", &["-1", MAX_INT]),
+    (Some(OPERATED), "message.timestamp.type", &["LogAppendTime"]),
+    (Some(OPERATED), "min.insync.replicas", &["0", "3", MAX_INT]),
+    (Some(OPERATED), "preallocate", &["true"]),
+    (Some(OPERATED), "retention.bytes", &[MAX_LONG]),
+    (Some(OPERATED), "retention.ms", &["-2", MAX_LONG]),
+    (Some(OPERATED), "segment.bytes", &["0", MAX_INT]),
+    (Some(OPERATED), "segment.index.bytes", &["4", "24", MAX_INT]),
+    (Some(OPERATED), "segment.jitter.ms", &[MAX_LONG]),
+    (Some(OPERATED), "segment.ms", &["1", MAX_LONG]),
+    (Some(COMPACTED), "delete.retention.ms", &["0", MAX_LONG]),
+    (Some(COMPACTED), "max.compaction.lag.ms", &["1"]),
+    (Some(COMPACTED), "min.cleanable.dirty.ratio", &["0", "1"]),
+    (Some(COMPACTED), "min.compaction.lag.ms", &[MAX_LONG]),
+    (None, "log.cleaner.backoff.ms", &["0", MAX_LONG]),
+    (None, "log.index.interval.bytes", &["0", MAX_INT]),
+    (None, "log.roll.jitter.ms", &[MAX_LONG]),
+    (None, "max.connections", &[MAX_INT]),
+    (None, "num.replica.fetchers", &["0", "2", MAX_INT]),
+];
 
 /// Faults that run concurrently. When a round ends, every node runs again, but may not have recovered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,14 +58,25 @@ pub(crate) struct Round {
     pub(crate) admin: Option<AdminOperation>,
 }
 
+impl Round {
+    fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
+        Self { faults: faults.into_iter().map(|fault| (0, fault)).collect(), admin: None }
+    }
+
+    /// Whether the cluster must be healthy before and after the round, because one node loses records.
+    pub(crate) fn has_power_loss(&self) -> bool {
+        self.faults.iter().any(|(_, fault)| fault.kind() == FaultKind::PowerLoss)
+    }
+}
+
 pub(crate) struct Schedule {
     /// A generator whose output is the same on every platform and in every version of `rand`.
     rng: Xoshiro256PlusPlus,
     controllers: Vec<i32>,
     only: Vec<FaultKind>,
-    cycle: Vec<Round>,
-    cycles: u64,
-    /// Whether the transactional topic exists and can be damaged.
+    pending: Vec<Round>,
+    half_cycles: u64,
+    /// Whether the transactional and the compacted topic exist.
     pub(crate) transactions: bool,
 }
 
@@ -183,16 +86,16 @@ impl Schedule {
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
             controllers,
             only,
-            cycle: Vec::new(),
-            cycles: 0,
+            pending: Vec::new(),
+            half_cycles: 0,
             transactions: false,
         }
     }
 
     pub(crate) fn next_round(&mut self) -> Round {
         loop {
-            let Some(mut round) = self.cycle.pop() else {
-                self.generate_cycle();
+            let Some(mut round) = self.pending.pop() else {
+                self.generate_half_cycle();
                 continue;
             };
             round.faults.retain(|(_, fault)| self.only.is_empty() || self.only.contains(&fault.kind()));
@@ -202,7 +105,19 @@ impl Schedule {
         }
     }
 
-    fn generate_cycle(&mut self) {
+    /// Generates half a cycle: the rounds for processes and files, or those for disks and repairs.
+    fn generate_half_cycle(&mut self) {
+        let is_first = self.half_cycles.is_multiple_of(2);
+        self.pending = if is_first { self.process_and_file_rounds() } else { self.disk_and_repair_rounds() };
+        for index in 0..OVERLAPPING_ROUNDS[usize::from(!is_first)] {
+            let round = self.overlapping(index % 4, is_first);
+            self.pending.push(round);
+        }
+        self.pending.shuffle(&mut self.rng);
+        self.half_cycles += 1;
+    }
+
+    fn process_and_file_rounds(&mut self) -> Vec<Round> {
         let wipe = Fault::Wipe { node: self.shuffled_nodes()[0], how: self.shutdown() };
         let solitary = [
             self.restart_all(),
@@ -212,47 +127,131 @@ impl Schedule {
             self.damage_broker(),
             self.damage_controller(),
         ];
-        self.cycle = (0..OVERLAPPING_ROUNDS_PER_CYCLE).map(|index| self.overlapping(index)).collect();
-        self.cycle.extend(solitary.map(|fault| Round { faults: vec![(0, fault)], admin: None }));
-        self.cycle.shuffle(&mut self.rng);
-        self.cycles += 1;
+        solitary.map(|fault| Round::of([fault])).into()
     }
 
-    /// Takes down some nodes, and disturbs the links and disks of the others.
-    fn overlapping(&mut self, index: usize) -> Round {
+    fn disk_and_repair_rounds(&mut self) -> Vec<Round> {
+        let nodes = self.shuffled_nodes();
+        let (node, loss) = (nodes[0], self.power_loss());
+        let mut power_loss = Round::of([Fault::PowerLoss { node, loss }]);
+        self.add_disturbances(&mut power_loss, &nodes[1..]);
+
+        let node = self.pick(&[BROKERS.to_vec(), self.controllers.clone(), BROKERS.to_vec()].concat());
+        let brokers = self.shuffled(BROKERS.to_vec());
+        let [full_disk, full_disks] = [vec![node], brokers].map(|nodes| {
+            let mut round = Round::of([self.full_disk(nodes)]);
+            self.add_operations(&mut round, 4, 3000);
+            round
+        });
+
+        let on_node =
+            self.pick(&[Interruption::KillSource, Interruption::WipeSource, Interruption::WipeSource]);
+        let on_topic = [Interruption::DamageSource, Interruption::UncleanElections];
+        let mut on_topic = Round::of(on_topic.map(|then| self.second_fault(then)));
+        let (node, away_ms) = (self.pick(&BROKERS), self.rng.random_range(0..2000));
+        on_topic.faults.push((0, Fault::MoveReplica { node, how: None, away_ms }));
+        self.add_operations(&mut on_topic, 4, 2000);
+        let (on_node, blackout) = (Round::of([self.second_fault(on_node)]), Round::of([self.blackout()]));
+        vec![power_loss, full_disk, full_disks, on_topic, on_node, blackout]
+    }
+
+    /// Takes down some nodes, and disturbs the links and disks of the others while the operator works.
+    fn overlapping(&mut self, index: usize, is_first_half: bool) -> Round {
         let nodes = self.shuffled_nodes();
         let count =
             if self.controllers == BROKERS { self.pick(&[1, 1, 2]) } else { self.pick(&[2, 3, 3, 4]) };
         let (down, up) = nodes.split_at(count);
-        let mut faults = Vec::new();
-        for &node in down {
+        let mut round = Round::of([]);
+        for (place, &node) in down.iter().enumerate() {
             // Some outages are shorter than the session timeout, and some are longer.
             let time = self.rng.random_range(50..1800);
-            faults.push(match self.rng.random_ratio(1, 3) {
-                true => Fault::Pause { node, for_ms: time + 200 },
-                false => Fault::Restart { node, how: self.shutdown(), down_ms: time },
-            });
+            let fault = match if place == 0 { index } else { self.rng.random_range(0..3) } {
+                0 => Fault::Pause { node, for_ms: time + 200 },
+                1 => Fault::Restart { node, how: Shutdown::Kill, down_ms: time },
+                3 if !is_first_half && BROKERS.contains(&node) => {
+                    Fault::MoveReplica { node, how: Some(self.shutdown()), away_ms: time + 1500 }
+                }
+                _ => Fault::Restart { node, how: Shutdown::Stop, down_ms: time },
+            };
+            round.faults.push((self.rng.random_range(0..600), fault));
         }
-        for _ in 0..self.rng.random_range(4..=7u32) {
-            let node = self.pick(up);
-            let fault = self.disturb(node);
-            if !faults.iter().any(|other| fault.same_link(other)) {
-                faults.push(fault);
-            }
-        }
-        let admin = match index % 4 {
+        self.add_disturbances(&mut round, up);
+        self.add_operations(&mut round, if is_first_half { 1 } else { 4 }, 1500);
+        round.admin = match index {
             0 => Some(AdminOperation::ReplaceTopic),
-            1 | 2 => {
-                let mut replicas = self.shuffled(BROKERS.to_vec());
-                replicas.truncate(self.pick(&[2, 2, 3]));
-                Some(AdminOperation::Reassign(replicas))
-            }
+            1 | 2 => Some(AdminOperation::Reassign(self.replicas())),
             _ => None,
         };
-        Round {
-            faults: faults.into_iter().map(|fault| (self.rng.random_range(0..600), fault)).collect(),
-            admin,
+        round
+    }
+
+    fn add_disturbances(&mut self, round: &mut Round, nodes: &[i32]) {
+        for _ in 0..self.rng.random_range(5..=8u32) {
+            let node = self.pick(nodes);
+            let fault = self.disturb(node);
+            if !round.faults.iter().any(|(_, other)| fault.same_link(other)) {
+                round.faults.push((self.rng.random_range(0..600), fault));
+            }
         }
+    }
+
+    fn add_operations(&mut self, round: &mut Round, count: usize, within_ms: u64) {
+        for _ in 0..count {
+            let operation = match self.rng.random_range(0..100) {
+                0..35 => Operation::DeleteRecords {
+                    topic: self.pick(&[OPERATED, DURABLE]),
+                    percent: self.rng.random_range(1..=100),
+                },
+                35..50 => Operation::AddPartition(self.shuffled(BROKERS.to_vec())),
+                50 => Operation::OversizedConfig,
+                _ => {
+                    let (topic, key, values) = self.pick(EXTREME_CONFIGS);
+                    let topic = topic.map(|name| if self.transactions { name } else { OPERATED });
+                    Operation::AlterConfig { topic, key, value: self.pick(values) }
+                }
+            };
+            round.faults.push((self.rng.random_range(0..within_ms), Fault::Operator(operation)));
+        }
+    }
+
+    fn full_disk(&mut self, nodes: Vec<i32>) -> Fault {
+        use Remedy::{AddSpace, DeleteRecords, DeleteTopic, LowerRetention};
+        // A dedicated controller holds nothing that an operator could delete.
+        let is_broker = BROKERS.contains(&nodes[0]);
+        let remedy =
+            self.pick(&[DeleteRecords, DeleteRecords, LowerRetention, LowerRetention, DeleteTopic, AddSpace]);
+        Fault::FullDisk(FullDisk {
+            nodes,
+            free_bytes: self.rng.random_range(0..600_000),
+            full_ms: self.rng.random_range(200..1500),
+            restart: (is_broker && self.rng.random_ratio(1, 3)).then(|| self.shutdown()),
+            remedy: if is_broker { remedy } else { AddSpace },
+        })
+    }
+
+    fn power_loss(&mut self) -> PowerLoss {
+        let seed = self.rng.random();
+        self.pick(&[PowerLoss::All, PowerLoss::ZeroedPage, PowerLoss::Random { seed }])
+    }
+
+    fn blackout(&mut self) -> Fault {
+        Fault::PowerLossAll(Blackout {
+            losses: self.shuffled_nodes().into_iter().map(|node| (node, self.power_loss())).collect(),
+            replicas: self.pick(&[1, 2, 3]),
+            records: (self.pick(&[0, 30, 200]), self.rng.random_range(20..300)),
+            idle_ms: self.rng.random_range(0..1500),
+        })
+    }
+
+    fn second_fault(&mut self, then: Interruption) -> Fault {
+        let choices = [self.rng.random(), self.rng.random()];
+        Fault::SecondFault(SecondFault { replicas: self.replicas(), then, choices })
+    }
+
+    fn replicas(&mut self) -> Vec<i32> {
+        let mut replicas = self.shuffled(BROKERS.to_vec());
+        replicas.truncate(self.pick(&[2, 2, 3]));
+        replicas
     }
 
     fn disturb(&mut self, node: i32) -> Fault {
@@ -284,7 +283,7 @@ impl Schedule {
 
     fn restart_all(&mut self) -> Fault {
         let mut order: Vec<_> = self.shuffled_nodes().into_iter().map(|node| (node, 0)).collect();
-        if self.cycles.is_multiple_of(2) {
+        if self.half_cycles.is_multiple_of(4) {
             // Brokers run for a while without a quorum.
             order.sort_by_key(|(node, _)| !BROKERS.contains(node));
             order[if self.controllers == BROKERS { 1 } else { BROKERS.len() }].1 = LATE_START_MS;
@@ -298,7 +297,10 @@ impl Schedule {
         let node = self.pick(&BROKERS);
         let transactional = self.transactions && self.rng.random_ratio(2, 3);
         let topic = if transactional { TRANSACTIONAL } else { ARCHIVE };
-        let directory = format!("{topic}-{}", self.pick(&[0, 1, 2]));
+        let directory = match transactional && self.rng.random_ratio(1, 3) {
+            true => format!("{COMPACTED}-0"),
+            false => format!("{topic}-{}", self.pick(&[0, 1, 2])),
+        };
         if self.rng.random_ratio(1, 4) {
             let damage = Damage { method: Method::FlipBit, ..self.damage(directory, ".log") };
             return Fault::DamageBroker { node, how: None, damage };
@@ -387,11 +389,29 @@ mod tests {
     }
 
     #[test]
-    fn faults_that_destroy_data_overlap_with_nothing() {
-        let destructive = [FaultKind::Wipe, FaultKind::DamageBroker, FaultKind::DamageController];
+    fn the_first_cycle_is_short_and_has_every_kind() {
+        for (seed, layout) in (0..20).flat_map(|seed| LAYOUTS.map(|layout| (seed, layout))) {
+            let rounds = rounds(seed, layout, &[]);
+            let cycle: Vec<_> =
+                rounds[..22].iter().flat_map(|round| &round.faults).map(|(_, it)| it.kind()).collect();
+            assert!((100..170).contains(&cycle.len()), "{}", cycle.len());
+            assert_eq!(cycle.iter().collect::<BTreeSet<_>>().len(), FaultKind::ALL.len(), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn faults_that_destroy_data_overlap_with_no_other_outage() {
+        use FaultKind::{Cut, DamageBroker, DamageController, PowerLossAll, SlowDisk, Wipe};
+        let is_destructive = |fault: &Fault| {
+            matches!(fault, Fault::SecondFault(SecondFault { then: Interruption::WipeSource, .. }))
+                || [Wipe, DamageBroker, DamageController, PowerLossAll].contains(&fault.kind())
+        };
         for round in LAYOUTS.into_iter().flat_map(|layout| rounds(2, layout, &[])) {
-            if round.faults.iter().any(|(_, fault)| destructive.contains(&fault.kind())) {
+            if round.faults.iter().any(|(_, fault)| is_destructive(fault)) {
                 assert_eq!((round.faults.len(), round.admin), (1, None));
+            } else if round.has_power_loss() {
+                assert!(round.faults[1..].iter().all(|(_, fault)| [Cut, SlowDisk].contains(&fault.kind())));
+                assert_eq!(round.admin, None);
             }
         }
     }

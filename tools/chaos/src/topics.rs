@@ -1,5 +1,6 @@
 //! The topics of the workload.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use minikafka_client::NewTopic;
@@ -15,10 +16,21 @@ pub(crate) const EXPIRING: &str = "expiring";
 /// Is written in transactions, which also commit offsets to a group of this name.
 pub(crate) const TRANSACTIONAL: &str = "transactional";
 pub(crate) const TRANSACTIONAL_PARTITIONS: i32 = SPREAD.len() as i32;
+/// Is compacted, and written in the same transactions.
+pub(crate) const COMPACTED: &str = "compacted";
+/// The number of its only partition in the history of transactions.
+pub(crate) const COMPACTED_PARTITION: i32 = TRANSACTIONAL_PARTITIONS;
+/// Has `flush.messages=1`, so it loses nothing when all nodes lose power.
+pub(crate) const DURABLE: &str = "durable";
+/// Has its records deleted, its configs changed and its replicas moved.
+pub(crate) const OPERATED: &str = "operated";
 /// Is left to the user's own clients.
 pub(crate) const EXTERNAL: &str = "external";
 
-const SPREAD: &[&[i32]] = &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
+pub(crate) const BROKERS: [i32; 3] = [1, 2, 3];
+pub(crate) const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
+
+pub(crate) const SPREAD: &[&[i32]] = &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
 
 #[derive(Debug, Clone)]
 pub(crate) struct TopicSpec {
@@ -29,27 +41,69 @@ pub(crate) struct TopicSpec {
     pub(crate) retention: Option<Duration>,
     /// How far in the past the records' timestamps are.
     pub(crate) record_age: Duration,
+    pub(crate) configs: &'static [(&'static str, &'static str)],
 }
 
 impl TopicSpec {
     fn new(name: &str, assignment: &'static [&'static [i32]]) -> Self {
-        Self { name: name.to_owned(), assignment, producers: 1, retention: None, record_age: Duration::ZERO }
+        Self {
+            name: name.to_owned(),
+            assignment,
+            producers: 1,
+            retention: None,
+            record_age: Duration::ZERO,
+            configs: &[],
+        }
     }
 
     /// The topics that exist when the faults begin.
-    pub(crate) fn initial() -> [Self; 6] {
+    pub(crate) fn initial() -> [Self; 8] {
         [
             Self { producers: 2, record_age: Duration::from_hours(8 * 24), ..Self::new(ARCHIVE, SPREAD) },
             Self::new(PAIR, &[&[1, 2]]),
             Self::new(MOVING, &[&[2, 3]]),
             Self { retention: Some(Duration::from_secs(10)), ..Self::new(EXPIRING, &[&[3, 2, 1]]) },
+            Self { configs: &[("flush.messages", "1")], ..Self::new(DURABLE, &[&[2, 1, 3]]) },
+            Self::new(OPERATED, &[&BROKERS]),
             Self { producers: 0, ..Self::new(EXTERNAL, SPREAD) },
             Self::temporary(0),
         ]
     }
 
-    pub(crate) fn transactional() -> Self {
-        Self { producers: 0, ..Self::new(TRANSACTIONAL, SPREAD) }
+    /// The topics of the transactional producers.
+    pub(crate) fn transactional() -> [Self; 2] {
+        let configs = &[
+            ("cleanup.policy", "compact"),
+            ("delete.retention.ms", "200"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+            ("segment.ms", "500"),
+        ];
+        [
+            Self { producers: 0, ..Self::new(TRANSACTIONAL, SPREAD) },
+            Self { producers: 0, configs, ..Self::new(COMPACTED, &[&BROKERS]) },
+        ]
+    }
+
+    /// The value of a config at the topic's creation, if it was set.
+    pub(crate) fn initial_config(topic: &str, key: &str) -> Option<String> {
+        let spec =
+            Self::initial().into_iter().chain(Self::transactional()).find(|spec| spec.name == topic)?;
+        spec.configs().remove(key)
+    }
+
+    /// Whether records are deleted that a consumer may not have read yet.
+    pub(crate) fn is_trimmed(&self) -> bool {
+        self.retention.is_some() || [DURABLE, OPERATED].contains(&self.name.as_str())
+    }
+
+    fn configs(&self) -> BTreeMap<&'static str, String> {
+        let (retention, segment) =
+            self.retention.map_or((-1, 20_000), |time| (time.as_millis() as i64, 2000));
+        let common = [("retention.ms", retention.to_string()), ("segment.ms", segment.to_string())];
+        common
+            .into_iter()
+            .chain(self.configs.iter().map(|(key, value)| (*key, (*value).to_owned())))
+            .collect()
     }
 
     /// A topic that is deleted under load. Names are not reused, because a delayed request that names the
@@ -59,13 +113,10 @@ impl TopicSpec {
     }
 
     pub(crate) fn request(&self) -> NewTopic {
-        let topic = NewTopic::new(&self.name);
-        let topic = match self.retention {
-            Some(time) => {
-                topic.config("retention.ms", time.as_millis().to_string()).config("segment.ms", "2000")
-            }
-            None => topic.config("retention.ms", "-1").config("segment.ms", "20000"),
-        };
+        let topic = self
+            .configs()
+            .into_iter()
+            .fold(NewTopic::new(&self.name), |it, (key, value)| it.config(key, value));
         (0..).zip(self.assignment).fold(topic, |topic, (index, ids)| topic.assign(index, ids.iter().copied()))
     }
 }

@@ -58,6 +58,10 @@ pub struct Verdict {
     pub anomalies: BTreeMap<Anomaly, Findings>,
     /// The counts and findings of the transactional workload, if it ran.
     pub transactions: Option<TransactionReport>,
+    /// Committed records of scratch topics whose last intact copy a node deleted.
+    pub deleted_copies: Findings,
+    /// Offsets of committed records of scratch topics that were assigned again.
+    pub reused_offsets: Findings,
     /// Writes that failed for good, and consumer errors that no retry resolves.
     pub fatal_client_errors: Findings,
     /// Nodes that exited on their own, or failed during a controlled shutdown.
@@ -78,6 +82,8 @@ impl Verdict {
         let transactions = transactions.map(|(kind, findings)| (kind.to_string(), findings));
         self.anomalies.iter().map(|(kind, findings)| (kind.to_string(), findings)).chain(transactions).chain(
             [
+                ("deleted copies".to_owned(), &self.deleted_copies),
+                ("reused offsets".to_owned(), &self.reused_offsets),
                 ("fatal client errors".to_owned(), &self.fatal_client_errors),
                 ("nodes that exited".to_owned(), &self.node_exits),
                 ("failures to recover".to_owned(), &self.recovery_failures),
@@ -85,8 +91,12 @@ impl Verdict {
         )
     }
 
+    pub(crate) fn has_findings(&self) -> bool {
+        self.findings().any(|(_, findings)| findings.count > 0)
+    }
+
     pub(crate) fn decide(&self) -> Outcome {
-        if self.findings().any(|(_, findings)| findings.count > 0) {
+        if self.has_findings() {
             Outcome::Failed
         } else if self.aborted.is_some() || [self.faults, self.verified, self.replicas_checked].contains(&0) {
             Outcome::Inconclusive
@@ -153,6 +163,8 @@ mod tests {
             v.transactions = Some(history.check());
         };
         assert_eq!(outcome(hanging), Outcome::Failed);
+        assert_eq!(outcome(|v| v.deleted_copies.add(1, "")), Outcome::Failed);
+        assert_eq!(outcome(|v| v.reused_offsets.add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.node_exits.add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.recovery_failures.add(1, "")), Outcome::Failed);
     }

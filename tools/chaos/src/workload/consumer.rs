@@ -18,7 +18,7 @@ const REREAD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reads every partition from its beginning and follows its end.
 pub(super) async fn tail(topic: TopicContext, client: Client) {
-    let starts: Vec<_> = (0..topic.slots.len() as i32).map(|index| (index, Offset(0))).collect();
+    let starts: Vec<_> = topic.indexes.clone().map(|index| (index, Offset(0))).collect();
     consume(&topic, &client, TAIL, &starts, usize::MAX).await;
 }
 
@@ -39,6 +39,7 @@ pub(super) async fn reread(topic: TopicContext, client: Client) {
 
 async fn consume(topic: &TopicContext, client: &Client, id: u32, starts: &[(i32, Offset)], limit: usize) {
     let name = &topic.spec.name;
+    let slot = |index: i32| (index - topic.indexes.start) as usize;
     let consumer = client.consumer().start();
     let positions = consumer.positions();
     starts.iter().for_each(|(index, offset)| positions.assign(name, *index, Start::At(*offset)));
@@ -51,7 +52,7 @@ async fn consume(topic: &TopicContext, client: &Client, id: u32, starts: &[(i32,
         match item {
             _ if partitions[0].deleted => {}
             Ok(record) => {
-                let partition = &mut partitions[record.partition.0 as usize];
+                let partition = &mut partitions[slot(record.partition.0)];
                 partition.history.consumed(
                     id,
                     record.offset,
@@ -64,13 +65,13 @@ async fn consume(topic: &TopicContext, client: &Client, id: u32, starts: &[(i32,
             }
             // In these two cases the history decides whether records are missing.
             Err(Error::OffsetOutOfRange { partition, .. })
-                if topic.spec.retention.is_some() || topic.unclean_elections =>
+                if topic.spec.is_trimmed() || topic.unclean_elections =>
             {
-                partitions[partition as usize].history.seek(id);
+                partitions[slot(partition)].history.seek(id);
                 positions.seek(name, partition, Start::Earliest);
             }
             Err(Error::LogTruncation { partition, .. }) if topic.unclean_elections => {
-                partitions[partition as usize].history.seek(id);
+                partitions[slot(partition)].history.seek(id);
             }
             Err(error) if error.is_retriable() => {}
             Err(error) => verdict.fatal_client_errors.add(1, error),

@@ -14,7 +14,9 @@ use crate::topics::TopicSpec;
 pub(super) struct TopicContext {
     pub(super) spec: TopicSpec,
     pub(super) recorder: Arc<Mutex<Recorder>>,
-    /// The indexes of the topic's partitions in the recorder.
+    /// The partitions that these clients use. A partition that is added later gets clients of its own.
+    pub(super) indexes: Range<i32>,
+    /// The positions of those partitions in the recorder.
     pub(super) slots: Range<usize>,
     /// Set when producers should send no more records.
     pub(super) draining: Arc<AtomicBool>,

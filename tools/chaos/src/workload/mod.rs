@@ -3,31 +3,32 @@
 mod consumer;
 mod context;
 mod group;
+mod operator;
 mod producer;
 mod read_committed;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use minikafka_client::{Admin, BrokerError, BrokerId, Client, ErrorCode, PartitionIndex};
+use minikafka_client::{Admin, Client};
 use minikafka_cluster::Cluster;
 use minikafka_history::TransactionId;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::context::TopicContext;
+pub(crate) use self::operator::accepted;
 use self::read_committed::CommittedReader;
 use self::transactions::Transactor;
 use crate::error::Error;
+use crate::fault::AdminOperation;
 use crate::options::Options;
 use crate::recorder::{Partition, Recorder};
-use crate::schedule::AdminOperation;
-use crate::topics::{ARCHIVE, MOVING, TRANSACTIONAL, TopicSpec};
-
-const ADMIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+use crate::topics::{ARCHIVE, TRANSACTIONAL, TopicSpec};
 
 /// Clients retry quickly and practically forever. The recovery timeout decides when they are stuck.
 const CLIENT_SETTINGS: [(&str, &str); 10] = [
@@ -113,56 +114,11 @@ impl<'a> Workload<'a> {
         None
     }
 
-    /// Performs the submitted operations in order. Returns only on an error.
-    pub(crate) async fn administer(&self) -> Result<(), Error> {
-        let admin = self.client(&[])?.admin();
-        let mut generation = 0;
-        loop {
-            let Some(operation) = self.operations.lock().front().cloned() else {
-                tokio::time::sleep(ADMIN_POLL_INTERVAL).await;
-                continue;
-            };
-            match operation {
-                AdminOperation::CreateTopics => {
-                    for spec in TopicSpec::initial() {
-                        self.create(&admin, spec).await?;
-                    }
-                    if self.options.transactions {
-                        self.create(&admin, TopicSpec::transactional()).await?;
-                        self.start_transactions()?;
-                    }
-                }
-                AdminOperation::Reassign(replicas) => {
-                    let replicas = replicas.into_iter().map(BrokerId).collect();
-                    let request = [((MOVING.to_owned(), PartitionIndex(0)), Some(replicas))];
-                    self.retry(None, async || admin.alter_reassignments(&request).await).await;
-                    self.recorder.lock().verdict.reassignments += 1;
-                }
-                AdminOperation::ReplaceTopic => {
-                    self.delete(&admin, TopicSpec::temporary(generation).name).await;
-                    generation += 1;
-                    self.create(&admin, TopicSpec::temporary(generation)).await?;
-                }
-            }
-            self.operations.lock().pop_front();
-        }
-    }
-
-    async fn create(&self, admin: &Admin, spec: TopicSpec) -> Result<(), Error> {
-        let request = [spec.request()];
-        self.retry(Some(ErrorCode::TopicAlreadyExists), async || admin.create_topics(&request, false).await)
-            .await;
-        if spec.producers > 0 {
-            self.start_clients(self.register(spec))?;
-        }
-        Ok(())
-    }
-
-    fn register(&self, spec: TopicSpec) -> TopicContext {
+    fn register(&self, spec: TopicSpec, indexes: Range<i32>) -> TopicContext {
         let partitions = &mut self.recorder.lock().partitions;
         let first = partitions.len();
-        for index in 0..spec.assignment.len() {
-            let mut partition = Partition::new(&spec, index as i32);
+        for index in indexes.clone() {
+            let mut partition = Partition::new(&spec, index);
             if !self.options.acks_all {
                 (0..spec.producers).for_each(|id| partition.history.allow_duplicates(id));
             }
@@ -171,6 +127,7 @@ impl<'a> Workload<'a> {
         TopicContext {
             spec,
             recorder: self.recorder.clone(),
+            indexes,
             slots: first..partitions.len(),
             draining: self.draining.clone(),
             unclean_elections: self.options.unclean_elections,
@@ -181,7 +138,8 @@ impl<'a> Workload<'a> {
         let streams = TopicSpec::initial().map(|spec| spec.assignment.len() * usize::from(spec.producers));
         let rate = f64::from(self.options.rate) / streams.iter().sum::<usize>() as f64;
         let (acks, idempotence) = if self.options.acks_all { ("all", "true") } else { ("1", "false") };
-        let mut tasks = Tasks::default();
+        let mut all = self.tasks.lock();
+        let tasks = all.entry(topic.spec.name.clone()).or_default();
         for id in 0..topic.spec.producers {
             let codec = if id == 0 { "none" } else { "snappy" };
             let client = self.client(&[
@@ -204,7 +162,6 @@ impl<'a> Workload<'a> {
                 }
             }
         }
-        self.tasks.lock().insert(topic.spec.name, tasks);
         Ok(())
     }
 
@@ -241,36 +198,5 @@ impl<'a> Workload<'a> {
             let reason = format!("topic {TRANSACTIONAL} or its group offsets cannot be read");
             Error::NotRecovered { timeout, reason }
         })
-    }
-
-    /// Deletes a topic while its clients still run.
-    async fn delete(&self, admin: &Admin, name: String) {
-        self.recorder
-            .lock()
-            .live_partitions()
-            .for_each(|partition| partition.deleted = partition.topic == name);
-        let request = std::slice::from_ref(&name);
-        self.retry(Some(ErrorCode::UnknownTopicOrPartition), async || admin.delete_topics(request).await)
-            .await;
-        self.tasks.lock().remove(&name);
-        self.recorder.lock().verdict.topics_deleted += 1;
-    }
-
-    /// Repeats a request until it succeeds, or fails with `already_done` because an earlier attempt did.
-    async fn retry<K, T>(
-        &self,
-        already_done: Option<ErrorCode>,
-        request: impl AsyncFn() -> Result<Vec<(K, Result<T, BrokerError>)>, minikafka_client::Error>,
-    ) {
-        loop {
-            let response =
-                request().await.map(|results| results.into_iter().find_map(|(_, result)| result.err()));
-            *self.last_admin_error.lock() = match response {
-                Ok(Some(error)) if Some(error.code) != already_done => error.to_string(),
-                Ok(_) => return,
-                Err(error) => error.to_string(),
-            };
-            tokio::time::sleep(ADMIN_POLL_INTERVAL).await;
-        }
     }
 }

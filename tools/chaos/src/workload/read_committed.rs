@@ -1,4 +1,4 @@
-//! The `read_committed` consumers of the transactional topic, and the final read.
+//! The `read_committed` consumers of the transactional and the compacted topic, and the final read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::recorder::Recorder;
-use crate::topics::{TRANSACTIONAL, TRANSACTIONAL_PARTITIONS};
+use crate::topics::{COMPACTED, COMPACTED_PARTITION, TRANSACTIONAL, TRANSACTIONAL_PARTITIONS};
 
 const INTERVAL: Duration = Duration::from_millis(200);
+const COMPACTED_PASS: Duration = Duration::from_secs(3);
 const REREAD_RECORDS: usize = 200;
 
 #[derive(Clone)]
@@ -37,7 +38,7 @@ impl CommittedReader {
                 self.recorder.lock().transactions.consumed(record.partition.0, record.offset, id_of(&record));
             }
         };
-        tokio::join!(tail, self.reread(&positions), self.watch_offsets());
+        tokio::join!(tail, self.reread(&positions), self.reread_compacted(), self.watch_offsets());
     }
 
     /// Starts at random offsets, which may be in the middle of an aborted transaction.
@@ -52,6 +53,23 @@ impl CommittedReader {
                 let Ok(Some(record)) = timeout(INTERVAL, self.next(&mut consumer)).await else { break };
                 self.recorder.lock().transactions.read(index, record.offset, id_of(&record));
             }
+        }
+    }
+
+    /// Reads the compacted topic from its start again and again, while the cleaner rewrites it.
+    async fn reread_compacted(&self) {
+        loop {
+            let mut consumer = self.client.consumer().assign(COMPACTED, 0, Start::Earliest).start();
+            let read = async {
+                while let Some(record) = self.next(&mut consumer).await {
+                    self.recorder.lock().transactions.read(
+                        COMPACTED_PARTITION,
+                        record.offset,
+                        id_of(&record),
+                    );
+                }
+            };
+            let _ = timeout(COMPACTED_PASS, read).await;
         }
     }
 

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::recorder::Recorder;
-use crate::topics::{TRANSACTIONAL, TRANSACTIONAL_PARTITIONS};
+use crate::topics::{COMPACTED, COMPACTED_PARTITION, TRANSACTIONAL, TRANSACTIONAL_PARTITIONS};
 
 /// The transaction version of each producer. Producer N commits the group offset of partition N.
 pub(super) const VERSIONS: [&str; TRANSACTIONAL_PARTITIONS as usize] = ["2", "1", "2"];
@@ -115,6 +115,13 @@ impl Transactor {
             let partition = rand::random_range(0..TRANSACTIONAL_PARTITIONS);
             let value = self.recorder.lock().transactions.sent(self.current, partition).to_bytes();
             producer.send(Record::to(TRANSACTIONAL).partition(partition).value(value.to_vec())).await?;
+        }
+        if rand::random() {
+            // Half of the records supersede each other quickly, and the others stay for long.
+            let key = rand::random_range(0..if rand::random() { 4 } else { 1000 });
+            let id = self.recorder.lock().transactions.sent_with_key(self.current, COMPACTED_PARTITION, key);
+            let record = Record::to(COMPACTED).key(format!("{}-{key}", self.current.producer));
+            producer.send(record.value(id.to_bytes().to_vec())).await?;
         }
         Ok(())
     }

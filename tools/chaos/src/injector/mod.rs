@@ -1,24 +1,30 @@
 //! Performs the faults of the schedule on the running cluster.
 //!
 //! The fault budget is enforced here: data is destroyed on one node only, in a healthy cluster, and nothing
-//! else happens until the cluster is healthy again.
+//! else happens until the cluster is healthy again. Faults beyond the budget affect only a scratch topic.
 
+mod full_disk;
+mod power_loss;
+mod second_fault;
+
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use minikafka_cluster::{Cluster, Error as ClusterError, HOST, Health, HttpError, Node, Role, Signal};
-use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec};
+use minikafka_node::{Action, Direction, DiskFaults, FaultKind as Traffic, FaultSpec};
 use parking_lot::Mutex;
 
 use crate::damage::{self, Damage};
 use crate::error::Error;
 use crate::event::Event;
+use crate::fault::{AdminOperation, Fault, Shutdown};
 use crate::health::{Monitor, NodeState, Pending, Replica, poll, require};
 use crate::proxy::Proxy;
-use crate::schedule::{Fault, Shutdown};
-use crate::topics::PAIR;
+use crate::scratch::Scratch;
+use crate::topics::{BROKERS, COMPACTED, OPERATED, PAIR};
 
 /// The longest wait for a state that makes a fault more effective. The fault proceeds without it.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(8);
@@ -38,6 +44,7 @@ pub(crate) struct Injector<'a> {
     proxies: BTreeMap<(i32, i32), Proxy>,
     /// The nodes that are expected to be running.
     running: Mutex<BTreeSet<i32>>,
+    scratch_topics: Cell<u32>,
 }
 
 impl<'a> Injector<'a> {
@@ -49,7 +56,15 @@ impl<'a> Injector<'a> {
                 proxies.insert((from, to), Proxy::start(port).await.map_err(Error::Proxy)?);
             }
         }
-        Ok(Self { cluster, monitor, report, started: Instant::now(), proxies, running: Mutex::default() })
+        Ok(Self {
+            cluster,
+            monitor,
+            report,
+            started: Instant::now(),
+            proxies,
+            running: Mutex::default(),
+            scratch_topics: Cell::new(0),
+        })
     }
 
     /// Starts a node and waits for its HTTP server. It cannot become ready while other faults last.
@@ -113,6 +128,18 @@ impl<'a> Injector<'a> {
             Fault::DamageController { node: id, how, damage } => {
                 self.destroy(fault, node(id)?, Some(*how), Some(damage)).await?;
             }
+            Fault::FullDisk(plan) => Box::pin(self.full_disk(fault, plan)).await?,
+            Fault::PowerLoss { node: id, loss } => self.power_loss(fault, node(id)?, *loss).await?,
+            Fault::PowerLossAll(plan) => Box::pin(self.blackout(fault, plan)).await?,
+            Fault::SecondFault(plan) => Box::pin(self.second_fault(fault, plan)).await?,
+            Fault::MoveReplica { node: id, how, away_ms } => {
+                self.count(fault, None);
+                Box::pin(self.move_replica(node(id)?, *how, *away_ms)).await?;
+            }
+            Fault::Operator(operation) => {
+                self.count(fault, None);
+                self.monitor.workload.submit(AdminOperation::Operator(operation.clone()));
+            }
         }
         Ok(())
     }
@@ -169,6 +196,32 @@ impl<'a> Injector<'a> {
             self.start(self.cluster.node(*id)?).await?;
         }
         Ok(())
+    }
+
+    /// A broker that is down meanwhile returns with the log of its earlier assignment.
+    async fn move_replica(&self, node: &Node, how: Option<Shutdown>, away_ms: u64) -> Result<(), Error> {
+        if let Some(how) = how {
+            self.shut_down(node, how).await?;
+        }
+        let Monitor { workload, admin, recorder, timeout, .. } = self.monitor;
+        let transactions = recorder.lock().verdict.transactions.is_some();
+        let topics = if transactions { &[OPERATED, COMPACTED][..] } else { &[OPERATED] };
+        let others: Vec<i32> = BROKERS.into_iter().filter(|id| *id != node.id).collect();
+        for (replicas, stay_ms) in [(&others[..], away_ms), (&BROKERS[..], 0)] {
+            for topic in topics {
+                poll(*timeout, async || workload.reassign(admin, topic, replicas).await).await?;
+            }
+            sleep_ms(stay_ms).await;
+        }
+        if how.is_some() {
+            self.start(node).await?;
+        }
+        Ok(())
+    }
+
+    async fn scratch(&self, assignment: &[&[i32]], configs: &[(&str, &str)]) -> Result<Scratch<'a>, Error> {
+        let number = self.scratch_topics.replace(self.scratch_topics.get() + 1);
+        Scratch::create(self.monitor, number, assignment, configs).await
     }
 
     /// Waits for a healthy cluster, and returns the leader and the follower of the `pair` topic.
@@ -258,6 +311,11 @@ impl<'a> Injector<'a> {
         })
         .await
     }
+}
+
+/// Runs an operation on the disk faults of a node.
+fn on_disk<T>(node: &Node, operation: impl FnOnce(DiskFaults) -> io::Result<T>) -> Result<T, Error> {
+    Ok(DiskFaults::open(&node.data).and_then(operation).map_err(ClusterError::at(&node.data))?)
 }
 
 /// The id and the port of each controller.

@@ -1,0 +1,108 @@
+//! Fills disks, and frees them with the steps that `docs/operations.md` gives an operator.
+
+use std::time::Duration;
+
+use minikafka_client::Offset;
+use minikafka_cluster::Node;
+use tokio::time::timeout;
+
+use super::{Injector, on_disk, sleep_ms};
+use crate::error::Error;
+use crate::fault::{Fault, FullDisk, Remedy};
+use crate::health::{Pending, poll};
+use crate::scratch::{Records, Scratch};
+use crate::topics::BROKERS;
+
+/// A third of the ballast, and more than a batch of the overflow.
+const SEGMENT_BYTES: &str = "820000";
+/// The content of the scratch topic's first partition, which the operator can give up.
+const BALLAST: Records = Records { count: 500, bytes: 5000, per_batch: 40 };
+const BALLAST_BYTES: u64 = BALLAST.count * BALLAST.bytes as u64;
+/// Within one of the last batches.
+const DELETED_BEFORE: Offset = Offset(BALLAST.count as i64 - 21);
+/// Batches for the second partition that are larger than the space that is left.
+const OVERFLOW: Records = Records { count: 140, bytes: 10_000, per_batch: 70 };
+/// The longest wait for a step that a full disk may block.
+const STEP_TIMEOUT: Duration = Duration::from_millis(2500);
+/// With less free space than this, a broker may rightly wait for more: a batch of the overflow has to fit.
+const REFILLED_BYTES: u64 = 1 << 20;
+
+impl Injector<'_> {
+    pub(super) async fn full_disk(&self, fault: &Fault, plan: &FullDisk) -> Result<(), Error> {
+        let nodes = plan.nodes.iter().map(|id| self.cluster.node(*id)).collect::<Result<Vec<_>, _>>()?;
+        let mut led_elsewhere = BROKERS;
+        led_elsewhere.sort_by_key(|id| *id == nodes[0].id);
+        let mut scratch =
+            self.scratch(&[&BROKERS, &led_elsewhere], &[("internal.segment.bytes", SEGMENT_BYTES)]).await?;
+        scratch.fill(&[0], BALLAST).await?;
+        scratch.healthy().await?;
+
+        self.count(fault, Some(scratch.name.clone()));
+        leave_free(&nodes, plan.free_bytes)?;
+        if nodes.len() == 1 {
+            // The full follower falls behind, and then the log start moves into a batch that it lacks.
+            let written = scratch.write(&[1], OVERFLOW, "all", STEP_TIMEOUT).await?;
+            if let Some((_, last, _)) = written.last() {
+                let _ = timeout(STEP_TIMEOUT / 5, self.monitor.admin.delete_records(&scratch.name, 1, *last))
+                    .await;
+            }
+        }
+        leave_free(&nodes, 0)?;
+        // This change needs more blocks for the metadata log.
+        let replicas: Vec<String> = (1000..5000).map(|partition| format!("{partition}:1")).collect();
+        let replicas = replicas.join(",");
+        let change = scratch.try_configure("leader.replication.throttled.replicas", Some(&replicas));
+        let _ = tokio::join!(timeout(Duration::from_millis(plan.full_ms), change), sleep_ms(plan.full_ms));
+        if let Some(how) = plan.restart {
+            self.shut_down(nodes[0], how).await?;
+            self.start(nodes[0]).await?;
+        }
+
+        if plan.remedy != Remedy::AddSpace {
+            self.free(&mut scratch, &nodes, plan.remedy).await?;
+        }
+        for node in nodes {
+            on_disk(node, |disk| disk.set_capacity(None))?;
+        }
+        if plan.remedy != Remedy::DeleteTopic {
+            scratch.healthy().await?;
+            scratch.check_copies().await;
+            scratch.check_offsets(false).await?;
+        }
+        scratch.finish().await
+    }
+
+    /// Applies the remedy, and waits until every node has freed the space and the cluster has recovered.
+    async fn free(&self, scratch: &mut Scratch<'_>, nodes: &[&Node], remedy: Remedy) -> Result<(), Error> {
+        scratch.forget_before(DELETED_BEFORE);
+        let (scratch, monitor) = (&*scratch, self.monitor);
+        let request = poll(monitor.timeout, async || match remedy {
+            Remedy::DeleteRecords => {
+                Ok(monitor.admin.delete_records(&scratch.name, 0, DELETED_BEFORE).await.map(drop)?)
+            }
+            Remedy::LowerRetention => scratch.try_configure("retention.bytes", Some("300000")).await,
+            Remedy::DeleteTopic => scratch.try_delete().await,
+            Remedy::AddSpace => Ok(()),
+        });
+        let freed = poll(monitor.timeout, async || {
+            nodes.iter().try_for_each(|node| scratch.check_size(node, BALLAST_BYTES / 2))
+        });
+        // The space matters, whether or not the response arrives.
+        tokio::select! {
+            result = freed => result?,
+            _ = async { request.await.ok(); std::future::pending::<()>().await } => {}
+        }
+        let is_refilled = |node: &&Node| {
+            on_disk(node, |disk| Ok(disk.space()))
+                .is_ok_and(|it| it.is_some_and(|it| it.usable < REFILLED_BYTES))
+        };
+        poll(monitor.timeout, async || -> Result<(), Pending> {
+            if nodes.iter().any(is_refilled) { Ok(()) } else { monitor.check().await.map(drop) }
+        })
+        .await
+    }
+}
+
+fn leave_free(nodes: &[&Node], bytes: u64) -> Result<(), Error> {
+    nodes.iter().try_for_each(|node| on_disk(node, |disk| disk.set_capacity(Some(disk.used()? + bytes))))
+}

@@ -1,0 +1,175 @@
+//! Performs the admin operations of the schedule, one after another.
+
+use std::time::Duration;
+
+use minikafka_client::{
+    Admin, BrokerError, BrokerId, ConfigChange, ConfigResource, Error as ClientError, ErrorCode,
+    MorePartitions, PartitionIndex,
+};
+
+use super::Workload;
+use crate::error::Error;
+use crate::fault::{AdminOperation, Operation};
+use crate::health::Pending;
+use crate::topics::{MOVING, TopicSpec};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// More than a metadata record can hold.
+const OVERSIZED_BYTES: usize = 17 << 20;
+
+/// What earlier operations have left.
+struct Operator {
+    admin: Admin,
+    /// The generation of the temporary topic, and its number of partitions.
+    temporary: (u32, i32),
+    /// The topic and the key of the config that was set last.
+    changed: Option<(Option<&'static str>, &'static str)>,
+}
+
+impl Workload<'_> {
+    /// Performs the submitted operations in order. Returns only on an error.
+    pub(crate) async fn administer(&self) -> Result<(), Error> {
+        let mut operator = Operator { admin: self.client(&[])?.admin(), temporary: (0, 1), changed: None };
+        loop {
+            let Some(operation) = self.operations.lock().front().cloned() else {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            };
+            let admin = &operator.admin;
+            match operation {
+                AdminOperation::CreateTopics => {
+                    for spec in TopicSpec::initial() {
+                        self.create(admin, spec).await?;
+                    }
+                    if self.options.transactions {
+                        for spec in TopicSpec::transactional() {
+                            self.create(admin, spec).await?;
+                        }
+                        self.start_transactions()?;
+                    }
+                }
+                AdminOperation::Reassign(replicas) => {
+                    self.retry(async || self.reassign(admin, MOVING, &replicas).await).await;
+                }
+                AdminOperation::ReplaceTopic => {
+                    self.delete(admin, TopicSpec::temporary(operator.temporary.0).name).await;
+                    operator.temporary = (operator.temporary.0 + 1, 1);
+                    self.create(admin, TopicSpec::temporary(operator.temporary.0)).await?;
+                }
+                AdminOperation::Operator(operation) => self.operate(&mut operator, operation).await?,
+            }
+            self.operations.lock().pop_front();
+        }
+    }
+
+    async fn operate(&self, operator: &mut Operator, operation: Operation) -> Result<(), Error> {
+        let admin = &operator.admin;
+        match operation {
+            Operation::DeleteRecords { topic, percent } => {
+                let offset = self
+                    .recorder
+                    .lock()
+                    .live_partitions()
+                    .find(|it| it.topic == topic)
+                    .map(|it| it.delete_share(percent));
+                let Some(offset) = offset else { return Ok(()) };
+                // With weak settings the offset may be lost. Otherwise the high watermark returns to it.
+                let may_be_lost = !self.options.acks_all || self.options.unclean_elections;
+                self.retry(async || match admin.delete_records(topic, 0, offset).await {
+                    Err(error) if may_be_lost && error.kafka_code() == Some(ErrorCode::OffsetOutOfRange) => {
+                        Ok(())
+                    }
+                    result => Ok(result.map(drop)?),
+                })
+                .await;
+            }
+            Operation::AlterConfig { topic, key, value } => {
+                if let Some((topic, key)) = operator.changed.replace((topic, key)) {
+                    let initial = topic.and_then(|topic| TopicSpec::initial_config(topic, key));
+                    self.configure(admin, topic, key, initial.map_or(ConfigChange::Unset, ConfigChange::Set))
+                        .await;
+                }
+                self.configure(admin, topic, key, ConfigChange::Set(value.to_owned())).await;
+            }
+            Operation::OversizedConfig => {
+                // A broker may refuse it or close the connection. It only has to survive.
+                let change = [("chaos.oversized".to_owned(), ConfigChange::Set("x".repeat(OVERSIZED_BYTES)))];
+                let _ = admin.alter_configs(&ConfigResource::ClusterDefault, &change, false).await;
+            }
+            Operation::AddPartition(replicas) => {
+                let (spec, index) = (TopicSpec::temporary(operator.temporary.0), operator.temporary.1);
+                operator.temporary.1 += 1;
+                let assignment = Some(vec![replicas.into_iter().map(BrokerId).collect()]);
+                let request = [MorePartitions { topic: spec.name.clone(), total: index + 1, assignment }];
+                let done = Some(ErrorCode::InvalidPartitions);
+                self.retry(async || accepted(admin.create_partitions(&request, false).await, done)).await;
+                self.start_clients(self.register(spec, index..index + 1))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats a change until it is accepted or refused.
+    async fn configure(&self, admin: &Admin, topic: Option<&str>, key: &str, change: ConfigChange) {
+        let resource =
+            topic.map_or(ConfigResource::ClusterDefault, |it| ConfigResource::Topic(it.to_owned()));
+        let changes = [(key.to_owned(), change)];
+        let is_refusal = |error: &ClientError| {
+            matches!(error.kafka_code(), Some(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest))
+        };
+        self.retry(async || match admin.alter_configs(&resource, &changes, false).await {
+            Err(error) if !is_refusal(&error) => Err(error.into()),
+            _ => Ok(()),
+        })
+        .await;
+    }
+
+    /// Requests once that the first partition of a topic moves to these replicas.
+    pub(crate) async fn reassign(&self, admin: &Admin, topic: &str, replicas: &[i32]) -> Result<(), Pending> {
+        let replicas = replicas.iter().copied().map(BrokerId).collect();
+        let request = [((topic.to_owned(), PartitionIndex(0)), Some(replicas))];
+        accepted(admin.alter_reassignments(&request).await, None)?;
+        self.recorder.lock().verdict.reassignments += 1;
+        Ok(())
+    }
+
+    async fn create(&self, admin: &Admin, spec: TopicSpec) -> Result<(), Error> {
+        let (request, done) = ([spec.request()], Some(ErrorCode::TopicAlreadyExists));
+        self.retry(async || accepted(admin.create_topics(&request, false).await, done)).await;
+        if spec.producers > 0 {
+            let indexes = 0..spec.assignment.len() as i32;
+            self.start_clients(self.register(spec, indexes))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a topic while its clients still run.
+    async fn delete(&self, admin: &Admin, name: String) {
+        self.recorder
+            .lock()
+            .live_partitions()
+            .for_each(|partition| partition.deleted = partition.topic == name);
+        let (request, done) = (std::slice::from_ref(&name), Some(ErrorCode::UnknownTopicOrPartition));
+        self.retry(async || accepted(admin.delete_topics(request).await, done)).await;
+        self.tasks.lock().remove(&name);
+        self.recorder.lock().verdict.topics_deleted += 1;
+    }
+
+    async fn retry(&self, request: impl AsyncFn() -> Result<(), Pending>) {
+        while let Err(Pending(error)) = request().await {
+            *self.last_admin_error.lock() = error;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Whether a request has succeeded, or has failed with `already_done` because an earlier attempt did.
+pub(crate) fn accepted<K, T>(
+    response: Result<Vec<(K, Result<T, BrokerError>)>, ClientError>,
+    already_done: Option<ErrorCode>,
+) -> Result<(), Pending> {
+    match response?.into_iter().find_map(|(_, result)| result.err()) {
+        Some(error) if Some(error.code) != already_done => Err(Pending(error.to_string())),
+        _ => Ok(()),
+    }
+}
