@@ -1,7 +1,6 @@
-"""What a broker serves after kill -9, a power loss, a missed reassignment or a clock jump."""
+"""What a broker serves after kill -9, a power loss or a missed reassignment."""
 
 import os
-import pathlib
 import shutil
 import subprocess
 
@@ -16,7 +15,6 @@ from test_repair import fetch, kinds, start, write
 from test_repair_faults import reassign, wait
 
 PAGE = 4096
-FAKETIME = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
 CONFIG = {
     "log.cleaner.backoff.ms": 20,
     "replica.fetch.backoff.ms": 100,
@@ -213,25 +211,3 @@ def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(whole, miss
     assert elect(log.broker, log.name) == 0
     wait("it leads", lambda: log.state(2)["role"] == "leader")
     assert {value for _, value in read_all(returning.kafka, log.name)} == {b"fresh"}
-
-
-@pytest.mark.skipif(not FAKETIME, reason="needs libfaketime to move a broker's clock")
-def test_a_clock_that_is_briefly_ahead_deletes_nothing(whole, tmp_path, monkeypatch):
-    offset, follower = tmp_path / "offset", whole.brokers[2]
-    offset.write_text("+0")
-    with monkeypatch.context() as patch:
-        patch.setenv("LD_PRELOAD", str(FAKETIME))
-        patch.setenv("FAKETIME_TIMESTAMP_FILE", str(offset))
-        for name in ("FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"):
-            patch.setenv(name, "1")
-        restart(follower, {"log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0})
-    log, expiring = Log(whole, replicas=(1, 2)), Log(whole, {"retention.ms": 1}, replicas=(2,))
-    fill(log, 10)
-    wait("replication", lambda: log.state(2)["high_watermark"] == 10)
-    (tmp_path / "next").write_text("+30d")
-    (tmp_path / "next").replace(offset)
-    for end in (1, 2):
-        expiring.append(age=1000)
-        wait("retention has run", lambda end=end: expiring.state()["log_start_offset"] == end)
-    assert log.state(2)["log_start_offset"] == 0
-    follower.stop()

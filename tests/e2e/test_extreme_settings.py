@@ -144,13 +144,16 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 """
 
 
-def test_a_clock_jump_on_a_coordinator_expires_no_offsets(tmp_path, monkeypatch):
+def test_a_clock_jump_expires_no_offsets_and_no_records(tmp_path, monkeypatch):
     flag, library = tmp_path / "ahead", tmp_path / "clock.so"
     options = [f'-DFLAG="{flag}"', f"-DSECONDS={30 * DAY // 1000}", "-shared", "-fPIC", "-xc", "-"]
     subprocess.run(["cc", *options, "-o", library], input=SKEWED_CLOCK, text=True, check=True)
     config = {"offsets.retention.check.interval.ms": 20, "offsets.topic.replication.factor": 1}
-    with small_cluster(config | {"offsets.topic.num.partitions": 1}) as c:
+    config |= {"offsets.topic.num.partitions": 1, "log.retention.check.interval.ms": 20}
+    with small_cluster(config) as c:
         c.create("t", [[1]])
+        week, instant = Log(c), Log(c, {"retention.ms": 1})
+        week.append()
         with monkeypatch.context() as patched:
             patched.setenv("LD_PRELOAD", str(library))
             launch(c.brokers[1], {})
@@ -160,3 +163,10 @@ def test_a_clock_jump_on_a_coordinator_expires_no_offsets(tmp_path, monkeypatch)
         flag.touch()
         wait("expiry has run during the jump", lambda: brief.offsets() == [])
         assert kept.offsets() == [7]
+        for end in (1, 2):
+            instant.append(age=1000)
+            wait(
+                "retention has run during the jump",
+                lambda end=end: instant.state()["log_start_offset"] == end,
+            )
+        assert week.state()["log_start_offset"] == 0

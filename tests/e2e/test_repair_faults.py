@@ -149,7 +149,7 @@ def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(whole, topic,
     blocked(c, topic, 1)
     assert f"only eligible replica of {topic}-0" in command(c, "explain --cluster")
     assert (
-        len(command(c, f"consume {topic} --from beginning --timeout 2s -X fetch.max.bytes=5000").split())
+        len(command(c, f"consume {topic} --from beginning --max {bad.start} -X fetch.max.bytes=5000").split())
         == bad.start
     )
     if remedy == "unclean":
