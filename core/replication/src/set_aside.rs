@@ -52,6 +52,7 @@ impl Replica {
             if start > online.log.end_offset() {
                 let truncated = online.log.truncate_fully_at(start, now)?;
                 online.after_cut(truncated, out);
+                online.high_watermark = start;
             }
             let end = online.log.end_offset();
             let batches = split_batches(read.records).map_while(|it| it.and_then(Batch::from_leader).ok());

@@ -25,7 +25,7 @@ impl Consumer {
                 cx.send(Node::Broker(cx.pick(brokers)), Message::Consume { at, position: self.position });
                 cx.after(cx.millis(20..if self.finishing { 150 } else { 600 }), Timer::Tick);
             }
-            Input::Message(_, Message::Consumed { position, result }) if position == self.position => {
+            Input::Message(broker, Message::Consumed { position, result }) if position == self.position => {
                 match result {
                     ReadResult::Records { records, end } => {
                         for record in records {
@@ -34,6 +34,10 @@ impl Consumer {
                             cx.observe(Observation::Client(at, ClientEvent::Consumed(record)));
                         }
                         self.skip_to(cx, at, end.unwrap_or(position));
+                        // A fetch returns one segment, which may hold a single record.
+                        if self.finishing && self.position > position {
+                            cx.send(broker, Message::Consume { at, position: self.position });
+                        }
                     }
                     ReadResult::OutOfRange { log_start } => self.seek(cx, at, log_start),
                     ReadResult::Failed => {}
