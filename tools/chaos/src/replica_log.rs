@@ -46,7 +46,7 @@ pub(crate) fn read_committed(
     let (mut committed, mut open) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     visit(directory, |header, record| match Marker::from_record(header, &record) {
         Some(marker) => {
-            committed.extend(open.remove(&header.producer_id).filter(|_| marker.commit).unwrap_or_default())
+            committed.extend(open.remove(&header.producer_id).filter(|_| marker.commit).unwrap_or_default());
         }
         None => {
             let id = TransactionalRecord::from_bytes(record.value.as_deref().unwrap_or_default());

@@ -134,7 +134,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    fn start_clients(&self, topic: TopicContext) -> Result<(), Error> {
+    fn start_clients(&self, topic: &TopicContext) -> Result<(), Error> {
         let streams = TopicSpec::initial().map(|spec| spec.assignment.len() * usize::from(spec.producers));
         let rate = f64::from(self.options.rate) / streams.iter().sum::<usize>() as f64;
         let (acks, idempotence) = if self.options.acks_all { ("all", "true") } else { ("1", "false") };

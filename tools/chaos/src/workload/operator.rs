@@ -17,6 +17,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// More than a metadata record can hold.
 const OVERSIZED_BYTES: usize = 17 << 20;
 
+/// The result for each item of an admin request.
+type Results<K, T> = Vec<(K, Result<T, BrokerError>)>;
+
 /// What earlier operations have left.
 struct Operator {
     admin: Admin,
@@ -103,7 +106,7 @@ impl Workload<'_> {
                 let request = [MorePartitions { topic: spec.name.clone(), total: index + 1, assignment }];
                 let done = Some(ErrorCode::InvalidPartitions);
                 self.retry(async || accepted(admin.create_partitions(&request, false).await, done)).await;
-                self.start_clients(self.register(spec, index..index + 1))?;
+                self.start_clients(&self.register(spec, index..index + 1))?;
             }
         }
         Ok(())
@@ -138,7 +141,7 @@ impl Workload<'_> {
         self.retry(async || accepted(admin.create_topics(&request, false).await, done)).await;
         if spec.producers > 0 {
             let indexes = 0..spec.assignment.len() as i32;
-            self.start_clients(self.register(spec, indexes))?;
+            self.start_clients(&self.register(spec, indexes))?;
         }
         Ok(())
     }
@@ -165,7 +168,7 @@ impl Workload<'_> {
 
 /// Whether a request has succeeded, or has failed with `already_done` because an earlier attempt did.
 pub(crate) fn accepted<K, T>(
-    response: Result<Vec<(K, Result<T, BrokerError>)>, ClientError>,
+    response: Result<Results<K, T>, ClientError>,
     already_done: Option<ErrorCode>,
 ) -> Result<(), Pending> {
     match response?.into_iter().find_map(|(_, result)| result.err()) {
