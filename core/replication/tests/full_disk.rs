@@ -49,6 +49,7 @@ impl Follower {
         let at = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(0) };
         let mut replica = Replica::new(at, me, log, None, ReplicaConfig::default());
         let metadata = PartitionMetadata {
+            adding: Default::default(),
             replicas: vec![leader, me],
             isr: [leader].into(),
             leader: Some(leader),
