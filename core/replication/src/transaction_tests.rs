@@ -53,6 +53,7 @@ impl Partition {
     /// Starts a leader epoch. The first member of the ISR leads, and broker 2 never fetches.
     fn elect(&mut self, epoch: i32, isr: &[i32]) {
         let metadata = PartitionMetadata {
+            adding: Default::default(),
             replicas: vec![BrokerId(1), BrokerId(2)],
             isr: isr.iter().copied().map(BrokerId).collect(),
             leader: Some(BrokerId(isr[0])),

@@ -19,7 +19,9 @@ pub(super) fn on_disks<'a>(name: &str, disks: impl Iterator<Item = &'a SimDisk>)
         for (path, _) in disk.files() {
             let directory = path.parent().and_then(|it| it.file_name()?.to_str()).unwrap_or_default();
             let kept = directory.split('.').next() == Some(name) && !directory.ends_with("-delete");
-            if kept && path.extension().is_some_and(|it| it == "log" || it == "torn") {
+            // A segment whose name did not survive a power loss is lost with it.
+            let named = !path.ends_with("prepared.log");
+            if kept && named && path.extension().is_some_and(|it| it == "log" || it == "torn") {
                 found.extend(records::salvage(&disk.content(&path).unwrap_or_default().into()));
             }
         }

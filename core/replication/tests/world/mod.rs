@@ -380,7 +380,7 @@ fn facts(
     replicas: Vec<BrokerId>,
 ) -> PartitionMetadata {
     PartitionMetadata {
-        adding: std::collections::BTreeSet::new(),
+        adding: BTreeSet::new(),
         replicas,
         isr,
         leader,
