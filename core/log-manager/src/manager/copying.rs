@@ -169,7 +169,7 @@ impl<H: Clone> LogManager<H> {
             if blocked {
                 let reason = restored_reason(hosted.lineage(rt).unwrap_or_default().end);
                 rt.update(&hosted.handle, |replica, out| {
-                    replica.mark_damaged(reason, Severity::Restored, out)
+                    replica.mark_damaged(reason, Severity::Restored, out);
                 });
             }
             logs.assign_roles(rt, [&hosted.at]);

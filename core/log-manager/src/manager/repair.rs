@@ -135,12 +135,12 @@ impl<H: Clone> LogManager<H> {
             return Ok(());
         }
         let now = rt.now().mono;
+        let most_complete = rt.update(&hosted.handle, |replica, _| replica.has_most_complete_log(now));
         match hosted.severity(rt) {
-            Some(Severity::Shortened) => {
-                if rt.update(&hosted.handle, |replica, _| replica.has_most_complete_log(now)) {
-                    self.accept_log_end(rt, logs, hosted, "no other replica has more records")?;
-                }
+            Some(Severity::Shortened) if most_complete => {
+                self.accept_log_end(rt, logs, hosted, "no other replica has more records")?;
             }
+            Some(Severity::Shortened) => {}
             Some(Severity::Restored) if hosted.settings.unclean_elections => {
                 self.accept_log_end(rt, logs, hosted, "the topic allows unclean elections")?;
             }
