@@ -120,7 +120,7 @@ fn a_bad_batch_in_front_of_good_ones_is_told_apart_from_a_torn_tail() {
     let (log, report) = reopen(&disk, unclean(0), &written).unwrap();
     let torn = report.torn.unwrap();
     assert_eq!((log.end_offset(), torn.later_segments.len(), log.segment_count()), (Offset(0), 1, 1));
-    assert!(report.removal.paths.iter().any(|path| path.ends_with("00000000000000000012.log.deleted")));
+    assert!(torn.kept.iter().any(|path| path.ends_with("00000000000000000012.0.torn")));
 }
 
 #[test]
