@@ -7,7 +7,7 @@ import pytest
 import web
 from clients import BROKER, TOPIC, ask, codec, configure, read_all
 from cluster import BINARY, Cluster, eventually
-from config_support import TIMERS
+from config_support import TIMERS, now
 from confluent_kafka import Producer
 from metrics import Metrics
 from playwright.sync_api import expect
@@ -158,7 +158,8 @@ def test_explain_finds_a_hanging_transaction(c, topic):
     node, key = c.brokers[1], "transaction.partition.verification.enable"
     c.create(topic, [[1]])
     configure(node, BROKER, "", **{key: "false"})
-    data = [{"Index": 0, "Records": codec.batch(attrs=0x10, pid=999_999, pepoch=0, seq=0)}]
+    # With the default timestamp, retention would delete the record.
+    data = [{"Index": 0, "Records": codec.batch(attrs=0x10, pid=999_999, pepoch=0, seq=0, ts=now())}]
     request = {"TransactionalId": topic, "Acks": 1, "TopicData": [{"Name": topic, "PartitionData": data}]}
     wait(
         "a write",

@@ -30,12 +30,23 @@ UNCLEAN = "unclean_leader_election_enable"
 CONFIG = {SCRUB_RATE: 0, "replica.fetch.backoff.ms": 100, "replica.fetch.max.bytes": 3000}
 
 
-@pytest.fixture(scope="module")
-def c():
+def cluster():
     """Without the scrub and with long sessions, so that only the test moves leaders."""
     timers = {**lab.LAB, "broker.session.timeout.ms": 4000, "replica.lag.time.max.ms": 20000}
     config = CONFIG | {"auto.leader.rebalance.enable": "false", "log.cleaner.backoff.ms": 20}
-    with lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=config, timers=timers) as running:
+    return lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=config, timers=timers)
+
+
+@pytest.fixture(scope="module")
+def c():
+    with cluster() as running:
+        yield running
+
+
+@pytest.fixture
+def own_cluster():
+    """For a test that fills a disk, which moves the leaders of all topics."""
+    with cluster() as running:
         yield running
 
 
@@ -260,30 +271,27 @@ def test_damage_found_while_running_is_not_truncated_after_a_crash(whole, topic)
     assert len(codec.batches(fetch(node, topic, bad.stop)["Records"])) >= 19
 
 
-@pytest.mark.parametrize("free, restarts", [(0, False), (300_000, True)])
-def test_deleting_records_frees_the_old_files_of_a_copy_that_does_not_fit(whole, free, restarts):
-    c, log = whole, Log(whole, {"internal.segment.bytes": 100_000}, replicas=(1, 2))
+@pytest.mark.parametrize("free, restarts", [(300_000, True), (0, False)])
+def test_deleting_records_frees_the_old_files_of_a_copy_that_does_not_fit(own_cluster, free, restarts):
+    c, log = own_cluster, Log(own_cluster, {"internal.segment.bytes": 100_000}, replicas=(1, 2))
     for _ in range(50):
         log.append(value=bytes(20_000), acks=-1)
     bad = damage(c, log.name, 1, 1)
     disk_faults.limit(log.broker, free)
-    try:
-        wait("the read fails", lambda: fetch(log.broker, log.name, bad.start)["ErrorCode"] == STORAGE_ERROR)
-        wait("the repair starts", lambda: "repair_started" in kinds(c, log.name, 1))
-        if restarts:
-            restart(log.broker, {})
-        topics = [{"Name": log.name, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}]
-        ask(c.brokers[2], "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 20000})
-        wait("space", lambda: disk_faults.free_bytes(log.broker) > 800_000)
-        wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
-    finally:
-        disk_faults.unlimit(log.broker)
+    wait("the read fails", lambda: fetch(log.broker, log.name, bad.start)["ErrorCode"] == STORAGE_ERROR)
+    wait("the repair starts", lambda: "repair_started" in kinds(c, log.name, 1))
+    if restarts:
+        restart(log.broker, {})
+    topics = [{"Name": log.name, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}]
+    ask(c.brokers[2], "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 20000})
+    wait("space", lambda: disk_faults.free_bytes(log.broker) > 800_000)
+    wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
 
 
 def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(whole):
     c, source = whole, whole.brokers[2]
     restart(source, {"log.cleaner.enable": "false"})
-    config = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1, "delete.retention.ms": 1}
+    config = {"cleanup.policy": "compact", "delete.retention.ms": 1}
     log = Log(c, config | {"internal.segment.bytes": 20_000, "min.insync.replicas": 2}, replicas=(1, 2))
     wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
     log.append(key=b"first", value=bytes(200), acks=-1)
@@ -291,6 +299,7 @@ def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(whole):
     for n in range(60):
         log.append(key=b"%d" % n, value=bytes(1000), acks=-1)
     log.append(key=b"stale", value=None, acks=-1)
+    log.alter(TOPIC, log.name, {"max.compaction.lag.ms": 1})
 
     def expired():
         log.append(key=b"fresh", acks=-1)

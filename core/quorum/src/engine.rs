@@ -727,7 +727,7 @@ impl<R> Engine<R> {
         config: EngineConfig,
         seed: u128,
         now: Now,
-        bug: crate::SeededBug,
+        bug: SeededBug,
     ) -> Result<Self, QuorumError> {
         Engine::start(Directory { disk: Arc::clone(disk), config, bug: Some(bug) }, seed, now)
     }
