@@ -308,6 +308,7 @@ def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(whole):
     wait("the tombstone expires on broker 1", expired)
     log.alter(TOPIC, log.name, {"min.compaction.lag.ms": 10**9, "max.compaction.lag.ms": 10**9})
     start_slow_repair(c, log.name, 0)
+    assert configure(source, BROKER, "2", leader_replication_throttled_rate=1000)[0] == 0
     wait("the stale record is copied", lambda: log.state()["log_end_offset"] >= 2)
     wipe(source)
     wait("the files are restored", lambda: "repair_abandoned" in kinds(c, log.name, 1))
