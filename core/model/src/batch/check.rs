@@ -10,7 +10,7 @@ use super::decompressor::Decompressor;
 use super::header::{HEADER_BYTES, set_max_timestamp, write_header};
 use super::records::RecordError;
 use super::refusal::{BatchRefusal, FaultyRecords, RecordFault};
-use super::scan::{RecordFacts, scan};
+use super::scan::{RecordSummary, scan};
 use super::{
     Batch, BatchError, BatchHeader, Checked, CompressionType, DecompressError, MAX_DECOMPRESSED_BYTES,
     Received, TimestampType,
@@ -188,12 +188,12 @@ fn fault_of(
     header: &BatchHeader,
     rules: &CheckRules,
     now: WallMs,
-    record: RecordFacts,
+    record: RecordSummary,
 ) -> Option<RecordFault> {
     if rules.compacted && record.key.is_none() {
         return Some(RecordFault::NoKey);
     }
-    let RecordFacts { offset_delta, timestamp, key, value, .. } = record;
+    let RecordSummary { offset_delta, timestamp, key, value, .. } = record;
     let offset = header.base_offset.plus(0).0.wrapping_add(offset_delta);
     if rules.timestamp_type == TimestampType::CreateTime && timestamp != -1 {
         let age = now.0.wrapping_sub(timestamp);

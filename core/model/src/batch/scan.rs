@@ -11,7 +11,7 @@ const TRACE_BYTES: usize = 64;
 
 /// The record fields that validation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct RecordFacts {
+pub(super) struct RecordSummary {
     /// The record's offset delta.
     pub(super) offset_delta: i64,
     /// The timestamp in milliseconds.
@@ -31,7 +31,7 @@ pub(super) struct RecordFacts {
 pub(super) fn scan(
     header: &BatchHeader,
     plain: &mut impl BufRead,
-    mut visit: impl FnMut(i32, RecordFacts),
+    mut visit: impl FnMut(i32, RecordSummary),
 ) -> Result<(), RecordError> {
     let announced = header.count.max(0);
     for index in 0..announced {
@@ -43,23 +43,23 @@ pub(super) fn scan(
         let length = varint(plain).ok_or_else(|| malformed("its length is not a valid varint"))?;
         let length = usize::try_from(length).map_err(|_| malformed("its length is negative"))?;
         // Most records lie within one buffer, and a slice is faster to parse.
-        let (facts, unread) = if let Some(mut record) = buffered(plain).get(..length) {
-            let parsed = (facts(header, &mut record), record.len());
+        let (summary, unread) = if let Some(mut record) = buffered(plain).get(..length) {
+            let parsed = (parse_record(header, &mut record), record.len());
             plain.consume(length);
             parsed
         } else {
             let mut record = plain.by_ref().take(length as u64);
-            let (facts, unread) = (facts(header, &mut record), record.limit() as usize);
+            let (summary, unread) = (parse_record(header, &mut record), record.limit() as usize);
             if skip(plain, unread) < unread {
                 return Err(fewer());
             }
-            (facts, unread)
+            (summary, unread)
         };
-        let facts = facts.map_err(malformed)?;
+        let summary = summary.map_err(malformed)?;
         if unread > 0 {
             return Err(malformed("bytes are left over at its end"));
         }
-        visit(index, facts);
+        visit(index, summary);
     }
     match skip(plain, usize::MAX) {
         0 => Ok(()),
@@ -67,7 +67,7 @@ pub(super) fn scan(
     }
 }
 
-fn facts(header: &BatchHeader, record: &mut impl BufRead) -> Result<RecordFacts, &'static str> {
+fn parse_record(header: &BatchHeader, record: &mut impl BufRead) -> Result<RecordSummary, &'static str> {
     byte(record).ok_or("it has no attributes")?;
     let timestamp_delta = varint(record).ok_or("its timestamp is not a valid varint")?;
     let offset_delta = varint(record).ok_or("its offset is not a valid varint")?;
@@ -94,7 +94,7 @@ fn facts(header: &BatchHeader, record: &mut impl BufRead) -> Result<RecordFacts,
         TimestampType::CreateTime => header.base_timestamp.wrapping_add(timestamp_delta),
         TimestampType::LogAppendTime => header.max_timestamp,
     };
-    Ok(RecordFacts { offset_delta, timestamp, key, value, trace })
+    Ok(RecordSummary { offset_delta, timestamp, key, value, trace })
 }
 
 /// Passes a nullable field and copies its first bytes to `start`. Returns its length, unless it is cut short.
