@@ -190,18 +190,21 @@ impl SetAside {
     ///
     /// The high watermark is only a lower bound of what was committed. The records above it were uncommitted
     /// if a leader of a clean history lacked them, and a record of that leader's epoch proves that the copy
-    /// continues its log.
+    /// continues its log. That history must reach back to the last record: an election between that record and
+    /// the source's may have been unclean, and nothing shows it once the leader has recovered.
     pub(crate) fn is_replaced_by(&self, copy: &Lineage, clean: bool) -> bool {
         let high_watermark = self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark);
         let source_epoch = self.checkpoint.and_then(|it| it.source_epoch);
         let continues_source =
             copy.epochs.entries().iter().any(|it| Some(it.epoch) == source_epoch && it.start < copy.end);
+        let has_tail = copy.contains(&self.lineage, self.lineage.end);
+        let next_epoch = self.lineage.epoch_before(self.lineage.end).map(LeaderEpoch::next);
+        let source_is_successor = source_epoch.is_some() && source_epoch <= next_epoch;
         // Nothing is known about records that could not be read.
-        let has_all = self.lineage.end > Offset::ZERO
-            && self.lineage.end >= high_watermark
-            && copy.contains(&self.lineage, self.lineage.end);
+        let has_all = has_tail && self.lineage.end > Offset::ZERO && self.lineage.end >= high_watermark;
         copy.end >= high_watermark
             && copy.contains(&self.lineage, self.committed_end())
+            && (has_tail || source_is_successor)
             && (clean || continues_source || has_all)
     }
 }
@@ -247,6 +250,14 @@ mod tests {
             let replaced = [true, false].map(|clean| set_aside().is_replaced_by(&copy, clean));
             assert_eq!(replaced, [after_clean_history, otherwise], "{copy:?}");
         }
+    }
+
+    #[test]
+    fn a_tail_that_an_election_before_the_damage_may_have_lost_is_kept() {
+        let mut files = set_aside();
+        files.checkpoint.as_mut().unwrap().source_epoch = Some(LeaderEpoch(3));
+        assert!(!files.is_replaced_by(&lineage(0, 120, &[(1, 0), (3, 95)]), true));
+        assert!(files.is_replaced_by(&lineage(0, 120, &[(1, 0), (3, 100)]), true));
     }
 
     #[test]

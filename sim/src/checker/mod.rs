@@ -59,6 +59,8 @@ struct Suspension {
     lossless: bool,
     /// Those of [`ARCHIVE`], which nothing but a fault may take.
     survivors: Option<Survivors>,
+    /// See [`Checker::damaged_after_copying`].
+    silently_damaged: BTreeSet<Record>,
 }
 
 pub(crate) struct Checker {
@@ -118,7 +120,7 @@ impl Checker {
     /// Until [`Checker::renew_budget`], a partition may lose records once it has needed an unclean election.
     /// Without ELR that is any election, because the last member of an ISR stays in it whatever it has lost.
     pub(crate) fn suspend_budget(&mut self, lossless: bool) {
-        self.suspension = Some(Suspension { lossless, survivors: None });
+        self.suspension = Some(Suspension { lossless, survivors: None, silently_damaged: BTreeSet::new() });
         if !self.cx.setup.elr && !lossless {
             self.partitions.values_mut().for_each(|it| it.may_lose = true);
         }
@@ -150,6 +152,14 @@ impl Checker {
         Some((partition, survival::on_disks(&partition.name, disks)))
     }
 
+    /// A fault hit records that a repair had already copied and verified. Until the scrub finds that, the node
+    /// counts them as copied. No check can close this gap, because the fault may follow the check.
+    pub(crate) fn damaged_after_copying(&mut self, records: impl Iterator<Item = Record>) {
+        if let Some(suspension) = &mut self.suspension {
+            suspension.silently_damaged.extend(records);
+        }
+    }
+
     /// Notes which committed records a fault has spared.
     pub(crate) fn count_survivors<'a>(&mut self, disks: impl Iterator<Item = &'a SimDisk>) {
         let survivors = self.archive(disks).filter(|(partition, _)| !partition.has_lost);
@@ -161,10 +171,10 @@ impl Checker {
     }
 
     pub(crate) fn check_survivors<'a>(&self, disks: impl Iterator<Item = &'a SimDisk>) -> Checked {
-        let Some(survivors) = self.suspension.as_ref().and_then(|it| it.survivors.as_ref()) else {
+        let Some(Suspension { survivors: Some(survivors), silently_damaged, .. }) = &self.suspension else {
             return Ok(());
         };
-        self.archive(disks).map_or(Ok(()), |(_, found)| survivors.check(&found))
+        self.archive(disks).map_or(Ok(()), |(_, found)| survivors.check(&(&found | silently_damaged)))
     }
 
     pub(crate) fn losses(&self) -> u64 {

@@ -3,6 +3,7 @@
 //! Records may be lost here. Still, no node may delete the last copy of one, offsets may be reused only after
 //! an unclean election that was needed, and the cluster must recover.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::admin::{self, ARCHIVE, EVENTS};
 use crate::context::Checked;
 use crate::coverage::{Event, Fault};
 use crate::message::Node;
+use crate::records;
 use crate::setup::{DATA_DIR, ms};
 
 /// Two passes of the scrub, after which no damage is undetected.
@@ -111,9 +113,20 @@ impl Injector {
         let segments = self.replica_files(id, at).into_iter().filter(is_segment);
         let Some(segment) = self.cx.shuffled(segments).pop() else { return Ok(()) };
         self.cluster.checker.expect_damage(id, at);
+        let node = Node::Broker(id);
+        let intact = |it: &mut Injector| {
+            let content = it.cluster.machine(node).disk.content(&segment).unwrap_or_default();
+            BTreeSet::from_iter(records::salvage(&content.into()))
+        };
+        let before = intact(self);
         self.destroy(|it| {
-            it.damage_file(Node::Broker(id), &segment);
-        })
+            it.damage_file(node, &segment);
+        })?;
+        if self.stage(id, at) == Some(RepairStage::Copying) {
+            let hit = &before - &intact(self);
+            self.cluster.checker.damaged_after_copying(hit.into_iter());
+        }
+        Ok(())
     }
 
     fn stage(&self, id: BrokerId, at: TopicPartition) -> Option<RepairStage> {
