@@ -66,7 +66,8 @@ def test_a_full_follower_waits_at_a_log_start_inside_a_batch(request, tmp_path):
 @pytest.mark.parametrize("segment", [SEGMENT, 1 << 30], ids=["closed_segments", "active_segment"])
 @may_mount
 def test_delete_records_frees_a_full_follower(request, tmp_path, segment):
-    with SmallDisks(tmp_path, combined=False) as c:
+    # Only the follower fills up. The leader has space for all records, whenever it deletes its segments.
+    with SmallDisks(tmp_path, combined=False, size=16 * MIB) as c:
         leader, follower = c.brokers[1], c.brokers[2]
         follower.fill(leave=1024 * KIB)
         c.create("t", [[1, 2]], internal_segment_bytes=segment)

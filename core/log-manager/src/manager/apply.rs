@@ -270,6 +270,8 @@ impl<H: Clone> LogManager<H> {
         if sources.is_empty() {
             return 0;
         }
+        // A jump is noticed only between two readings, so the first one precedes any record that could expire.
+        self.expiry_time(rt);
         let recovers = sources.iter().any(|(_, source)| matches!(source, Source::Existing(_)));
         let threads = if recovers { self.config.recovery_threads } else { CREATION_THREADS };
         let mut resolved = BTreeMap::new();
