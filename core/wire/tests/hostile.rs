@@ -1,6 +1,8 @@
 //! No input causes a panic, a hang or allocations beyond a small multiple of its length. There is only one
 //! test function because the allocator's counters are process-wide.
 
+// A binary of its own, because it measures the allocations of the process.
+#[path = "it/support/mod.rs"]
 mod support;
 
 use bytes::Bytes;

@@ -1,13 +1,13 @@
 //! Runs the commands in `tests/data/*.txt` and compares the output with the indented lines. Files named after
 //! a KAFKA issue or a KIP reproduce bugs that Kafka once had.
 
-mod world;
+use crate::world;
 
 macro_rules! transcripts {
     ($($name:ident: $file:literal,)*) => { $(
         #[test]
         fn $name() {
-            let told = include_str!(concat!("data/", $file));
+            let told = include_str!(concat!("../data/", $file));
             let actual = world::run(told);
             assert!(told == actual, "{} does not match. Actual transcript:\n{actual}", $file);
         }

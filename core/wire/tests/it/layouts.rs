@@ -1,10 +1,10 @@
 //! The field tables against the layouts of every message of Kafka 4.4, field by field.
 
-mod support;
-
 use minikafka_wire::table::{Table, Type};
 use minikafka_wire::{APIS, Versions};
 use serde_json::Value;
+
+use crate::support;
 
 #[test]
 fn every_table_is_kafkas() {
@@ -110,7 +110,7 @@ fn tags_ascend_in_the_order_of_the_table() {
 
 #[test]
 fn the_protocol_page_is_fresh() {
-    let page = include_str!("../../../docs/protocol.md");
+    let page = include_str!("../../../../docs/protocol.md");
     assert!(
         page == minikafka_wire::doc::protocol(),
         "docs/protocol.md is stale: cargo run -p minikafka-wire --example protocol > docs/protocol.md"

@@ -1,6 +1,6 @@
 //! Runs the checks of the fuzz targets on their seeds and on a fixed sequence of mutations.
 
-#[path = "../fuzz/checks/mod.rs"]
+#[path = "../../fuzz/checks/mod.rs"]
 pub mod checks;
 
 use rand::rngs::StdRng;

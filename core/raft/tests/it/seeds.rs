@@ -2,14 +2,12 @@
 //! partitioned; messages are delayed, dropped, duplicated and reordered. `world` checks invariants after
 //! every step, and the quorum must make progress once the faults end.
 
-mod world;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::world::World;
 use minikafka_model::ControllerId;
 use minikafka_raft::{Input, Payload, Raft, Waiting};
-use world::World;
 
 const SEEDS: u64 = 300;
 

@@ -1,14 +1,12 @@
 //! Equality with the `kafka-protocol` crate, both directions, for every API and version it has. Values come
 //! from walking our tables.
 
-mod support;
-
+use crate::support::hex;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as theirs;
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use minikafka_wire::seed::{UnknownTags, sample};
 use minikafka_wire::{ApiKey, Direction, api};
-use support::hex;
 
 /// Samples per API, version and direction.
 const SAMPLES: u64 = 60;

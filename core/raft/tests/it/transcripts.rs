@@ -3,9 +3,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "the transcripts are read from the disk")]
 
-mod world;
-
 use std::path::Path;
+
+use crate::world;
 
 #[test]
 fn every_transcript_matches() {

@@ -1,11 +1,9 @@
 //! Many legal changes cannot add up to a snapshot that nodes refuse.
 
-mod world;
-
+use crate::world::World;
 use minikafka_control::{Command, ConfigOp, Faults, IncrementalAlterConfigs, NamedResource, Response};
 use minikafka_metadata::{encode_snapshot, snapshot_len};
 use minikafka_model::{BrokerId, ErrorCode};
-use world::World;
 
 fn alter(world: &mut World, broker: i32, op: &ConfigOp) -> Result<(), ErrorCode> {
     let ops = (0..500).map(|index| (format!("key{index}"), op.clone())).collect();

@@ -1,15 +1,13 @@
 //! Byte equality with real traffic of Kafka 4.4, both directions, every key and version.
 
-mod support;
-
 use std::collections::BTreeSet;
 
+use crate::support::{Exchange, exchanges, fields_of, hex, response_body_at};
 use bytes::Bytes;
 use minikafka_wire::{
     APIS, ApiKey, Direction, Request, RequestFrame, RequestHeader, RequestRefusal, api, decode_response,
     encode_request, encode_response,
 };
-use support::{Exchange, exchanges, fields_of, hex, response_body_at};
 
 #[test]
 fn every_version_we_speak_was_recorded() {

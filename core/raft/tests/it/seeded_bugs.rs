@@ -1,10 +1,10 @@
 //! Disables each guard in turn and checks that a transcript changes or an invariant fails.
 
-mod world;
-
 use std::path::Path;
 
 use minikafka_raft::SeededBug;
+
+use crate::world;
 
 #[test]
 fn without_a_guard_a_transcript_changes() {

@@ -22,7 +22,7 @@ fn names_are_unique_and_follow_the_rules() {
 
 #[test]
 fn the_page_is_fresh() {
-    let page = include_str!("../../../docs/metrics.md");
+    let page = include_str!("../../../../docs/metrics.md");
     assert!(
         page == metric::reference(),
         "docs/metrics.md is stale: cargo run -p minikafka-model --example metrics > docs/metrics.md"

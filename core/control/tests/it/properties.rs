@@ -1,8 +1,7 @@
 //! Property tests over random command sequences. After every decision invariants M1 to M3 hold (see
 //! `World::command`), a controller that takes over sees the same state, and no decision is undone.
 
-mod world;
-
+use crate::world::World;
 use minikafka_control::{
     AlterPartition, Command, Control, CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders,
     ElectionKind, Faults, FeatureUpdate, IsrMember, NewIsr, NewPartitions, NewTopic, PartitionName,
@@ -13,7 +12,8 @@ use minikafka_metadata::{
 };
 use minikafka_model::{BrokerId, ClusterId, ErrorCode, LeaderEpoch, Mono, PartitionEpoch, TopicPartition};
 use proptest::prelude::*;
-use world::World;
+
+use crate::world;
 
 const BROKERS: i32 = 4;
 

@@ -391,14 +391,12 @@ fn facts(
 }
 
 /// Runs a transcript and returns it with the actual output.
-#[cfg_attr(feature = "seeded-bugs", allow(dead_code, reason = "used by one of the two tests"))]
 pub(crate) fn run(script: &str) -> String {
     script::run(script, &ReplicaConfig::default())
 }
 
 /// Runs a transcript with a seeded bug enabled.
 #[cfg(feature = "seeded-bugs")]
-#[allow(dead_code, reason = "used by one of the two tests")]
 pub(crate) fn run_with(script: &str, seeded: Option<minikafka_replication::SeededBug>) -> String {
     script::run(script, &ReplicaConfig { seeded, ..ReplicaConfig::default() })
 }

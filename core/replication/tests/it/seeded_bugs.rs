@@ -1,11 +1,11 @@
 //! Checks that every seeded bug changes at least one transcript.
 
-mod world;
-
 use minikafka_replication::SeededBug;
 
+use crate::world;
+
 macro_rules! stories {
-    ($($file:literal,)*) => { [$(($file, include_str!(concat!("data/", $file))),)*] };
+    ($($file:literal,)*) => { [$(($file, include_str!(concat!("../data/", $file))),)*] };
 }
 
 const STORIES: &[(&str, &str)] = &stories! {

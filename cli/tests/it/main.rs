@@ -1,0 +1,4 @@
+//! Tests of the command line, in one binary.
+
+mod log_dump;
+mod usage;

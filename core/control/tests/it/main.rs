@@ -1,0 +1,8 @@
+//! Tests of the controller's state machine, in one binary.
+
+mod properties;
+#[cfg(feature = "seeded-bugs")]
+mod seeded_bugs;
+mod size_limits;
+mod transcripts;
+mod world;

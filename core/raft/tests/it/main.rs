@@ -1,0 +1,7 @@
+//! Tests of the Raft core, in one binary.
+
+#[cfg(feature = "seeded-bugs")]
+mod seeded_bugs;
+mod seeds;
+mod transcripts;
+mod world;

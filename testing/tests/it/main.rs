@@ -1,0 +1,8 @@
+//! Tests of the client against an embedded cluster, in one binary.
+
+mod causes;
+mod cluster;
+mod consumer;
+mod group_consumer;
+mod released_api;
+mod transactions;
