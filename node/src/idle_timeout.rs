@@ -129,9 +129,9 @@ mod tests {
 
     use super::*;
 
-    const LIMIT: Duration = Duration::from_millis(50);
+    const LIMIT: Duration = Duration::from_secs(60);
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_blocked_read_and_a_blocked_write_time_out() {
         let (_peer, stream) = tokio::io::duplex(1);
         let mut stream = IdleTimeout::new(stream, LIMIT);
@@ -139,17 +139,17 @@ mod tests {
         assert_eq!(stream.write_all(b"ab").await.expect_err("full").kind(), io::ErrorKind::TimedOut);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_pause_of_this_process_restarts_the_timeout() {
         let (_peer, stream) = tokio::io::duplex(1);
         let mut stream = IdleTimeout::new(stream, LIMIT);
-        std::thread::sleep(LIMIT * 2);
+        tokio::time::advance(LIMIT * 2).await;
         let resumed = Instant::now();
         stream.read_u8().await.expect_err("silent");
-        assert!(resumed.elapsed() >= LIMIT);
+        assert_eq!(resumed.elapsed(), LIMIT);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn writes_do_not_restart_a_timeout_on_reads() {
         let (_peer, stream) = tokio::io::duplex(1);
         let mut stream = IdleTimeout::new(stream, LIMIT).reads_only();
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(stream.read_u8().await.expect_err("silent").kind(), io::ErrorKind::TimedOut);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn progress_in_either_direction_restarts_the_timeout() {
         for reads in [true, false] {
             let (mut peer, stream) = tokio::io::duplex(1);
@@ -174,7 +174,7 @@ mod tests {
                 stream.write_u8(1).await.expect("open");
             }
             stream.read_u8().await.expect_err("silent");
-            assert!(progress.elapsed() >= LIMIT);
+            assert_eq!(progress.elapsed(), LIMIT);
         }
     }
 }

@@ -28,10 +28,12 @@ mod faults;
 mod liveness;
 mod message;
 mod net;
+mod parallel;
 mod records;
 mod setup;
 mod world;
 
 pub use coverage::{Counts, Coverage, Event, Fault};
+pub use parallel::simulate_all;
 pub use setup::{Bug, Power, Setup};
 pub use world::{Outcome, World};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use minikafka_sim::{Coverage, Power, Setup, World};
+use minikafka_sim::{Coverage, Power, Setup, simulate_all};
 
 const USAGE: &str = "minikafka-sim --seed N            one seed, with the last steps if it fails
 minikafka-sim --seeds FIRST COUNT  a campaign
@@ -27,13 +27,16 @@ fn main() -> ExitCode {
     };
     let (mut failed, mut void, mut steps) = (0_u64, 0_u64, 0_u64);
     let mut total = Coverage::default();
-    for seed in first..first.saturating_add(count) {
-        let mut setup = Setup::of_seed(seed);
+    let setup = |index| {
+        let mut setup = Setup::of_seed(first.saturating_add(index));
         if has("--break-budget") {
             setup.power = Power::FailsEverywhere;
         }
         setup.trace = count == 1;
-        let (outcome, coverage) = World::new(&setup).simulate();
+        setup
+    };
+    simulate_all(count, setup, |outcome, coverage| {
+        let seed = outcome.seed;
         total.add(&coverage);
         steps += outcome.steps;
         void += u64::from(outcome.void());
@@ -52,7 +55,7 @@ fn main() -> ExitCode {
                 outcome.counts, outcome.losses, outcome.hash
             );
         }
-    }
+    });
     if has("--coverage") {
         total.faults.iter().for_each(|(fault, count)| println!("{count:>10} fault {fault:?}"));
         total.events.iter().for_each(|(event, count)| println!("{count:>10} event {event:?}"));

@@ -5,7 +5,7 @@ import pytest
 
 from lab import OUTSIDE, ROOT, Compose
 
-SEEDS = pathlib.Path(os.environ.get("MINIKAFKA_SEEDS", ROOT.parent / "shared" / "seeds"))
+SEEDS = pathlib.Path(os.environ["MINIKAFKA_SEEDS"])
 
 
 @pytest.fixture(scope="module")

@@ -161,14 +161,14 @@ def test_old_offsets_expire_after_a_restart(c):
 @covers("offsets.topic.replication.factor", "offsets.commit.timeout.ms")
 def test_commits_fail_below_the_minimum_isr_while_reads_continue():
     config = {"offsets.topic.replication.factor": 2, "offsets.topic.num.partitions": 1}
-    with small_cluster(config | {"min.insync.replicas": 2, "offsets.commit.timeout.ms": 100}, 3) as c:
+    with small_cluster(config | {"min.insync.replicas": 2, "offsets.commit.timeout.ms": 6000}, 3) as c:
         topic, group = c.create("t", [[1, 2, 3]]), Group(c)
         (follower,) = (c.brokers[id] for id in c.partition(OFFSETS)["replicas"] if id != group.node.id)
         wait("a commit succeeds", lambda: group.commit(topic, 1) == 0)
         follower.stop()
         started = time.monotonic()
         assert (group.commit(topic, 2), group.offsets()) == (15, [1])
-        assert time.monotonic() - started < 5
+        assert time.monotonic() - started > 5.9, "the default timeout is 5 s"
         follower.start()
         wait("the commit is replicated", lambda: group.offsets() == [2])
 

@@ -111,7 +111,7 @@ def test_every_case_agrees_or_is_listed(verdict, record_property):
     unexplained = {n: {"ours": differ[n], "kafka": recorded(n, served_keys), "rule": RECORDED[n]["rule"]} for n in differ if n not in ACCEPTED}
     report.parent.mkdir(exist_ok=True)
     report.write_text(json.dumps(unexplained, indent=1))
-    assert not unexplained, f"{sorted(unexplained)} differ and are not listed; both answers of each stand in {report.relative_to(ROOT)}"
+    assert not unexplained, f"{sorted(unexplained)} differ and are not listed; both answers of each stand in {report.relative_to(ROOT)}: {json.dumps(unexplained)[:6000]}"
 
 
 def test_no_listed_difference_is_gone(verdict):

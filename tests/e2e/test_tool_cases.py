@@ -246,9 +246,7 @@ def failures(play, place, c, topics, configs):
     play.side(place, (128, 137), 139, state="b23-dead")
     play.side(place, 526, 570, 140, 631, state="b23-dead")
     play.turn(place, 329, 330, 332, 281)
-    time.sleep(1)
     play.turn(place, 141, 282)
-    time.sleep(1)
     play.turn(place, 142)
     play.end()
     b3.start()
@@ -280,10 +278,9 @@ def no_quorum(play, place, c):
     leader = next(n for n in c.controllers.values() if n.get("/v1/state")["raft"]["role"] == "leader")
     others = [n for n in c.controllers.values() if n is not leader]
     others[0].kill()
-    time.sleep(4)
     play.side(place, 367, 368, 370)
     leader.kill()
-    time.sleep(6)
+    eventually("the last voter has no leader", lambda: others[1].get("/v1/state")["raft"]["leader"] is None, 30)
     play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 671, 713, state="no-quorum", jobs=16)
 
 

@@ -106,15 +106,13 @@ async fn a_waiting_fetch_is_woken_by_a_write() {
     let cluster = Cluster::start(2).await;
     let id = topic(&cluster, "t", &[1, 2]).await;
     let mut reader = cluster.client(1).await;
-    let reading =
-        tokio::spawn(async move { (fetch(&mut reader, id, 0, 10_000).await, std::time::Instant::now()) });
+    // Its wait would outlast the client's timeout.
+    let reading = tokio::spawn(async move { fetch(&mut reader, id, 0, 3_600_000).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let started = std::time::Instant::now();
     let mut writer = cluster.client(1).await;
     assert_eq!(produce(&mut writer, id, 1, 1000, batch(&["x"])).await.error_code, 0);
-    let (read, ended) = reading.await.expect("read");
+    let read = reading.await.expect("read");
     assert_eq!((read.error_code, read.high_watermark), (0, 1));
-    assert!(ended.duration_since(started) < Duration::from_secs(5));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

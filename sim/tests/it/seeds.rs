@@ -1,13 +1,17 @@
 //! The standard seeds, determinism, and runs that exceed the fault budget.
 
-use minikafka_sim::{Coverage, Event, Fault, Outcome, Power, Setup, World};
+use minikafka_sim::{Coverage, Event, Fault, Outcome, Power, Setup, World, simulate_all};
 
 const SEEDS: u64 = 200;
-const TRANSACTIONAL_SEEDS: usize = 30;
+const TRANSACTIONAL_SEEDS: u64 = 30;
+
+fn assert_passed(outcome: &Outcome) {
+    assert_eq!(outcome.broken, None, "seed {0}: cargo run -p minikafka-sim -- --seed {0}", outcome.seed);
+}
 
 fn run(setup: &Setup) -> (Outcome, Coverage) {
     let (outcome, coverage) = World::new(setup).simulate();
-    assert_eq!(outcome.broken, None, "seed {0}: cargo run -p minikafka-sim -- --seed {0}", setup.seed);
+    assert_passed(&outcome);
     (outcome, coverage)
 }
 
@@ -20,10 +24,13 @@ fn loses_records(setup: &Setup) -> bool {
 #[test]
 fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
     let (mut total, mut void) = (Coverage::default(), 0);
-    for seed in (1..=SEEDS).chain((Setup::FIRST_TRANSACTIONAL_SEED..).take(TRANSACTIONAL_SEEDS)) {
-        let (outcome, coverage) = run(&Setup::of_seed(seed));
-        total.add(&coverage);
-        void += u64::from(outcome.void());
+    for (first, count) in [(1, SEEDS), (Setup::FIRST_TRANSACTIONAL_SEED, TRANSACTIONAL_SEEDS)] {
+        let setup = |index| Setup::of_seed(first + index);
+        simulate_all(count, setup, |outcome, coverage| {
+            assert_passed(&outcome);
+            total.add(&coverage);
+            void += u64::from(outcome.void());
+        });
     }
     for fault in Fault::ALL {
         assert!(total.faults.contains_key(fault), "{fault:?} was never injected");
@@ -38,6 +45,12 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
 #[test]
 fn a_damaged_offset_is_not_taken_for_a_lost_tail() {
     assert!(run(&Setup::of_seed(6842)).1.faults.contains_key(&Fault::LastReplicaDamage));
+}
+
+/// All brokers lose power, and then the only replica with the last committed records is repaired.
+#[test]
+fn a_repair_keeps_records_that_an_earlier_election_lost() {
+    assert!(run(&Setup::of_seed(8840)).1.events.contains_key(&Event::DamageFound));
 }
 
 #[test]
