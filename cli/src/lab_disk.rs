@@ -41,9 +41,10 @@ fn apply(args: &LabDisk) -> io::Result<Status> {
     });
     let lost = loss.map(|loss| disk.lose_power(loss)).transpose()?;
     let used_bytes = disk.used()?;
-    let capacity = args.capacity.or(args.free.map(|free| used_bytes.saturating_add(free)));
-    if capacity.is_some() || args.unlimited {
-        disk.set_capacity(capacity)?;
+    if args.capacity.is_some() || args.unlimited {
+        disk.set_capacity(args.capacity)?;
+    } else if let Some(bytes) = args.free {
+        disk.leave_free(bytes)?;
     }
     let space = disk.space();
     Ok(Status {

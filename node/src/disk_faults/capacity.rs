@@ -12,6 +12,14 @@ const FILE: &str = "capacity";
 /// The file has a fixed size, so that one write replaces its content.
 const WIDTH: usize = 20;
 
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Limit {
+    /// The bytes that the files may take.
+    Total(u64),
+    /// The bytes that they may take in addition. The node turns this into a total before its next write.
+    Free(u64),
+}
+
 /// The file that holds the capacity. A node reads it before each change that needs space.
 #[derive(Debug)]
 pub(super) struct Capacity(File);
@@ -22,22 +30,40 @@ impl Capacity {
         File::options().read(true).write(true).create(true).truncate(false).open(path).map(Capacity)
     }
 
-    pub(super) fn get(&self) -> Option<u64> {
+    pub(super) fn get(&self) -> Option<Limit> {
         let mut text = [0; WIDTH];
         self.0.read_exact_at(&mut text, 0).ok()?;
-        str::from_utf8(&text).ok()?.trim().parse().ok()
+        let text = str::from_utf8(&text).ok()?.trim();
+        text.parse().ok().map(if text.starts_with('+') { Limit::Free } else { Limit::Total })
     }
 
-    pub(super) fn set(&self, bytes: Option<u64>) -> io::Result<()> {
-        let text = bytes.map_or_else(|| "unlimited".to_owned(), |bytes| bytes.to_string());
-        self.0.write_all_at(format!("{text:WIDTH$}").as_bytes(), 0)
+    /// Replaces the limit, under a lock that excludes other processes.
+    pub(super) fn update(&self, change: impl FnOnce(Option<Limit>) -> Option<Limit>) -> io::Result<()> {
+        self.0.lock()?;
+        let text = match change(self.get()) {
+            Some(Limit::Total(bytes)) => bytes.to_string(),
+            Some(Limit::Free(bytes)) => format!("+{bytes}"),
+            None => "unlimited".to_owned(),
+        };
+        self.0.write_all_at(format!("{text:WIDTH$}").as_bytes(), 0).and(self.0.unlock())
+    }
+}
+
+impl Limit {
+    pub(super) fn total(self, used: u64) -> u64 {
+        match self {
+            Limit::Total(bytes) => bytes,
+            Limit::Free(bytes) => used.saturating_add(bytes),
+        }
     }
 }
 
 /// The space of a directory whose capacity is limited.
 pub(crate) fn limited_space(directory: &Path) -> Option<VolumeSpace> {
-    let total = Capacity(File::open(directory.join(STATE_DIRECTORY).join(FILE)).ok()?).get()?;
-    Some(VolumeSpace { total, usable: total.saturating_sub(used(directory).ok()?) })
+    let limit = Capacity(File::open(directory.join(STATE_DIRECTORY).join(FILE)).ok()?).get()?;
+    let used = used(directory).ok()?;
+    let total = limit.total(used);
+    Some(VolumeSpace { total, usable: total.saturating_sub(used) })
 }
 
 pub(super) fn used(directory: &Path) -> io::Result<u64> {

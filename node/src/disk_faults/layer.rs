@@ -17,7 +17,7 @@ use minikafka_storage::{DirEntry, Disk, File, OpenMode};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
-use super::capacity::{Capacity, allocated, used_by};
+use super::capacity::{Capacity, Limit, allocated, used_by};
 use super::journal::Journal;
 use super::{BLOCK, FileId, STATE_DIRECTORY};
 
@@ -92,13 +92,14 @@ impl Volume {
 
     /// How many of the wanted bytes are free, in whole blocks.
     fn available(&self, state: &mut State, wanted: u64) -> u64 {
-        let Some(capacity) = self.capacity.get() else {
+        let Some(limit) = self.capacity.get() else {
             state.counted_at = None;
             return wanted;
         };
-        let is_short = state.used.saturating_add(wanted) > capacity;
+        let is_relative = matches!(limit, Limit::Free(_));
+        let is_short = state.used.saturating_add(wanted) > limit.total(state.used);
         let is_stale = |at: Instant| state.freed_since_count || at.elapsed() > RECOUNT_INTERVAL;
-        if state.counted_at.is_none_or(|at| is_short && is_stale(at)) {
+        if is_relative || state.counted_at.is_none_or(|at| is_short && is_stale(at)) {
             // An open file keeps its blocks, even if it has been removed.
             let open = state.open.iter().filter_map(|(id, inode)| Some((*id, inode.upgrade()?)));
             let open: BTreeMap<_, _> =
@@ -108,7 +109,11 @@ impl Volume {
                 (state.counted_at, state.freed_since_count) = (Some(Instant::now()), false);
             }
         }
-        wanted.min(capacity.saturating_sub(state.used) / BLOCK * BLOCK)
+        if is_relative {
+            // After a failure the next write tries again.
+            let _ = self.capacity.update(|limit| limit.map(|it| Limit::Total(it.total(state.used))));
+        }
+        wanted.min(limit.total(state.used).saturating_sub(state.used) / BLOCK * BLOCK)
     }
 
     /// A new name takes no space, but needs a free block.

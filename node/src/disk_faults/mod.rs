@@ -66,7 +66,18 @@ impl DiskFaults {
     /// # Errors
     /// An I/O operation fails.
     pub fn set_capacity(&self, bytes: Option<u64>) -> io::Result<()> {
-        capacity::Capacity::open(&self.directory)?.set(bytes)
+        capacity::Capacity::open(&self.directory)?.update(|_| bytes.map(capacity::Limit::Total))
+    }
+
+    /// Limits the capacity to what the files take at the node's next write, plus `bytes`.
+    ///
+    /// The node does the counting. A count from outside could miss a write, and no real disk holds more than its
+    /// capacity.
+    ///
+    /// # Errors
+    /// An I/O operation fails.
+    pub fn leave_free(&self, bytes: u64) -> io::Result<()> {
+        capacity::Capacity::open(&self.directory)?.update(|_| Some(capacity::Limit::Free(bytes)))
     }
 
     /// Drops changes that were not synced. Whatever remains counts as synced afterwards.

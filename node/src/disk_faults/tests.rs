@@ -76,6 +76,20 @@ fn a_full_disk_refuses_growth_until_files_are_deleted_and_closed() {
 }
 
 #[test]
+fn free_space_is_counted_from_what_the_node_holds() {
+    let node = Node::new();
+    let reserve = node.create("reserve", &[1; PAGE]).unwrap();
+    // Invisible from outside, like a write in progress.
+    let _open = node.create("removed", &[1; 4 * PAGE]).unwrap();
+    node.disk.remove_file(&node.path("removed")).unwrap();
+    node.faults.leave_free(BLOCK).unwrap();
+    let file = node.create("file", b"x").unwrap();
+    assert!(is_full(file.write_at(b"x", BLOCK)));
+    reserve.set_len(0).unwrap();
+    file.write_at(b"x", BLOCK).unwrap();
+}
+
+#[test]
 fn both_roles_share_one_capacity() {
     let (directory, faults) = (tempfile::tempdir().unwrap(), Faults::new());
     let [broker, controller] = [(); 2].map(|()| faults.disk(Arc::new(OsDisk), directory.path(), true));

@@ -115,7 +115,7 @@ impl Injector {
         self.cluster.checker.expect_damage(id, at);
         let node = Node::Broker(id);
         let intact = |it: &mut Injector| {
-            let content = it.cluster.machine(node).disk.content(&segment).unwrap_or_default();
+            let content = it.cluster.machine(node).disk.content(&segment.0).unwrap_or_default();
             BTreeSet::from_iter(records::salvage(&content.into()))
         };
         let before = intact(self);

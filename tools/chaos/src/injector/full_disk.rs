@@ -104,5 +104,5 @@ impl Injector<'_> {
 }
 
 fn leave_free(nodes: &[&Node], bytes: u64) -> Result<(), Error> {
-    nodes.iter().try_for_each(|node| on_disk(node, |disk| disk.set_capacity(Some(disk.used()? + bytes))))
+    nodes.iter().try_for_each(|node| on_disk(node, |disk| disk.leave_free(bytes)))
 }
