@@ -17,13 +17,15 @@ WORKDIR /src
 COPY --from=manifests /skeleton .
 RUN docker/build-static --dependencies
 COPY . .
+# For `minikafka --version`; the build context has no repository.
+ARG MINIKAFKA_COMMIT
 RUN touch .touch-sources && docker/build-static /minikafka
 RUN docker/pack /minikafka /slim /full
 
 FROM ${BASE_IMAGE} AS full
 COPY --from=build /full /
 RUN echo 'kafka:x:1000:0:minikafka:/var/lib/kafka:/bin/bash' >>/etc/passwd
-ARG VERSION=0.1.0
+ARG VERSION=0.2.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
@@ -39,7 +41,7 @@ CMD ["/etc/kafka/docker/run"]
 
 FROM scratch AS slim
 COPY --from=build /slim /
-ARG VERSION=0.1.0
+ARG VERSION=0.2.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \

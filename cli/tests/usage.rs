@@ -22,6 +22,19 @@ fn free_port() -> u16 {
 }
 
 #[test]
+fn the_version_names_the_commit_and_the_newest_data_format() {
+    let formats = include_str!("../../docs/formats.md");
+    let table = formats.lines().skip_while(|line| !line.starts_with("| Format version |"));
+    let newest = table.take_while(|line| line.starts_with('|')).last().expect("the table of versions");
+    let format = newest.split('|').nth(1).expect("a first column").trim();
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("MINIKAFKA_BUILT_FROM"));
+    assert_eq!(
+        String::from_utf8_lossy(&minikafka(&["--version"]).stdout),
+        format!("minikafka {version} (commit {commit}, data format {format})\n")
+    );
+}
+
+#[test]
 fn wrong_usage_is_2() {
     for words in [
         &["topic", "wander"][..],
