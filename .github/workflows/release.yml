@@ -1,0 +1,99 @@
+# A tag vVERSION drafts a release with archives, wheels and images, each with a checksum.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+env:
+  RUSTUP_TOOLCHAIN: 1.95.0
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with Cargo.toml and the changelog
+        run: |
+          grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          grep -Fx "## ${GITHUB_REF_NAME#v}" CHANGELOG.md
+
+  test:
+    needs: version
+    uses: ./.github/workflows/test.yml
+
+  binaries:
+    needs: version
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update -q && sudo apt-get install -q -y --no-install-recommends kcat
+      - if: runner.os == 'macOS'
+        run: brew install kcat
+      - run: tools/release
+      - run: tools/check-wheel target/dist/*.whl
+      - uses: actions/upload-artifact@v4
+        with:
+          name: binaries-${{ matrix.runner }}
+          path: target/dist/minikafka-*
+          if-no-files-found: error
+
+  images:
+    needs: version
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - name: Build, run and save both images
+        shell: bash
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          mkdir images
+          for target in full slim; do
+            image=minikafka:$version-$target
+            file=minikafka-$version-image-$target-$(uname -m).tar.gz
+            docker build --target "$target" --tag "$image" \
+              --build-arg VERSION="$version" --build-arg MINIKAFKA_COMMIT="${GITHUB_SHA::7}" .
+            docker run --rm --entrypoint /usr/bin/minikafka "$image" --version
+            docker save "$image" | gzip >"images/$file"
+            (cd images && sha256sum "$file" >"$file.sha256")
+          done
+      - uses: actions/upload-artifact@v4
+        with:
+          name: images-${{ matrix.runner }}
+          path: images
+          if-no-files-found: error
+
+  draft:
+    needs: [test, binaries, images]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          path: assets
+          merge-multiple: true
+      - run: sha256sum --check ./*.sha256
+        working-directory: assets
+      - name: Draft the release with its section of the changelog
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          awk -v title="## ${GITHUB_REF_NAME#v}" '/^## / { inside = $0 == title; next } inside' CHANGELOG.md >notes.md
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md assets/*
