@@ -301,6 +301,7 @@ impl fmt::Display for ProduceError {
         let Detail { topic, partition, why, last_known, .. } = &*self.0;
         write!(f, "{topic}-{partition}: ")?;
         match why {
+            GaveUp::Refused if self.persisted() == Persisted::Maybe => write!(f, "failed: {}", self.cause())?,
             GaveUp::Refused => write!(f, "refused: {}", self.cause())?,
             GaveUp::Deadline { limit } => {
                 write!(f, "not delivered within {} ms: {}", limit.as_millis(), self.cause())?;
@@ -351,6 +352,19 @@ mod tests {
             "{text}"
         );
         assert!(text.ends_with("2 times; it is not stored"), "{text}");
+    }
+
+    #[test]
+    fn a_write_that_may_be_stored_is_not_called_refused() {
+        for (attempt, start) in
+            [(refused(7, true), "orders-0: failed: "), (refused(19, false), "orders-0: refused: ")]
+        {
+            let mut history = History::default();
+            history.add(attempt);
+            let text = ProduceError::new("orders".into(), PartitionIndex(0), GaveUp::Refused, history, None)
+                .to_string();
+            assert!(text.starts_with(start), "{text}");
+        }
     }
 
     #[test]
