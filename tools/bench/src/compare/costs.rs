@@ -172,7 +172,8 @@ impl Results {
             "## Cost of settings\n\n\
              Each throughput run writes {} MB in full batches to a new minikafka cluster, \
              without retention.\n\
-             The baseline has six partitions and does not sync.\n\n{}",
+             The baseline has six partitions and does not sync. It is measured again beside each setting,\n\
+             so compare figures only within a row.\n\n{}",
             self.volume_mb,
             self.table().markdown()
         )
