@@ -1,10 +1,9 @@
 //! Runs the checks of the fuzz targets on their seeds and on a fixed sequence of mutations.
 
-#[path = "../../fuzz/checks/mod.rs"]
-pub mod checks;
-
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+
+use crate::checks;
 
 const MUTATIONS: usize = 1000;
 

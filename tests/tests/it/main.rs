@@ -1,5 +1,7 @@
 //! Tests of the workspace as a whole, in one binary.
 
+#[path = "../../fuzz/checks/mod.rs"]
+pub mod checks;
 mod fuzz_checks;
 mod grafana;
 mod workspace;
