@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::each_api;
 use crate::support::{Exchange, exchanges, fields_of, hex, response_body_at};
 use bytes::Bytes;
 use minikafka_wire::{

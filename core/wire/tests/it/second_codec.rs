@@ -1,6 +1,7 @@
 //! Equality with the `kafka-protocol` crate, both directions, for every API and version it has. Values come
 //! from walking our tables.
 
+use crate::each_api;
 use crate::support::hex;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as theirs;
