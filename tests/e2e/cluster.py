@@ -14,6 +14,9 @@ import probe  # noqa: E402  (raw Kafka requests: probe.Conn)
 LAB = {"broker.session.timeout.ms": 1500, "broker.heartbeat.interval.ms": 300, "replica.lag.time.max.ms": 2000,
        "replica.high.watermark.checkpoint.interval.ms": 1000}
 
+# The probe stamps records with a fixed date in the past. The first retention check, 30 s after a start, would delete them.
+NO_RETENTION = {"log.initial.task.delay.ms": 86_400_000}
+
 
 def eventually(what, condition, within, every=0.05):
     """The first true value of condition(); fails after `within` seconds, naming `what` and the last value or error."""

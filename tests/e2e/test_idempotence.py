@@ -3,12 +3,12 @@
 import clients
 import confluent_kafka
 import pytest
-from cluster import Cluster, eventually, probe
+from cluster import NO_RETENTION, Cluster, eventually, probe
 
 
 @pytest.fixture(scope="module")
 def c():
-    with Cluster("--brokers", "2", "--controllers", "1") as running:
+    with Cluster("--brokers", "2", "--controllers", "1", config=NO_RETENTION) as running:
         yield running
 
 

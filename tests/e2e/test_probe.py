@@ -2,7 +2,7 @@
 import collections, concurrent.futures, json, pathlib, random, string
 
 import pytest
-from cluster import ROOT, Cluster, probe
+from cluster import NO_RETENTION, ROOT, Cluster, probe
 
 ORACLE = ROOT / "tests" / "oracle"
 RECORDED = json.loads((ORACLE / "probe" / "answers-kafka-4.4.json").read_text())["cases"]
@@ -81,7 +81,7 @@ def verdict():
     probe.load(str(ORACLE / "probe"))
     # Kafka's own defaults, and what stood in the files of the cluster that gave the recorded answers.
     with Cluster(timers={}, config={"offsets.topic.replication.factor": 3, "transaction.state.log.replication.factor": 3,
-                                    "transaction.state.log.min.isr": 2, "group.initial.rebalance.delay.ms": 0}) as c:
+                                    "transaction.state.log.min.isr": 2, "group.initial.rebalance.delay.ms": 0, **NO_RETENTION}) as c:
         ours, kafkas = served(c)
         brokers = probe.discover(c.bootstrap)
         answers, called = ask(brokers, list(probe.CASES))

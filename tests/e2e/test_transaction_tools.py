@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from cluster import BINARY, Cluster, eventually, probe
+from cluster import BINARY, NO_RETENTION, Cluster, eventually, probe
 from codec import batch
 from confluent_kafka import KafkaException, Producer
 
@@ -15,7 +15,7 @@ def c():
     # Without verification, a write can open a transaction that no coordinator knows.
     config = {"transaction.partition.verification.enable": "false", "transaction.state.log.num.partitions": 1}
     config |= {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
-    with Cluster("--brokers=1", "--controllers=1", timers={}, config=config) as cluster:
+    with Cluster("--brokers=1", "--controllers=1", timers={}, config=config | NO_RETENTION) as cluster:
         yield cluster
 
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 from clients import BROKER, TOPIC, ask, configure, read_all
-from cluster import Cluster, eventually, probe
+from cluster import NO_RETENTION, Cluster, eventually, probe
 from config_support import TIMERS, covers, restart, small_cluster, wait
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from group_support import configs
@@ -30,7 +30,7 @@ CONFIG = SMALL | {
 
 @pytest.fixture(scope="module")
 def c():
-    with small_cluster(CONFIG, brokers=3) as cluster:
+    with small_cluster(CONFIG | NO_RETENTION, brokers=3) as cluster:
         yield cluster
 
 

@@ -171,9 +171,7 @@ impl Controllers {
         if current.generation != generation {
             return;
         }
-        let voter = self.voters[current.next % self.voters.len()].clone();
-        current.next = (current.next + 1) % self.voters.len();
-        current.point_at(voter);
+        current.rotate(&self.voters);
     }
 
     /// Drops this connection and moves on to the next controller.
@@ -256,6 +254,16 @@ impl Controllers {
 }
 
 impl Current {
+    fn rotate(&mut self, voters: &[Voter]) {
+        // After a redirect, the next in turn may be the one that has just failed. If it is paused, a second
+        // attempt takes as long as the first, and the new active controller fences this broker meanwhile.
+        if voters[self.next % voters.len()].address == self.voter.address {
+            self.next += 1;
+        }
+        self.point_at(voters[self.next % voters.len()].clone());
+        self.next = (self.next + 1) % voters.len();
+    }
+
     fn point_at(&mut self, voter: Voter) {
         self.voter = voter;
         self.client = None;
@@ -299,6 +307,21 @@ impl HasErrorCode for CallError {
         match self {
             CallError::TimedOut { .. } => ErrorCode::RequestTimedOut,
             CallError::Stopping => ErrorCode::NotController,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_controller_that_failed_is_not_tried_again_at_once() {
+        let voters = ["a", "b", "c"].map(|address| Voter { id: None, address: address.to_owned() });
+        for (failed, next) in voters.iter().flat_map(|voter| (0..3).map(move |next| (voter, next))) {
+            let mut current = Current { voter: failed.clone(), client: None, next, generation: 0 };
+            current.rotate(&voters);
+            assert_ne!(current.voter, *failed);
         }
     }
 }
