@@ -78,7 +78,8 @@ async fn a_frozen_leader_is_not_awaited_once_another_leads() {
         // Both brokers return the same metadata.
         broker.model().brokers = Some((old.port, new.port));
     }
-    let mut consumer = old.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest).start();
+    let client = old.client(&[("request.timeout.ms", "3600000"), ("delivery.timeout.ms", "7200000")]);
+    let mut consumer = client.consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
     old.script(ApiKey::Fetch, 1..100_000, Action::ServeWithoutResponse);
     eventually("the old leader is silent", || old.calls(ApiKey::Fetch) > 0).await;
@@ -88,9 +89,8 @@ async fn a_frozen_leader_is_not_awaited_once_another_leads() {
     }
     new.append(0, &["b"]);
     // The overdue response triggers a metadata refresh long before the request times out.
-    let begun = std::time::Instant::now();
-    assert_eq!(next(&mut consumer).await, (1, "b".to_owned()));
-    assert!(begun.elapsed() < std::time::Duration::from_secs(15), "it waited for the time-out");
+    let record = tokio::time::timeout(std::time::Duration::from_secs(120), next(&mut consumer)).await;
+    assert_eq!(record.expect("the consumer finds the new leader"), (1, "b".to_owned()));
 }
 
 #[tokio::test]

@@ -139,17 +139,16 @@ impl Accumulator {
     /// The backoff, which grows with consecutive failures at the same broker.
     fn pause_after(&self, batch: &Batch, outcome: &AttemptOutcome) -> Duration {
         let pause = self.rules.backoff.pause(batch.tries_there.saturating_sub(1));
-        match outcome {
-            // An election or a transaction marker reaches all brokers within milliseconds.
-            AttemptOutcome::Refused { error, .. }
-                if matches!(
-                    error.code,
-                    ErrorCode::NotLeaderOrFollower | ErrorCode::ConcurrentTransactions
-                ) =>
-            {
-                pause / ELECTION_PART
-            }
-            _ => pause,
+        // An election or a transaction marker usually reaches all brokers within milliseconds.
+        let clears_soon = matches!(outcome, AttemptOutcome::Refused { error, .. }
+            if matches!(error.code, ErrorCode::NotLeaderOrFollower | ErrorCode::ConcurrentTransactions));
+        // Retrying sooner must not mean giving up sooner, as it would with few `retries`.
+        let short = pause / ELECTION_PART;
+        let retries_left = self.rules.retries.saturating_sub(batch.tries);
+        if clears_soon && short.saturating_mul(retries_left) >= self.rules.delivery_timeout {
+            short
+        } else {
+            pause
         }
     }
 

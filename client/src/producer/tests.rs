@@ -117,6 +117,20 @@ async fn a_lost_response_causes_no_duplicate() {
 }
 
 #[tokio::test]
+async fn few_retries_last_for_their_whole_backoff() {
+    for code in [ErrorCode::NotLeaderOrFollower, ErrorCode::ConcurrentTransactions] {
+        let broker = Scripted::start(1).await;
+        broker.script(ApiKey::Produce, 1..=4, Action::Refuse(code.code()));
+        let producer = broker.client(&[("retries", "3"), ("retry.backoff.ms", "100")]).producer();
+        let begun = std::time::Instant::now();
+        let error = send(&producer, "x").await.await.expect_err("refused four times");
+        assert_eq!(error.gave_up(), &GaveUp::Retries);
+        // 100, 200 and 400 ms, less the jitter of 20 %.
+        assert!(begun.elapsed() >= Duration::from_millis(560), "{code:?}: {:?}", begun.elapsed());
+    }
+}
+
+#[tokio::test]
 async fn a_non_retriable_error_fails_immediately() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [2], Action::Refuse(87));
