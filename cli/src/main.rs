@@ -28,6 +28,7 @@ use crate::args::{Arguments, Cluster, Command, Log};
 
 fn main() -> ExitCode {
     minikafka_node::raise_malloc_thresholds();
+    exit_on_panic();
     if let Some(code) =
         minikafka_kafka_tools::run(std::env::args_os().map(|word| word.to_string_lossy().into_owned()))
     {
@@ -62,6 +63,15 @@ fn main() -> ExitCode {
             None => failure.report(output),
         },
     }
+}
+
+/// Makes a panic in any thread exit with Rust's usual code. A release build would otherwise end with SIGABRT.
+fn exit_on_panic() {
+    let print_message = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        print_message(info);
+        std::process::exit(101);
+    }));
 }
 
 /// Removes a malformed KEY=VALUE setting from an error, because it may hold a secret.

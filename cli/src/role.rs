@@ -28,6 +28,8 @@ pub(crate) fn node(args: &Role) -> Outcome {
 
 /// Ties the process to its supervisor, and loads and logs the configuration.
 fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
+    // The command's hook would exit before the node's could say what to do.
+    drop(std::panic::take_hook());
     minikafka_node::exit_on_panic();
     if let Some(supervisor) = args.supervisor {
         minikafka_node::end_with_parent(supervisor).map_err(Failure::error)?;

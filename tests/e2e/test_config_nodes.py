@@ -373,15 +373,17 @@ def test_a_leader_sends_ahead_of_acknowledgements(outstanding, pipelined):
 
 @covers("replica.fetch.backoff.ms")
 def test_a_follower_reconnects_after_its_backoff():
-    with small_cluster({"replica.fetch.backoff.ms": 0, "broker.session.timeout.ms": HOUR}, 2) as c:
+    with small_cluster({"replica.fetch.backoff.ms": HOUR, "broker.session.timeout.ms": HOUR}, 2) as c:
         Log(c, replicas=(1, 2))
         c.brokers[1].kill()
         with socket.create_server(c.brokers[1].address()) as former_leader:
-            former_leader.settimeout(20)
-            started = time.monotonic()
-            for _ in range(25):
-                former_leader.accept()[0].close()
-            assert time.monotonic() - started < 15, "the default backoff is 1 s"
+            # The delay doubles up to the backoff. With the default of 1 s, it would never reach 2 s.
+            former_leader.settimeout(2)
+            with pytest.raises(TimeoutError):
+                for _ in range(25):
+                    former_leader.accept()[0].close()
+            former_leader.settimeout(60)
+            former_leader.accept()[0].close()
 
 
 @covers("minikafka.replica.fetcher.spread", "num.replica.fetchers")
