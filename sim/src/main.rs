@@ -1,5 +1,6 @@
 //! Runs seeds of the simulation: one to repeat a failure, many for a campaign.
 
+use std::cell::Cell;
 use std::process::ExitCode;
 
 use minikafka_sim::{Coverage, Power, Setup, simulate_all};
@@ -10,7 +11,31 @@ minikafka-sim --seeds FIRST COUNT  a campaign
   --trace          print the last steps of a seed that passes
   --coverage       print how often each fault and event occurred";
 
+thread_local! {
+    /// The seed that this thread is running.
+    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// A release build cannot catch a panic, so the campaign ends there and must name the seed.
+fn report_seed_on_panic() {
+    let print_message = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        print_message(info);
+        if let Some(seed) = SEED.get() {
+            print_failure(seed, "panic");
+        }
+        std::process::exit(1);
+    }));
+}
+
+fn print_failure(seed: u64, violation: &str) {
+    println!("seed {seed}: {violation}\nrepeat it: cargo run -p minikafka-sim -- --seed {seed}");
+}
+
 fn main() -> ExitCode {
+    if cfg!(panic = "abort") {
+        report_seed_on_panic();
+    }
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let number = |name: &str, n: usize| -> Option<u64> {
         let at = arguments.iter().position(|argument| argument == name)?;
@@ -29,6 +54,7 @@ fn main() -> ExitCode {
     let mut total = Coverage::default();
     let setup = |index| {
         let mut setup = Setup::of_seed(first.saturating_add(index));
+        SEED.set(Some(setup.seed));
         if has("--break-budget") {
             setup.power = Power::FailsEverywhere;
         }
@@ -45,7 +71,7 @@ fn main() -> ExitCode {
             for line in &outcome.trace {
                 println!("{line}");
             }
-            println!("seed {seed}: {broken}\nrepeat it: cargo run -p minikafka-sim -- --seed {seed}");
+            print_failure(seed, broken);
         } else if count == 1 {
             if has("--trace") {
                 outcome.trace.iter().for_each(|line| println!("{line}"));
