@@ -3,6 +3,9 @@
 //! Data goes to standard output and diagnostics to standard error. [`minikafka_command::Kind`] lists the exit
 //! codes.
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod args;
 mod chaos;
 mod combined;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use minikafka_client::Client;
 use minikafka_cluster::{Http, StopSignals};
-use minikafka_command::{Failure, Outcome, bare_address, print_line, read_text};
+use minikafka_command::{Failure, Outcome, bare_address, errln, print_line, read_text};
 use minikafka_lab::view::Role;
 use minikafka_model::properties;
 use minikafka_node::net::{self, BoundSocket, Listener};
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     let listener = listen(&args.listen)?;
     if !listener.address().ip().is_loopback() {
         let lacking = if secure { "encryption" } else { "authentication" };
-        eprintln!("warning: the web UI on {} listens beyond loopback without {lacking}", args.listen);
+        errln!("warning: the web UI on {} listens beyond loopback without {lacking}", args.listen);
     }
     let allowed_hosts = args.allow_host.clone();
     let options = Options { lab: args.lab, secure, client, launcher, allowed_hosts, assets: None };

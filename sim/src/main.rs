@@ -1,6 +1,7 @@
 //! Runs seeds of the simulation: one to repeat a failure, many for a campaign.
 
 use std::cell::Cell;
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use minikafka_sim::{Coverage, Power, Setup, simulate_all};
@@ -29,7 +30,9 @@ fn report_seed_on_panic() {
 }
 
 fn print_failure(seed: u64, violation: &str) {
-    println!("seed {seed}: {violation}\nrepeat it: cargo run -p minikafka-sim -- --seed {seed}");
+    let repeat = format!("cargo run -p minikafka-sim -- --seed {seed}");
+    // `println!` could panic, which the panic hook must not.
+    let _ = writeln!(io::stdout(), "seed {seed}: {violation}\nrepeat it: {repeat}");
 }
 
 fn main() -> ExitCode {

@@ -35,6 +35,15 @@ def test_produce_and_consume(c, topic):
     assert run(c, "consume", topic, "--from", "1", "--exit-eof", "-f", "%p:%o %s\\n").stdout == "0:1 two\n0:2 three\n"
 
 
+def test_an_unwritable_standard_error_changes_no_result(c, topic):
+    run(c, "topic", "create", topic, "--partitions", "1")
+    with open("/dev/full", "w") as full:
+        for lines, code in [("one\n", 0), ("x" * 2_000_000 + "\ntwo\n", 1)]:
+            done = subprocess.run([BINARY, "produce", topic, "-b", c.bootstrap], input=lines, text=True, stderr=full, timeout=30)
+            assert done.returncode == code
+    assert run(c, "consume", topic, "--from", "beginning", "--exit-eof").stdout.startswith("one\n")
+
+
 def test_cluster_info_and_api_versions(c):
     text = run(c, "cluster", "info").stdout
     for broker in c.brokers.values():

@@ -10,6 +10,9 @@
 //! point of a container under Compose. Nodes are polled only while a viewer, a prediction or a scenario needs
 //! their state.
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod agent;
 mod collector;
 mod error;

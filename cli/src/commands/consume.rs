@@ -8,7 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
 use minikafka_client::{Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Start};
 use minikafka_command::{
-    Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect, run, run_member, written,
+    Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect, errln, run, run_member,
+    written,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
         let record = match next {
             Some(Ok(record)) => record,
             Some(Err(error)) if is_skipped(&error) => {
-                eprintln!("note: {error}; continuing from there");
+                errln!("note: {error}; continuing from there");
                 continue;
             }
             Some(Err(error)) => {
@@ -155,7 +156,7 @@ async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: 
         let record = match next {
             Some(Ok(record)) => record,
             Some(Err(error)) if is_skipped(&error) || (error.is_retriable() && !args.exit_eof) => {
-                eprintln!("note: {error}; continuing");
+                errln!("note: {error}; continuing");
                 continue;
             }
             Some(Err(error)) => return Err(error.into()),

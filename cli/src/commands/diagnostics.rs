@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Once;
 
 use minikafka_cluster::{Http, HttpError};
-use minikafka_command::{BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, bare_address, run};
+use minikafka_command::{BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, bare_address, errln, run};
 use serde_json::Value;
 
 use super::local_node;
@@ -46,7 +46,7 @@ pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]
         if is_older { failure } else { other }
     })?;
     NOTE.call_once(|| {
-        eprintln!("note: no bootstrap server handled the query; the node at http://{node} responded");
+        errln!("note: no bootstrap server handled the query; the node at http://{node} responded");
     });
     Ok(response)
 }

@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use minikafka_command::{Failure, Kind, Outcome, Written, written};
+use minikafka_command::{Failure, Kind, Outcome, Written, errln, written};
 use minikafka_kafka_tools::{RecordText, batch_text, dump_segment, facts_text};
 use minikafka_node::OsDisk;
 use minikafka_storage::dump::{DumpError, dump_file};
@@ -61,7 +61,7 @@ fn log(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
             result = result.and_then(|()| put_json(out, &End { invalid_bytes: invalid }));
         }
         result = result.and_then(|()| out.flush());
-        eprintln!("Found {invalid} invalid bytes at the end of {}", file.display());
+        errln!("Found {invalid} invalid bytes at the end of {}", file.display());
     }
     written(result)
 }

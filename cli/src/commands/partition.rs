@@ -8,7 +8,7 @@ use minikafka_command::reassignment::{
     Assignment, Partition, Plan, PlanEntry, clear_throttles, current_assignment, join, live_brokers, name,
     set_throttles, topics,
 };
-use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, read_text, run};
+use minikafka_command::{Failure, Kind, Outcome, Output, connect, errln, print_line, read_text, run};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -74,9 +74,7 @@ async fn reassign(args: &PartitionReassign) -> Outcome {
         if others.is_empty() {
             clear_throttles(admin, &topics(&targets)).await?;
         } else {
-            eprintln!(
-                "Throttles stay while other partitions move. Repeat this command later to remove them."
-            );
+            errln!("Throttles stay while other partitions move. Repeat this command later to remove them.");
         }
     }
     if args.cancel {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use minikafka_client::{Client, Delivery, ProduceError, Record, Stored};
-use minikafka_command::{Failure, LineError, Lines, Outcome, Output, Written, connect, run, written};
+use minikafka_command::{Failure, LineError, Lines, Outcome, Output, Written, connect, errln, run, written};
 use minikafka_model::TraceId;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -77,7 +77,7 @@ async fn write_lines(args: &Produce, trace_id: Option<TraceId>, client: &Client)
     let Tally { delivered, failed, first } = tally;
     if failed > 0 || delivered > 0 {
         let lost = if failed > 0 { format!(", {failed} not") } else { String::new() };
-        eprintln!("{delivered} record{} delivered{lost}", if delivered == 1 { "" } else { "s" });
+        errln!("{delivered} record{} delivered{lost}", if delivered == 1 { "" } else { "s" });
     }
     failure.or(first).map_or(Ok(()), Err)
 }
@@ -108,9 +108,9 @@ async fn watch(mut deliveries: mpsc::Receiver<Delivery>, show: Option<Output>) -
 fn print_failure(error: &ProduceError, failed: u64) {
     // The first failure is printed last, as the command's error.
     if failed > 1 && failed <= MAX_PRINTED_FAILURES {
-        eprintln!("{error}");
+        errln!("{error}");
     } else if failed == MAX_PRINTED_FAILURES + 1 {
-        eprintln!("further failures are only counted");
+        errln!("further failures are only counted");
     }
 }
 

@@ -1,7 +1,7 @@
 //! `minikafka topic`: create, list, describe, delete.
 
 use minikafka_client::{BrokerError, MorePartitions, NewTopic};
-use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
+use minikafka_command::{Failure, Outcome, Output, connect, errln, print_line, run};
 use minikafka_model::{BrokerId, ErrorCode};
 use serde_json::json;
 
@@ -34,7 +34,7 @@ async fn create(args: &TopicCreate) -> Outcome {
         }
     }
     if name.contains(['.', '_']) {
-        eprintln!(
+        errln!(
             "note: topics whose names differ only in '.' and '_' collide; it is best to use one of them, \
              not both"
         );

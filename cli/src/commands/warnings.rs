@@ -4,6 +4,7 @@
 
 use minikafka_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicView};
 use minikafka_cluster::Shape;
+use minikafka_command::errln;
 use minikafka_explain::{quorum_risk, setting_risk};
 use minikafka_model::config::{Scope, setting_warning};
 
@@ -15,7 +16,7 @@ const MAX_TOPICS: usize = 10;
 
 fn warn(warning: Option<String>) {
     if let Some(warning) = warning {
-        eprintln!("warning: {warning}");
+        errln!("warning: {warning}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_client::{Client, PartitionView, TopicView};
-use minikafka_command::{Outcome, Output, Written, connect, written};
+use minikafka_command::{Outcome, Output, Written, connect, errln, written};
 use minikafka_model::{BrokerId, PartitionIndex};
 use serde_json::json;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ pub(super) async fn watch(args: &TopicWatch) -> Outcome {
             }
             Err(error) if unreachable => tracing::debug!("{error}"),
             Err(error) => {
-                eprintln!("{} no response: {error}", clock());
+                errln!("{} no response: {error}", clock());
                 unreachable = true;
             }
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use minikafka_cluster::{Cluster, Environment, Shape, Spec, recorded_shape};
-use minikafka_command::{Failure, Outcome};
+use minikafka_command::{Failure, Outcome, errln};
 
 use crate::args::Up;
 pub(crate) use detach::{detach, down};
@@ -31,7 +31,7 @@ pub(crate) fn run(args: &Up) -> Outcome {
         environment: Environment::ClusterWide,
     };
     let create = if args.secure { Cluster::create_secure } else { Cluster::create };
-    let cluster = create(spec, |warning| eprintln!("note: {warning}"))?;
+    let cluster = create(spec, |warning| errln!("note: {warning}"))?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     runtime.block_on(supervise::run(&Arc::new(cluster), args, started))

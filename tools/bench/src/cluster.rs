@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use minikafka_cluster::{Cluster, Environment, Http, Node, PortRange, Shape, Signal, Spec};
-use minikafka_command::{Failure, Kind, Outcome};
+use minikafka_command::{Failure, Kind, Outcome, errln};
 use serde_json::Value;
 use tokio::signal::unix::SignalKind;
 
@@ -54,7 +54,7 @@ impl BenchCluster {
             settings: settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
             environment: Environment::Isolated,
         };
-        let cluster = Box::new(Cluster::create(spec, |warning| eprintln!("note: {warning}"))?);
+        let cluster = Box::new(Cluster::create(spec, |warning| errln!("note: {warning}"))?);
         let bench = BenchCluster { bootstrap: cluster.bootstrap(), cluster, _ports: ports };
         for node in bench.cluster.nodes() {
             let overrides = node.kafka.map(|port| per_broker(node.id, port)).transpose()?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use minikafka_client::{Client, NewTopic, Producer, Record};
 use minikafka_cluster::Signal;
-use minikafka_command::{Failure, Kind, Outcome, explained, print_line};
+use minikafka_command::{Failure, Kind, Outcome, errln, explained, print_line};
 use minikafka_model::{ErrorCode, PartitionIndex};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -75,7 +75,7 @@ async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<Val
         let mut trials = Vec::new();
         for number in 1..=args.trials {
             let trial = one_trial(cluster, &client, &writers, *event, number).await?;
-            eprintln!("{}, {number} of {}: {trial}", event.to_text(), args.trials);
+            errln!("{}, {number} of {}: {trial}", event.to_text(), args.trials);
             trials.push(trial);
         }
         let result = summary(*event, &trials);

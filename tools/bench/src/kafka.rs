@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Instant;
 
 use minikafka_cluster::{PortRange, Shape};
-use minikafka_command::{Failure, Outcome};
+use minikafka_command::{Failure, Outcome, errln};
 use tokio::process::{Child, Command};
 
 use crate::cluster::PerBroker;
@@ -153,7 +153,7 @@ async fn libraries() -> Outcome<PathBuf> {
     std::fs::create_dir_all(&directory).map_err(Failure::error)?;
     let pom = directory.join("pom.xml");
     std::fs::write(&pom, POM).map_err(Failure::error)?;
-    eprintln!("fetching Apache Kafka {VERSION} with mvn, once");
+    errln!("fetching Apache Kafka {VERSION} with mvn, once");
     let mut command = Command::new("mvn");
     command.args(["-q", "-B", "-f"]).arg(&pom).arg("dependency:copy-dependencies");
     command.arg(format!("-DoutputDirectory={}", directory.display())).stdout(Stdio::null());

@@ -1,5 +1,8 @@
 //! The benchmarks of `minikafka bench`: throughput, latency, failover, groups and replica catch-up.
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod args;
 mod brokers;
 mod chart;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_client::{Client, Producer};
-use minikafka_command::{Failure, Outcome, connect, print_line, run};
+use minikafka_command::{Failure, Outcome, connect, errln, print_line, run};
 use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -114,7 +114,7 @@ async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Va
         let metrics = one_run(client, std::slice::from_ref(&producer), load, Some(&mut progress)).await?;
         let line = summary_line(&metrics);
         if args.target.json {
-            eprintln!("{line}");
+            errln!("{line}");
         } else {
             print_line(&line)?;
         }
@@ -150,7 +150,7 @@ pub(crate) async fn one_run(
     }
     all.merge(collector.take());
     if let Some(error) = all.first_error {
-        eprintln!("{} records failed; the first one:", all.failed);
+        errln!("{} records failed; the first one:", all.failed);
         return Err(Failure::from(error).with_acks(client.config().acks));
     }
     let mut metrics = Metrics::new(all.latencies.count(), all.bytes, took);

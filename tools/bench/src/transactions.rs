@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use minikafka_client::{
     Client, GroupMetadata, Offset, OffsetSpec, Record, Start, TransactionError, TransactionalProducer,
 };
-use minikafka_command::{Failure, Outcome, explained, print_line};
+use minikafka_command::{Failure, Outcome, errln, explained, print_line};
 
 use crate::args::{System, TopicShape, Transactions};
 use crate::side_by_side::{Metric, Results};
@@ -78,11 +78,11 @@ async fn measure(args: &Transactions) -> Outcome<Vec<Metric>> {
     let workloads = [full, small, Workload { producers: 1, ..small }];
     let mut subjects = Vec::new();
     for system in [System::Minikafka, System::Kafka].into_iter().filter(|it| args.systems.contains(it)) {
-        eprintln!("starting {}", system.to_text());
+        errln!("starting {}", system.to_text());
         let running = start(system).await?;
         let warmup = if system == System::Kafka { args.warmup } else { args.duration / 2 };
         for workload in workloads.repeat(2) {
-            eprintln!("  warming up, {}: {:.0}", workload.name(), run(&running, workload, warmup / 6).await?);
+            errln!("  warming up, {}: {:.0}", workload.name(), run(&running, workload, warmup / 6).await?);
         }
         subjects.push((system, running));
     }
@@ -94,7 +94,7 @@ async fn measure(args: &Transactions) -> Outcome<Vec<Metric>> {
         for ((system, _), rates) in subjects.iter().zip(runs) {
             rates.into_iter().for_each(|rate| metric.add(*system, rate));
         }
-        eprintln!("{}", metric.row().join("  "));
+        errln!("{}", metric.row().join("  "));
         metrics.push(metric);
     }
     Ok(metrics)

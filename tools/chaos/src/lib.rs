@@ -7,6 +7,9 @@
 //! The seed determines the schedule. It does not determine the timing of real processes, so a failure may
 //! take several runs to reproduce.
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod damage;
 mod error;
 mod event;

@@ -3,6 +3,9 @@
 //! [`Cluster::create`] validates a [`Spec`] and prepares the data directory. The caller then starts, signals
 //! and restarts nodes by id, and queries them through [`Http`].
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod cluster;
 mod credentials;
 mod data_dir;

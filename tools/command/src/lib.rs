@@ -1,5 +1,8 @@
 //! Code that all commands share: failures and exit codes, connection flags, input and output.
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod cause;
 mod connect;
 mod diagnostics;

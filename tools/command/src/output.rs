@@ -1,4 +1,4 @@
-//! Writes to standard output. A closed pipe is not an error.
+//! Writes to standard output and standard error. A closed pipe is not an error.
 
 use std::io::{self, Write};
 
@@ -26,4 +26,15 @@ pub enum Written {
 pub fn print_line(text: &str) -> Outcome {
     let mut out = io::stdout().lock();
     written(writeln!(out, "{}", text.trim_end_matches('\n')).and_then(|()| out.flush())).map(|_| ())
+}
+
+/// Like `eprintln!`, but ignores a closed pipe or a full disk instead of panicking.
+#[macro_export]
+macro_rules! errln {
+    ($($arguments:tt)*) => {{
+        let _ = ::std::io::Write::write_fmt(
+            &mut ::std::io::stderr().lock(),
+            format_args!("{}\n", format_args!($($arguments)*)),
+        );
+    }};
 }

@@ -1,5 +1,7 @@
 //! `kafka-get-offsets.sh`.
 
+use std::io::{self, Write};
+
 use minikafka_client::{Admin, OffsetSpec, TopicView};
 use minikafka_model::WallMs;
 
@@ -50,7 +52,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
     let result = help_or_version(&args, about).and_then(|()| run(&args)).map_err(|stop| match stop {
         Stop::Terse(line) => Stop::Terse(format!("Error occurred: {line}")),
         Stop::Thrown(exception) | Stop::Caused(exception, _) => {
-            eprint!("Error occurred: ");
+            let _ = write!(io::stderr(), "Error occurred: ");
             print_exception(&exception, None);
             Stop::Exit(1)
         }

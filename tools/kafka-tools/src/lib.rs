@@ -3,6 +3,9 @@
 //! Run a tool as `minikafka kafka-topics.sh ...`, or through a link with the tool's name. Exceptions are
 //! printed as in Java, without stack frames.
 
+// The print macros panic on a closed pipe or a full disk.
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod acls;
 mod broker_api_versions;
 mod cause;

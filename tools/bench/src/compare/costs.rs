@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use minikafka_command::{Failure, Outcome, explained, print_line};
+use minikafka_command::{Failure, Outcome, errln, explained, print_line};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -91,13 +91,13 @@ async fn measure(args: &Compare) -> Outcome<Vec<Metric>> {
             let sides = [(setting, side), ("baseline", BASELINE)];
             let mut runs = alternate(&sides, args.repeat.into(), async |(label, side)| {
                 let figure = run(args, *side, &workload, batch, &reserve).await?;
-                eprintln!("{label}: {name}: {figure:.0}");
+                errln!("{label}: {name}: {figure:.0}");
                 Ok(figure)
             })
             .await?;
             let metric =
                 Metric { setting: setting.to_owned(), name, with: runs.remove(0), without: runs.remove(0) };
-            eprintln!("  => {}", metric.row().join(" | "));
+            errln!("  => {}", metric.row().join(" | "));
             metrics.push(metric);
         }
     }

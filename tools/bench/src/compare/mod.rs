@@ -9,7 +9,7 @@ mod workload;
 
 use std::time::{Duration, Instant};
 
-use minikafka_command::{Failure, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, errln, print_line};
 
 use crate::args::{Compare, System};
 use crate::metrics::{Metrics, spread};
@@ -68,7 +68,7 @@ async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
     let mut subjects = Vec::new();
     // minikafka starts first, because a new JVM stays busy and would slow down the next start.
     for system in [System::Minikafka, System::Kafka].into_iter().filter(|it| args.systems.contains(it)) {
-        eprintln!("starting {}", system.to_text());
+        errln!("starting {}", system.to_text());
         let subject = Subject::start(system, args).await?;
         let startup = serde_json::to_value(&subject.startup).map_err(Failure::error)?;
         results.system(system).start = spread(&[startup]);
@@ -79,9 +79,9 @@ async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
     let mut outcome = Ok(());
     for (index, workload) in workloads.iter().enumerate() {
         let elapsed = started.elapsed().as_secs();
-        eprintln!("[{elapsed} s] {} of {}: {}", index + 1, workloads.len(), workload.name);
+        errln!("[{elapsed} s] {} of {}: {}", index + 1, workloads.len(), workload.name);
         if let Err(failure) = measure_workload(args, &subjects, *workload, &mut results).await {
-            eprintln!("  {failure}");
+            errln!("  {failure}");
             outcome = outcome.and(Err(failure));
         }
         results.machine = machine::describe(baseline);
@@ -99,7 +99,7 @@ async fn warm_up(subject: &Subject, time: Duration) -> Outcome {
     let rounds = (time.as_secs() / 15).max(1) as u32;
     for _ in 0..rounds {
         subject.run(&SINGLE, time / rounds / 3).await?;
-        eprintln!("  warming up: {}", subject.run(&SMALL_BATCHES, time / rounds * 2 / 3).await?);
+        errln!("  warming up: {}", subject.run(&SMALL_BATCHES, time / rounds * 2 / 3).await?);
     }
     Ok(())
 }
@@ -128,7 +128,7 @@ async fn measure_workload(
     }
     let run = async |subject: &Subject| {
         let metrics: Metrics = subject.run(&workload, time).await?;
-        eprintln!("  {:>12}: {metrics}", subject.system.to_text());
+        errln!("  {:>12}: {metrics}", subject.system.to_text());
         serde_json::to_value(metrics).map_err(Failure::error)
     };
     for (subject, runs) in subjects.iter().zip(paired::alternate(subjects, args.repeat.into(), run).await?) {
@@ -138,7 +138,7 @@ async fn measure_workload(
         subject.tear_down(&workload).await?;
     }
     for row in results.rows(workload.name) {
-        eprintln!("  => {}", row.cells().join(" | "));
+        errln!("  => {}", row.cells().join(" | "));
     }
     Ok(())
 }

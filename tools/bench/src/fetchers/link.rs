@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_command::errln;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc, watch};
@@ -37,7 +38,7 @@ impl Link {
         let closing = Arc::clone(&disconnect);
         std::thread::spawn(move || {
             if let Err(error) = runtime.block_on(accept(listener, target, receiver, closing)) {
-                eprintln!("the proxy for port {target} failed: {error}");
+                errln!("the proxy for port {target} failed: {error}");
             }
         });
         Ok(Link { port, delay, disconnect })

@@ -11,7 +11,7 @@ mod threads;
 
 use std::time::{Duration, Instant};
 
-use minikafka_command::{Failure, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, errln, print_line};
 use serde_json::{Value, json};
 
 use crate::args::{FetchSize, Fetchers, System, ThreadSpread};
@@ -56,7 +56,7 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
     if let Some(path) = &args.html {
         std::fs::write(path, page::page(&document))
             .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
-        eprintln!("wrote {}", path.display());
+        errln!("wrote {}", path.display());
     }
     Ok(())
 }
@@ -67,7 +67,7 @@ async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
     let budget = args.time_budget.unwrap_or(Duration::from_secs(if args.kafka { 480 } else { 300 }));
     let mut subjects = Vec::new();
     for system in std::iter::once(System::Minikafka).chain(args.kafka.then_some(System::Kafka)) {
-        eprintln!("starting {}", system.to_text());
+        errln!("starting {}", system.to_text());
         subjects.push(Subject::start(system, args, &cells[0]).await?);
     }
     let mut results = Vec::new();
@@ -83,7 +83,7 @@ async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
         // A restart of Kafka's follower takes about as long as its warm-up.
         let time_left = budget.saturating_sub(started.elapsed() + args.warmup * 2 * later_warmups);
         let result = measure_cell(args, &subjects, cell, time_left, later_cells).await?;
-        eprintln!(
+        errln!(
             "[{} s] {} of {}: {cell}: MB/s {}; limited by {}",
             started.elapsed().as_secs(),
             index + 1,
@@ -105,7 +105,7 @@ async fn prepare(args: &Fetchers, subject: &mut Subject, cell: &Cell) -> Outcome
         let time = if subject.system == System::Kafka { args.warmup } else { Duration::ZERO };
         loop {
             let rate = subject.catch_up([0, 0], Some(FIRST_WINDOW.max(time / 6))).await?.mb_per_s();
-            eprintln!("warming up {}: {rate:.0} MB/s", subject.system.to_text());
+            errln!("warming up {}: {rate:.0} MB/s", subject.system.to_text());
             if started.elapsed() >= time {
                 break;
             }
@@ -136,7 +136,7 @@ async fn measure_cell(
     let cell_time = started.elapsed();
     for factor in [2, 4] {
         if runs.iter().any(needs_more) && started.elapsed() + cell_time * (factor + later_cells) < time_left {
-            eprintln!("{cell}: the runs disagree; doubling the volume");
+            errln!("{cell}: the runs disagree; doubling the volume");
             runs = pairs(Some(FIRST_WINDOW * factor)).await?;
         }
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use minikafka_client::{BrokerId, Client, ConfigChange, ConfigResource, ErrorCode, NewTopic, PartitionIndex};
-use minikafka_command::{Failure, Kind, Outcome, explained};
+use minikafka_command::{Failure, Kind, Outcome, errln, explained};
 use tokio::time::Instant;
 
 use super::cell::{CatchUp, Cell, Thread};
@@ -106,7 +106,7 @@ impl Subject {
             system::wait_for_brokers(&self.client).await?;
         }
         if fill {
-            eprintln!("writing {topic_mb} MB to {}", self.system.to_text());
+            errln!("writing {topic_mb} MB to {}", self.system.to_text());
             self.fill(cell.partitions, topic_mb).await?;
         }
         let mut threads = self.configured_threads().await?;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use minikafka_client::{ElectionType, ErrorCode, PartitionIndex};
-use minikafka_command::{Failure, Outcome};
+use minikafka_command::{Failure, Outcome, errln};
 
 use super::subject::{LOADED_PARTITION, OFFSETS_TOPIC, Subject, group_ids, in_time, offsets};
 use crate::topic;
@@ -53,7 +53,7 @@ pub(super) async fn millis(subject: &Subject, total: usize) -> Outcome<f64> {
             let moved = match admin.describe_group(&group).await {
                 // A new coordinator may hide the last commits until its high watermark has caught up.
                 Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
-                    eprintln!("note: {}: {error}", subject.system.to_text());
+                    errln!("note: {}: {error}", subject.system.to_text());
                     false
                 }
                 result => result?.coordinator.id == next,

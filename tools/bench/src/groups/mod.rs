@@ -7,7 +7,7 @@ mod subject;
 
 use std::time::Duration;
 
-use minikafka_command::{Failure, Outcome, print_line};
+use minikafka_command::{Failure, Outcome, errln, print_line};
 
 use crate::args::{Groups, System};
 use crate::side_by_side::{Metric, Results};
@@ -57,7 +57,7 @@ async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {
     for system in
         [System::Kafka, System::Minikafka].into_iter().filter(|system| args.systems.contains(system))
     {
-        eprintln!("starting {}", system.to_text());
+        errln!("starting {}", system.to_text());
         subjects.push(Subject::start(system, args.members).await?);
     }
     let mut runs = Runs { subjects: &subjects, repeat: args.repeat.into(), metrics: Vec::new() };
@@ -70,7 +70,7 @@ async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {
 
     for subject in &subjects {
         let warmup = if subject.system == System::Kafka { args.warmup } else { args.duration };
-        eprintln!("warming up {} for {warmup:?}", subject.system.to_text());
+        errln!("warming up {} for {warmup:?}", subject.system.to_text());
         subject.explained(commits::rate(subject, args.committers, warmup).await).await?;
     }
     runs.alternate(Metric::rate("offset commits per second"), 0, async |subject| {
@@ -115,7 +115,7 @@ impl Runs<'_> {
         for (subject, values) in self.subjects.iter().zip(runs) {
             values[warmup..].iter().for_each(|value| metric.add(subject.system, *value));
         }
-        eprintln!("{}", metric.row().join("  "));
+        errln!("{}", metric.row().join("  "));
         self.metrics.push(metric);
         Ok(())
     }
