@@ -4,7 +4,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use minikafka_node::{LogFormat, exit_on_panic, init_telemetry, load_config, raise_malloc_thresholds};
+use minikafka_node::{
+    LogFormat, environment, exit_on_panic, init_telemetry, load_config, print_version_or_help,
+    raise_malloc_thresholds,
+};
 
 const USAGE: &str = "usage: minikafka-broker [--config FILE] [-X KEY=VALUE]...";
 
@@ -33,6 +36,9 @@ fn arguments(mut args: impl Iterator<Item = String>) -> Result<Arguments, String
 fn main() -> ExitCode {
     raise_malloc_thresholds();
     exit_on_panic();
+    if print_version_or_help("minikafka-broker", option_env!("MINIKAFKA_COMMIT"), USAGE) {
+        return ExitCode::SUCCESS;
+    }
     let arguments = match arguments(std::env::args().skip(1)) {
         Ok(arguments) => arguments,
         Err(error) => {
@@ -40,7 +46,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let loaded = match load_config(arguments.config.as_deref(), std::env::vars(), &arguments.set) {
+    let loaded = match load_config(arguments.config.as_deref(), environment(), &arguments.set) {
         Ok(loaded) => loaded,
         Err(problems) => {
             eprintln!("{problems}");

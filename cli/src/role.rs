@@ -34,10 +34,7 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
     if let Some(supervisor) = args.supervisor {
         minikafka_node::end_with_parent(supervisor).map_err(Failure::error)?;
     }
-    // `env::vars` would panic on a variable that is not UTF-8.
-    let env = std::env::vars_os()
-        .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
-    let loaded = load_config(Some(&args.config), env, &args.set)
+    let loaded = load_config(Some(&args.config), minikafka_node::environment(), &args.set)
         .map_err(|problems| Failure::usage(problems.0.join("\n       ")))?;
     let config = loaded.resolved;
     if config.roles() != roles {

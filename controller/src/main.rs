@@ -3,7 +3,10 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use minikafka_node::{LogFormat, exit_on_panic, init_telemetry, load_config, raise_malloc_thresholds};
+use minikafka_node::{
+    LogFormat, environment, exit_on_panic, init_telemetry, load_config, print_version_or_help,
+    raise_malloc_thresholds,
+};
 
 const USAGE: &str = "usage: minikafka-controller --config FILE [-X key=value ...]";
 
@@ -11,10 +14,11 @@ fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
     let mut arguments = std::env::args().skip(1);
     let (mut file, mut set) = (None, Vec::new());
     while let Some(argument) = arguments.next() {
-        let value = arguments.next().ok_or_else(|| format!("{argument} needs a value\n{USAGE}"))?;
+        let value = arguments.next().ok_or_else(|| format!("{argument} needs a value\n{USAGE}"));
         match argument.as_str() {
-            "--config" => file = Some(PathBuf::from(value)),
+            "--config" => file = Some(PathBuf::from(value?)),
             "-X" => {
+                let value = value?;
                 let (key, value) =
                     value.split_once('=').ok_or_else(|| format!("-X {value}: expected key=value"))?;
                 set.push((key.to_owned(), value.to_owned()));
@@ -27,7 +31,7 @@ fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
 
 fn run() -> Result<(), (u8, String)> {
     let (file, set) = arguments().map_err(|text| (2, text))?;
-    let loaded = load_config(Some(&file), std::env::vars(), &set).map_err(|e| (2, e.to_string()))?;
+    let loaded = load_config(Some(&file), environment(), &set).map_err(|e| (2, e.to_string()))?;
     let format = match loaded.resolved.text("minikafka.log.format") {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,
@@ -41,6 +45,9 @@ fn run() -> Result<(), (u8, String)> {
 fn main() -> ExitCode {
     raise_malloc_thresholds();
     exit_on_panic();
+    if print_version_or_help("minikafka-controller", option_env!("MINIKAFKA_COMMIT"), USAGE) {
+        return ExitCode::SUCCESS;
+    }
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err((code, text)) => {

@@ -28,6 +28,7 @@ mod shutdown;
 mod telemetry;
 mod threads;
 mod transport;
+mod version;
 mod volume;
 mod warning_limiter;
 
@@ -44,7 +45,9 @@ pub use http_access::{HttpAccess, HttpRoutes};
 pub use http_guard::request_host;
 pub use http_thread::{HttpStartError, HttpThread};
 pub use idle_timeout::IdleTimeout;
-pub use load_config::{ConfigProblems, LoadedConfig, key_of_variable, load_config, load_config_text};
+pub use load_config::{
+    ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text,
+};
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;
@@ -56,6 +59,7 @@ pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use transport::Transport;
+pub use version::{print_version_or_help, version};
 pub use volume::VolumeSpace;
 pub use warning_limiter::WarningLimiter;
 

@@ -45,6 +45,12 @@ const NOT_KEYS: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
+/// Returns the process's environment. Unlike `std::env::vars`, it does not panic on a variable that is not UTF-8.
+pub fn environment() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()))
+}
+
 /// Merges `file`, the environment (`KAFKA_*`, `KAFKA_CFG_*`, `CLUSTER_ID`) and `-X key=value` options, in
 /// increasing precedence.
 ///

@@ -7,3 +7,4 @@ mod listener;
 mod panics;
 mod replication;
 mod transactions;
+mod usage;

@@ -9,6 +9,7 @@ mod partition;
 mod values;
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
@@ -31,15 +32,14 @@ use values::{Assignment, TopicName, TopicNames, assignment, position};
 /// The default HTTP address of a node in a container, which its health check uses.
 pub(crate) const CONTAINER_HTTP: &str = "127.0.0.1:9644";
 
-/// What `--version` prints after the name. The data format is the newest in `docs/formats.md`.
-const VERSION: &str =
-    concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("MINIKAFKA_BUILT_FROM"), ", data format 5)");
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| minikafka_node::version(Some(env!("MINIKAFKA_BUILT_FROM"))));
 
 /// A small Kafka-compatible cluster that explains why writes fail
 #[derive(Debug, Parser)]
 #[command(
     name = "minikafka",
-    version = VERSION,
+    version = VERSION.as_str(),
     propagate_version = true,
     subcommand_required = true,
     arg_required_else_help = true

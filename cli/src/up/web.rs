@@ -41,7 +41,7 @@ pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
     // With another base port there are probably several clusters, and a fixed port could belong to the next.
     let usual = args.base_port.checked_add(PORT_OFFSET).filter(|port| args.lab || *port == DEFAULT_PORT);
     let listener = match args.ui_port {
-        Some(port) => on(port)?,
+        Some(port) => on(port).map_err(|failure| failure.hint("choose another --ui-port, or omit it"))?,
         None => on(usual.unwrap_or(0)).or_else(|_| on(0))?,
     };
     let mut client = Client::builder();

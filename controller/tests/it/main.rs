@@ -4,3 +4,4 @@ mod cluster;
 mod processes;
 mod quorum;
 mod snapshots;
+mod usage;

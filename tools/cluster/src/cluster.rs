@@ -57,7 +57,7 @@ impl Spec {
         for node in &nodes {
             let text = layout::properties(node, &nodes, &placeholder, &security, &[]);
             let name = format!("{node}, as generated");
-            let variables = std::env::vars().filter(|(name, _)| !hidden.contains(name));
+            let variables = minikafka_node::environment().filter(|(name, _)| !hidden.contains(name));
             match minikafka_node::load_config_text(&name, &text, variables, &self.settings) {
                 Ok(loaded) => warnings.extend(loaded.notes.iter().map(ToString::to_string)),
                 Err(ConfigProblems(found)) => problems.extend(found),
@@ -256,7 +256,7 @@ fn bootstrap(nodes: &[Node]) -> String {
 /// The token in effect: a setting or the environment may replace the generated one.
 fn http_token(node: &Node, environment: Environment) -> Option<Secret> {
     let hidden = environment.hidden_variables();
-    let variables = std::env::vars().filter(|(name, _)| !hidden.contains(name));
+    let variables = minikafka_node::environment().filter(|(name, _)| !hidden.contains(name));
     let config = minikafka_node::load_config(Some(&node.config), variables, &[]).ok()?.resolved;
     config.text("minikafka.http.token").map(Secret::new)
 }
