@@ -252,7 +252,10 @@ def test_two_replicas_with_different_bad_batches_repair_each_other(whole, topic,
     wait("both are repaired", lambda: all("repair_completed" in kinds(c, topic, at) for at in (1, 2)))
     assert read_all(c.bootstrap, topic, count=END) == RECORDS
     assert contents(directory(c, topic, 1)) == contents(directory(c, topic, 2))
-    wait("no old files", lambda: not list(c.data.glob(f"*/{topic}-0.*")))
+    # If broker 2 is elected before it has reported its damage, broker 1 abandons a first copy, which is kept.
+    events = [it for node in c.brokers.values() for it in c.kinds(node) if it.get("topic") == topic]
+    abandoned = {it["path"] for it in events if it["kind"] == "repair_abandoned"}
+    wait("no old files", lambda: set(map(str, c.data.glob(f"*/{topic}-0.*"))) == abandoned)
 
 
 def test_damage_found_while_running_is_not_truncated_after_a_crash(whole, topic):
