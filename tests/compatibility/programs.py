@@ -55,7 +55,7 @@ def python(package, variant="", program="consume"):
 
 def go(module, program="consume"):
     source = HERE / "go" if program == "consume" else HERE / "go" / program
-    run("nice", "go", "build", "-buildvcs=false", "-o", TARGET / "go" / program, cwd=source)
+    run("go", "build", "-p=1", "-buildvcs=false", "-o", TARGET / "go" / program, cwd=source)
     version = re.search(rf"/{module} v(\S+)", (HERE / "go/go.mod").read_text())[1]
     return Program(version, [TARGET / "go" / program, module])
 

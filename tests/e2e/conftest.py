@@ -11,15 +11,15 @@ names = itertools.count(1)
 # These files keep a core busy. They share one worker, so that together they cannot starve the timers of other clusters.
 CPU_BOUND = {"test_bench", "test_chaos", "test_kafka_tools", "test_library", "test_matrix", "test_probe", "test_random_requests"}
 CPU_BOUND |= {"test_web_live", "test_web_replay"}
-# This file waits for minutes, so it starts first.
-LONGEST = "test_tool_cases"
+# These files wait for minutes, so they start first.
+LONGEST = {"test_tool_cases", "test_upgrade"}
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Under `--dist loadgroup` the tests of a file stay together and in order."""
     if hasattr(config, "workerinput"):
-        items.sort(key=lambda item: (item.path.stem != LONGEST, item.path.stem not in CPU_BOUND))
+        items.sort(key=lambda item: (item.path.stem not in CPU_BOUND, item.path.stem not in LONGEST))
         for item in items:
             item.add_marker(pytest.mark.xdist_group("cpu" if item.path.stem in CPU_BOUND else item.path.stem))
 
