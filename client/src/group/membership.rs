@@ -75,8 +75,7 @@ impl Member {
             () = self.commands.closed() => Some(Error::Closed),
         };
         if let Some(error) = fatal {
-            self.leave::<P>().await;
-            let _ = self.retain(Partitions::new()).await;
+            self.leave_and_lose_partitions::<P>().await;
             // Fails only if the application has stopped reading.
             let _ = self.errors.send(error.clone()).await;
             return Err(error);
@@ -90,7 +89,7 @@ impl Member {
                 revoked.await
             }
         };
-        self.leave::<P>().await;
+        self.leave::<P>(self.take_identity()).await;
         committed.unwrap_or(Err(Error::Closed))
     }
 
@@ -102,8 +101,7 @@ impl Member {
                 Err(error) = protocol.participate(self) => error,
                 () = gate.stalled(limit) => {
                     tracing::warn!("leaving {}: max.poll.interval.ms exceeded", self.coordinator.subject());
-                    self.leave::<P>().await;
-                    let _ = self.retain(Partitions::new()).await;
+                    self.leave_and_lose_partitions::<P>().await;
                     gate.resumed().await;
                     continue;
                 }
@@ -122,12 +120,21 @@ impl Member {
         }
     }
 
-    async fn leave<P: Protocol>(&self) {
-        let identity = {
-            let mut current = self.group.identity();
-            let outside = Identity { instance_id: current.instance_id.clone(), ..Identity::default() };
-            std::mem::replace(&mut *current, outside)
-        };
+    /// Stops delivery before it leaves: the coordinator may reassign the partitions before its response arrives.
+    async fn leave_and_lose_partitions<P: Protocol>(&self) {
+        let identity = self.take_identity();
+        let lost = self.retain(Partitions::new());
+        self.leave::<P>(identity).await;
+        let _ = lost.await;
+    }
+
+    fn take_identity(&self) -> Identity {
+        let mut current = self.group.identity();
+        let outside = Identity { instance_id: current.instance_id.clone(), ..Identity::default() };
+        std::mem::replace(&mut *current, outside)
+    }
+
+    async fn leave<P: Protocol>(&self, identity: Identity) {
         if !identity.member_id.is_empty() {
             let leave =
                 self.group.0.coordinator.retry("leaving", |connection| P::leave(self, &identity, connection));
