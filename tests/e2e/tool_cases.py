@@ -122,7 +122,9 @@ VARIES = [
 FINE = [(r"orders:(\d):1[01]", r"orders:\1:10 or 11")]
 VARIES_IN = {"418-get-offsets-b23-dead": FINE + [(r"Timed out waiting for a node assignment. Call: (\S+)", r"Call(callName=\1, TIMES) timed out after N attempt(s)")],
              "651-reassign-partitions-generate": [(r'\[([123]),(?!\1)[123]\](?=,"log_dirs":\["any")', "TWO BROKERS")],
-             "419-get-offsets-no-quorum": FINE,
+             # Case 528 adds a second such record meanwhile, perhaps to the same partition.
+             "419-get-offsets-no-quorum": [(r"orders:0:(1[012])\norders:1:(1[012])\norders:2:(1[012])",
+                                            lambda found: "ONE OR TWO MORE" if sum(map(int, found.groups())) in (31, 32) else found[0])],
              "570-console-consumer-b23-dead-from-one-bootstrap": [(r"(?m)^fine\n", ""), ("total of 7 ", "total of 6 ")]}
 QUORUM = [(r"(?m)^(LeaderId|LeaderEpoch|HighWatermark|MaxFollowerLagTimeMs|MaxFollowerLag): +[1-9]\d*", r"\1: N"), (r"(?m)^(MaxFollowerLagTimeMs): +0", r"\1: N"), (r'"directoryId": "\S{22}"', '"directoryId": "D"'),
           (r"(?m)^ClusterId: +\S+", "ClusterId: C"), (r"(?m)(?<=^CurrentObservers:       \[).*(?=\]$)", lambda found: ", ".join(sorted(re.findall(r"{[^}]*}", found[0]))))]
