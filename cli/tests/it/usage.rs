@@ -125,14 +125,10 @@ fn up_names_a_port_in_use_and_makes_nothing() {
     assert!(!data.join("broker-1").exists() && !data.join("minikafka-up.json").exists());
 }
 
+/// Stays below the ephemeral range, where any connection could occupy another port of the cluster.
 fn base_with_second_broker_port_taken() -> (u16, TcpListener) {
-    loop {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = listener.local_addr().expect("an address").port();
-        if (1024..65_000).contains(&port) {
-            return (port - 2, listener);
-        }
-    }
+    let take = |base: u16| Some((base, TcpListener::bind(("127.0.0.1", base + 2)).ok()?));
+    (31_000..32_000).step_by(10).find_map(take).expect("a free port")
 }
 
 #[test]
