@@ -26,7 +26,7 @@ def eventually(what, condition, within, every=0.05):
             last = condition()
             if last:
                 return last
-        except (OSError, ValueError, KeyError, AssertionError) as error:
+        except (OSError, ValueError, KeyError, TypeError, AssertionError) as error:
             last = f"{type(error).__name__}: {error}"
         if time.monotonic() > end:
             raise AssertionError(f"not within {within} s: {what}; last seen: {last}")
