@@ -291,6 +291,7 @@ def test_a_repaired_follower_copies_gaps_and_producer_state_under_the_delete_pol
     min((two.data / log.directory.name).glob("0*.log")).unlink()
     restart(two, {})
     wait("the repair", lambda: "repair_completed" in {event["kind"] for event in c.kinds(two)})
+    assert not list(two.data.glob(f"{log.name}-0.*-damaged")), "a restart would resume the repair"
     one.stop()
     restart(two, {})
     await_leader(log, two)

@@ -194,6 +194,20 @@ impl Store {
         Ok(stray)
     }
 
+    /// Renames a `*-damaged` directory to `*-delete`, and returns the path to remove. Otherwise a restart
+    /// before the removal would resume a repair that has ended. Removal frees space, so it must not depend on
+    /// this rename.
+    pub(crate) fn mark_deleted(&self, copy: &Path) -> PathBuf {
+        let extension = copy.extension().unwrap_or_default().to_string_lossy();
+        let deleted = copy.with_extension(extension.replace("-damaged", "-delete"));
+        if self.disk.rename(copy, &deleted).is_err() {
+            return copy.to_owned();
+        }
+        // If this fails, a power loss may only resume the repair.
+        let _unsynced = self.disk.sync_dir(self.directory.path());
+        deleted
+    }
+
     pub(crate) fn path_of(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
         self.directory.path().join(format!("{topic}-{partition}"))
     }

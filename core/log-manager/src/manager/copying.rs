@@ -100,7 +100,8 @@ impl<H: Clone> LogManager<H> {
         }
         // Retention and DeleteRecords must free this space too, or the copy might never fit.
         for obsolete in copying.set_aside.extract_if(.., |it| it.lies_below(copy.start)) {
-            lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(obsolete.path));
+            let path = self.store.mark_deleted(&obsolete.path);
+            lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(path));
         }
         if rt.update(&hosted.handle, |replica, _| replica.take_leader_storage_error())
             && !in_isr
@@ -304,7 +305,8 @@ impl<H: Clone> LogManager<H> {
         while let Some(set_aside) = copying.set_aside.last() {
             let replaced = healthy && copying.caught_up && set_aside.is_replaced_by(&copy, clean);
             if replaced || self.config.has(SeededBug::SetAsideLogForgotten) {
-                lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(set_aside.path.clone()));
+                let path = self.store.mark_deleted(&set_aside.path);
+                lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(path));
             } else {
                 let stray = self.store.keep_as_stray(&set_aside.path)?;
                 reason +=
