@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    BrokerFacts, CoordinatedTransaction, CoordinatorFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits,
-    LoggedTransaction, Node, PartitionFacts, Query, Question, Recent, ReplicaFacts, Role, StableOffsetFacts,
-    TransactionFacts,
+    AutoCreation, BrokerFacts, CoordinatedTransaction, CoordinatorFacts, Facts, Fetching, FollowerFacts,
+    IsrChange, Limits, LoggedTransaction, Node, PartitionFacts, Query, Question, Recent, ReplicaFacts, Role,
+    StableOffsetFacts, TransactionFacts,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
@@ -19,8 +19,8 @@ use minikafka_node::{Clock, DiagnosticQuery};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_trace, facts_answer, partition_facts, read_group, read_question, read_trace,
-    read_transaction_question, steps_answer,
+    Peer, check_caller, collect_clients, collect_trace, facts_answer, is_clients_question, partition_facts,
+    read_group, read_question, read_trace, read_transaction_question, steps_answer,
 };
 use minikafka_replication::{ReplicaStatus, RoleName};
 use minikafka_storage::ProducerVerdict;
@@ -31,6 +31,7 @@ use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::Event;
 use crate::fetcher::ReplicaFetcherManager;
+use crate::kafka::check_topic_name;
 use crate::metadata_cache::MetadataCache;
 use crate::partition::{Logs, Partition, Partitions};
 use crate::settings::BrokerSettings;
@@ -42,6 +43,9 @@ const RECENT_MS: i64 = 60_000;
 /// Maximum number of transactions that a coordinator reports for one partition, oldest first.
 const MAX_TRANSACTIONS: usize = 100;
 const MAX_BLOCKED_REPAIRS: usize = 100;
+const MAX_TROUBLED: usize = 4;
+/// A follower that is behind for less than this is merely fetching.
+const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
 /// How long a query waits for a replica's lock, which an append to a slow disk holds.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
@@ -79,6 +83,7 @@ impl Explainer {
             DiagnosticQuery::Explain => {
                 Ok(minikafka_proto::explain(peers, &self.security, &image, &Query::parse(&params)?).await)
             }
+            DiagnosticQuery::Clients => Ok(collect_clients(&peers, &self.security, image.cluster()).await),
             DiagnosticQuery::Trace => {
                 let id = params.get("id").map_or("", String::as_str).parse::<TraceId>();
                 let trace = collect_trace(
@@ -142,7 +147,34 @@ impl Explainer {
             blocked_repairs: (self.logs.blocked_repairs().into_iter().take(MAX_BLOCKED_REPAIRS))
                 .filter_map(|at| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
                 .collect(),
+            failed_writes: self.diagnostics.clients.failed_writes(Some(&question.topic)),
+            auto_creation: self.auto_creation(&image, question),
+            troubled_partitions: self.troubled_partitions(&image, &question.topic, now),
         }
+    }
+
+    /// Describes the topic that a write would create.
+    fn auto_creation(&self, image: &Image, question: &Question) -> Option<AutoCreation> {
+        let config = &self.settings.config;
+        let partitions = config.size("num.partitions");
+        let replication_factor = config.size("default.replication.factor");
+        let creates = self.settings.auto_create_topics
+            && image.topic_by_name(&question.topic).is_none()
+            && check_topic_name(&question.topic).is_ok()
+            && usize::try_from(question.partition).is_ok_and(|index| index < partitions)
+            && image.brokers().values().filter(|broker| !broker.fenced).count() >= replication_factor;
+        creates.then_some(AutoCreation { partitions, replication_factor })
+    }
+
+    /// Some partitions of a topic whose local replica is offline or waits for a follower.
+    fn troubled_partitions(&self, image: &Image, topic: &str, now: Mono) -> Vec<i32> {
+        let Some(topic) = image.topic_by_name(topic) else { return Vec::new() };
+        let is_troubled = |partition: &PartitionIndex| {
+            let hosted = self.partitions.get(TopicPartition { topic: topic.id, partition: *partition });
+            let status = hosted.and_then(|it| Some(it.try_lock_for(Duration::ZERO)?.replica.status()));
+            status.is_some_and(|it| it.offline_reason.is_some() || !late_followers(&it, now).is_empty())
+        };
+        topic.partitions.keys().copied().filter(is_troubled).map(|it| it.0).take(MAX_TROUBLED).collect()
     }
 
     fn coordinator(&self, group: &str) -> CoordinatorFacts {
@@ -315,6 +347,17 @@ impl Explainer {
     }
 }
 
+/// The ISR members that have held back a leader's high watermark for a noticeable time.
+pub(crate) fn late_followers(status: &ReplicaStatus, now: Mono) -> Vec<i32> {
+    let Some(bounds) = status.bounds else { return Vec::new() };
+    let late = status.followers.iter().filter(|(id, progress)| {
+        status.isr.contains(id)
+            && progress.acknowledged.unwrap_or(bounds.high_watermark) < bounds.log_end
+            && progress.caught_up.is_none_or(|at| now.since(at) > NOTICEABLE_LAG)
+    });
+    late.map(|(id, _)| id.0).collect()
+}
+
 fn find(image: &Image, question: &Question) -> Option<TopicPartition> {
     let topic = image.topic_id(&question.topic)?;
     Some(TopicPartition { topic, partition: PartitionIndex(question.partition) })
@@ -349,6 +392,12 @@ impl Witness for Explainer {
         let it = request.get_ref();
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let explainer = self.clone();
+        if is_clients_question(it) {
+            let clients = self.diagnostics.clients.list(self.id);
+            return Ok(Response::new(FactsResponse {
+                facts: serde_json::to_string(&clients).unwrap_or_default(),
+            }));
+        }
         if let Some(group) = read_group(it) {
             let facts = self.diagnostics.disk.isolate(async move { explainer.coordinator(&group) }).await;
             return Ok(Response::new(FactsResponse {

@@ -26,6 +26,7 @@ mod metadata_publisher;
 mod metrics;
 mod partition;
 mod replica_manager;
+mod request_faults;
 mod rpc;
 mod run;
 mod server;
@@ -33,6 +34,7 @@ mod settings;
 mod status;
 
 pub use event::{BrokerEvent, NodeEvent};
+pub use request_faults::{RequestFaults, RuleHits};
 pub use run::{RunError, run};
 pub use server::{Broker, BrokerAddresses, BrokerEnd, StartError};
 pub use settings::{BrokerSettings, ControllerAddress, ListenerSettings, SettingsError, Spread};

@@ -10,6 +10,8 @@ use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
 use minikafka_replication::BatchCacheBudget;
 
+use crate::request_faults::RequestFaults;
+
 /// The longest that a controlled shutdown may take (a constant in Kafka too).
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Stands for "no limit" without overflowing any clock.
@@ -70,6 +72,8 @@ pub struct BrokerSettings {
     pub event_order: EventOrder,
     /// The injected faults, shared with the other roles of the process.
     pub fault_table: Arc<Faults>,
+    /// The rules for client requests. Embedded brokers share one table.
+    pub request_faults: Arc<RequestFaults>,
     /// `minikafka.http.listen`. `None` disables HTTP.
     pub http: Option<String>,
     /// `minikafka.lab.faults.enable`.
@@ -172,6 +176,7 @@ impl BrokerSettings {
             take_lock: true,
             event_order: EventOrder::default(),
             fault_table: Arc::default(),
+            request_faults: Arc::default(),
             http: config.text("minikafka.http.listen").map(str::to_owned),
             faults: config.flag("minikafka.lab.faults.enable"),
             ready_file: config.text("minikafka.ready.file").map(PathBuf::from),

@@ -198,6 +198,10 @@ impl HttpHandler for CombinedHandler {
         Ok(joined(self.broker.watch(request)?, self.controller.watch(request)?))
     }
 
+    fn client_faults(&self, request: &str) -> DiagnosticFuture {
+        self.broker.client_faults(request)
+    }
+
     fn metrics(&self, scrape: &mut Scrape) {
         self.broker.metrics(scrape);
         self.controller.metrics(scrape);

@@ -8,15 +8,16 @@
 
 mod args;
 mod chaos;
+mod check;
 mod combined;
 mod commands;
 mod container;
 mod lab;
-mod lab_disk;
 mod permissions;
 mod role;
 mod ui;
 mod up;
+mod wait;
 
 use std::process::ExitCode;
 
@@ -46,6 +47,9 @@ fn main() -> ExitCode {
     // A container exits with its node's exit code.
     if let Command::Container(args) = &arguments.command {
         return container::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
+    }
+    if let Command::Check(args) = &arguments.command {
+        return check::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
     if let Command::Up(args) = &arguments.command
         && !args.background
@@ -101,6 +105,9 @@ fn run(command: &Command) -> Outcome {
         Command::Up(args) => up::run(args),
         Command::Down(args) => up::down(args),
         Command::Lab(args) => lab::run(args),
+        Command::Check(args) => check::run(args).map(drop),
+        Command::Wait(args) => wait::run(args),
+        Command::Clients(args) => commands::clients(args),
         Command::Ui(args) => ui::run(args),
         Command::Broker(args) => role::broker(args),
         Command::Controller(args) => role::controller(args),

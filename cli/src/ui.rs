@@ -16,7 +16,10 @@ use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_security::tls::TlsSettings;
 use minikafka_ui::{Agent, Launcher, Options, Server};
 
-use crate::args::Ui;
+use crate::args::{DEFAULT_LISTEN, Ui};
+
+/// The most that the page opens.
+const MAX_RECORDING_BYTES: u64 = 64 << 20;
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: &Ui) -> Outcome {
@@ -34,7 +37,16 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     for (key, value) in &settings {
         client = client.set(key, value).map_err(Failure::usage)?;
     }
-    let listener = listen(&args.listen)?;
+    let recording = args.replay.as_deref().map(read_recording).transpose()?;
+    // The default port may belong to a cluster, which has nothing to do with a recording.
+    let any_port = |failure| {
+        if recording.is_some() && args.listen == DEFAULT_LISTEN {
+            listen("127.0.0.1:0")
+        } else {
+            Err(failure)
+        }
+    };
+    let listener = listen(&args.listen).or_else(any_port)?;
     if !listener.address().ip().is_loopback() {
         let lacking = if secure { "encryption" } else { "authentication" };
         errln!("warning: the web UI on {} listens beyond loopback without {lacking}", args.listen);
@@ -54,10 +66,21 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
         write_address(path, server.url())?;
     }
     let url = if secure && args.address_file.is_some() { server.public_url() } else { server.url() };
-    print_line(&format!("web UI: {url}"))?;
+    let page = if recording.is_some() { "?replay" } else { "" };
+    recording.into_iter().for_each(|it| server.replay(it));
+    let (base, key) = url.split_at(url.find('#').unwrap_or(url.len()));
+    print_line(&format!("web UI: {base}{page}{key}"))?;
     signals.recv().await;
     server.stop().await;
     Ok(())
+}
+
+fn read_recording(path: &Path) -> Outcome<String> {
+    let unreadable = |problem: String| Failure::usage(format!("cannot replay {}: {problem}", path.display()));
+    if fs::metadata(path).is_ok_and(|it| it.len() > MAX_RECORDING_BYTES) {
+        return Err(unreadable(format!("it is larger than {} MiB", MAX_RECORDING_BYTES >> 20)));
+    }
+    fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))
 }
 
 fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {

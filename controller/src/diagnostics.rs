@@ -37,6 +37,10 @@ impl ControllerDiagnostics {
         minikafka_proto::explain(self.peers(), &self.security, &picture.image, &query).await
     }
 
+    pub(crate) async fn clients(self) -> Value {
+        minikafka_proto::collect_clients(&self.peers(), &self.security, &self.shared.cluster).await
+    }
+
     /// Collects the trace of a write from all nodes.
     pub(crate) async fn trace(self, trace: TraceId) -> Value {
         let story = collect_trace(self.peers(), &self.security, &self.shared.cluster, trace).await;

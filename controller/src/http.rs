@@ -76,6 +76,10 @@ impl HttpHandler for ControllerHttpHandler {
                 let diagnostics = self.diagnostics.clone();
                 Box::pin(async move { Ok(diagnostics.explain(Query::parse(&words)?).await) })
             }
+            DiagnosticQuery::Clients => {
+                let diagnostics = self.diagnostics.clone();
+                Box::pin(async move { Ok(diagnostics.clients().await) })
+            }
             DiagnosticQuery::Trace => {
                 let diagnostics = self.diagnostics.clone();
                 let id = words.get("id").map_or("", String::as_str).parse::<TraceId>();

@@ -1,5 +1,5 @@
 //! A node's HTTP server: `/health/live`, `/health/ready`, `/metrics`, `/v1/state`, `/v1/events`,
-//! `/v1/config`, `/v1/explain`, `/v1/trace`, `/v1/watch` and, if enabled, `/v1/faults`.
+//! `/v1/config`, `/v1/explain`, `/v1/trace`, `/v1/clients`, `/v1/watch` and, if enabled, `/v1/faults`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,6 +30,8 @@ pub enum DiagnosticQuery {
     Explain,
     /// `/v1/trace`: the steps of one write.
     Trace,
+    /// `/v1/clients`: the clients of all brokers.
+    Clients,
 }
 
 /// The future result of an [`DiagnosticQuery`]. An error describes an invalid query.
@@ -56,6 +58,10 @@ pub trait HttpHandler: Send + Sync + 'static {
     /// The JSON request is malformed.
     fn watch(&self, _request: &str) -> serde_json::Result<Value> {
         Ok(json!({}))
+    }
+    /// Serves `POST /v1/faults/clients`, which exists only while fault injection is enabled.
+    fn client_faults(&self, _request: &str) -> DiagnosticFuture {
+        Box::pin(async { Err("this node is not a broker".to_owned()) })
     }
 }
 
@@ -167,6 +173,10 @@ impl HttpServer {
                 get(async |state, params| inquire(DiagnosticQuery::Explain, state, params).await),
             )
             .route(
+                "/v1/clients",
+                get(async |state, params| inquire(DiagnosticQuery::Clients, state, params).await),
+            )
+            .route(
                 "/v1/trace",
                 get(async |state, params| inquire(DiagnosticQuery::Trace, state, params).await),
             );
@@ -174,6 +184,7 @@ impl HttpServer {
         if faults.is_some() {
             guarded = guarded
                 .route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults))
+                .route("/v1/faults/clients", post(client_faults))
                 .route("/v1/faults/panic", post(inject_panic));
         }
         let guard = axum::middleware::from_fn_with_state(self.address(), reject_browsers);
@@ -222,7 +233,15 @@ async fn inquire(
     State(shared): State<Shared>,
     Query(params): Query<BTreeMap<String, String>>,
 ) -> (StatusCode, Json<Value>) {
-    match shared.handler.ask(inquiry, params).await {
+    respond(shared.handler.ask(inquiry, params)).await
+}
+
+async fn client_faults(State(shared): State<Shared>, body: String) -> (StatusCode, Json<Value>) {
+    respond(shared.handler.client_faults(&body)).await
+}
+
+async fn respond(result: DiagnosticFuture) -> (StatusCode, Json<Value>) {
+    match result.await {
         Ok(answer) => (StatusCode::OK, Json(answer)),
         Err(wrong) => (StatusCode::BAD_REQUEST, Json(json!({"error": wrong}))),
     }

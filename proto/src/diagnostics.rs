@@ -1,12 +1,14 @@
 //! Collects state and trace steps from all nodes, and provides helpers for serving those requests.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::{join, join_all, select_ok};
 use minikafka_explain::{
-    CoordinatorFacts, Facts, Node, NodeReport, PartitionFacts, Problem, Query, Question, Stability, Step,
-    Trace, diagnose, diagnose_cluster, diagnose_group, diagnose_stability, offsets_question, problems,
+    BrokerClients, CoordinatorFacts, Facts, Node, NodeReport, PartitionFacts, Problem, Query, Question,
+    Stability, Step, Trace, diagnose, diagnose_cluster, diagnose_group, diagnose_stability, merge_clients,
+    offsets_question, problems, representative_partitions, severity, troubled_partitions,
 };
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
@@ -38,6 +40,9 @@ pub struct Peer {
 struct ExplainResponse<T> {
     #[serde(flatten)]
     diagnosis: T,
+    /// The partition of a write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition: Option<i32>,
     problems: Vec<Problem>,
     #[serde(skip_serializing_if = "Option::is_none")]
     read_committed: Option<Stability>,
@@ -55,42 +60,99 @@ struct GroupQuestion {
     group: String,
 }
 
+/// Asks a broker for its [`BrokerClients`], in place of a [`Question`].
+#[derive(Serialize, Deserialize)]
+struct ClientsQuestion {
+    clients: bool,
+}
+
 /// Queries all nodes and returns the body of `/v1/explain`.
 pub async fn explain(peers: Vec<Peer>, security: &NodeSecurity, image: &Image, query: &Query) -> Value {
-    let mut coordinators: Vec<CoordinatorFacts> = Vec::new();
-    let question = match query {
-        Query::Write(question) => question.clone(),
-        Query::Cluster => Question::without_partition(),
+    let nodes = Nodes { peers, security, image };
+    let (diagnosis, state) = match query {
+        Query::Write(question) => return explain_write(nodes.state(question.clone()).await),
+        Query::Topic(question) => return explain_write(nodes.worst_partition(question).await),
+        Query::Cluster => {
+            let state = nodes.state(Question::without_partition()).await;
+            (diagnose_cluster(&state.reports, &leaderless(image)), state)
+        }
         Query::Group(group) => {
-            coordinators = ask_brokers(
-                &peers,
-                security,
-                facts_request(image.cluster(), &GroupQuestion { group: group.clone() }),
-            )
-            .await;
-            offsets_question(&coordinators)
+            let request = facts_request(image.cluster(), &GroupQuestion { group: group.clone() });
+            let coordinators: Vec<CoordinatorFacts> = ask_brokers(&nodes.peers, security, request).await;
+            let state = nodes.state(offsets_question(&coordinators)).await;
+            (diagnose_group(group, &coordinators, &state.reports), state)
         }
     };
-    let request = facts_request(image.cluster(), &TransactionQuestion { transactions: question.clone() });
-    let asked = if question.topic.is_empty() { &[][..] } else { &peers };
-    let (reports, transactions) = join(
-        collect_reports(peers.clone(), security, image.cluster(), &question),
-        ask_brokers(asked, security, request),
-    )
-    .await;
-    let read_committed = diagnose_stability(&question.topic, question.partition, &transactions)
-        .filter(|it| matches!(query, Query::Write(_)) || it.transaction.is_some());
-    let problems = problems(&question, &reports);
-    let diagnosis = match query {
-        Query::Write(_) => {
-            let diagnosis = diagnose(&question, &reports);
-            return serde_json::to_value(ExplainResponse { diagnosis, problems, read_committed })
-                .unwrap_or_default();
-        }
-        Query::Cluster => diagnose_cluster(&reports, &leaderless(image)),
-        Query::Group(group) => diagnose_group(group, &coordinators, &reports),
+    let problems = problems(&state.question, &state.reports);
+    let read_committed = state.stability.filter(|it| it.transaction.is_some());
+    serde_json::to_value(ExplainResponse { diagnosis, partition: None, problems, read_committed })
+        .unwrap_or_default()
+}
+
+fn explain_write(PartitionState { question, reports, stability }: PartitionState) -> Value {
+    let response = ExplainResponse {
+        diagnosis: diagnose(&question, &reports),
+        partition: Some(question.partition),
+        problems: problems(&question, &reports),
+        read_committed: stability,
     };
-    serde_json::to_value(ExplainResponse { diagnosis, problems, read_committed }).unwrap_or_default()
+    serde_json::to_value(response).unwrap_or_default()
+}
+
+struct Nodes<'a> {
+    peers: Vec<Peer>,
+    security: &'a NodeSecurity,
+    image: &'a Image,
+}
+
+/// What all nodes reported about one partition.
+struct PartitionState {
+    question: Question,
+    reports: Vec<NodeReport>,
+    stability: Option<Stability>,
+}
+
+impl Nodes<'_> {
+    async fn state(&self, question: Question) -> PartitionState {
+        let cluster = self.image.cluster();
+        let request = facts_request(cluster, &TransactionQuestion { transactions: question.clone() });
+        let brokers = if question.topic.is_empty() { &[][..] } else { &self.peers };
+        let (reports, transactions) = join(
+            collect_reports(self.peers.clone(), self.security, cluster, &question),
+            ask_brokers(brokers, self.security, request),
+        )
+        .await;
+        let stability = diagnose_stability(&question.topic, question.partition, &transactions);
+        PartitionState { question, reports, stability }
+    }
+
+    /// Each partition costs a query of every node. So this examines a few that stand for the others, and then
+    /// those that the brokers point out.
+    async fn worst_partition(&self, question: &Question) -> PartitionState {
+        let of = |partition| Question { partition, ..question.clone() };
+        let all = (0..).map_while(|index| partition_facts(self.image, &of(index)));
+        let first = representative_partitions(all);
+        let mut states = join_all(first.iter().map(|index| self.state(of(*index)))).await;
+        let troubled = troubled_partitions(&states[0].reports);
+        let others = troubled.into_iter().filter(|index| !first.contains(index));
+        states.extend(join_all(others.map(|index| self.state(of(index)))).await);
+        let rank = |it: &PartitionState| {
+            let is_blocked = it.stability.as_ref().is_some_and(|it| it.transaction.is_some());
+            (severity(&diagnose(&it.question, &it.reports)), is_blocked, Reverse(it.question.partition))
+        };
+        states.into_iter().max_by_key(rank).expect("there is at least one representative")
+    }
+}
+
+/// Queries all brokers and returns the body of `/v1/clients`.
+pub async fn collect_clients(peers: &[Peer], security: &NodeSecurity, cluster: &ClusterId) -> Value {
+    let request = facts_request(cluster, &ClientsQuestion { clients: true });
+    let reports: Vec<BrokerClients> = ask_brokers(peers, security, request).await;
+    let brokers = peers.iter().filter_map(|peer| match peer.node {
+        Node::Broker(id) => Some(id),
+        Node::Controller(_) => None,
+    });
+    serde_json::to_value(merge_clients(brokers, reports)).unwrap_or_default()
 }
 
 fn leaderless(image: &Image) -> Vec<String> {
@@ -277,6 +339,11 @@ pub fn read_question(request: &FactsRequest) -> Result<Question, Status> {
 /// The group id, if the request asks for a broker's [`CoordinatorFacts`].
 pub fn read_group(request: &FactsRequest) -> Option<String> {
     serde_json::from_str::<GroupQuestion>(&request.question).ok().map(|question| question.group)
+}
+
+/// Whether the request asks for a broker's [`BrokerClients`].
+pub fn is_clients_question(request: &FactsRequest) -> bool {
+    serde_json::from_str::<ClientsQuestion>(&request.question).is_ok_and(|question| question.clients)
 }
 
 /// The partition, if the request asks for a broker's transaction facts.

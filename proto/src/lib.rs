@@ -12,8 +12,9 @@ mod diagnostics;
 pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionAsk, PeerBroker};
 pub use diagnostics::{
-    FACTS_WITHIN, Peer, check_caller, collect_reports, collect_trace, explain, facts_answer, partition_facts,
-    read_group, read_question, read_trace, read_transaction_question, steps_answer,
+    FACTS_WITHIN, Peer, check_caller, collect_clients, collect_reports, collect_trace, explain, facts_answer,
+    is_clients_question, partition_facts, read_group, read_question, read_trace, read_transaction_question,
+    steps_answer,
 };
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.

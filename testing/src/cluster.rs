@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use minikafka_broker::{Broker, BrokerSettings};
+use minikafka_broker::{Broker, BrokerSettings, RequestFaults};
 use minikafka_client::{Client, ClientBuilder};
 use minikafka_controller::{Controller, ControllerSettings};
 use minikafka_node::net::ReservedPort;
@@ -16,7 +16,7 @@ use minikafka_wire::ApiKey;
 use tempfile::TempDir;
 
 use crate::proxy::{Proxy, Upstream};
-use crate::script::{Script, When};
+use crate::script::When;
 
 /// The timeout for all brokers to become ready.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -117,8 +117,9 @@ struct Node {
 pub struct TestCluster {
     nodes: BTreeMap<i32, Node>,
     set: Vec<(String, String)>,
-    script: Arc<Script>,
-    close_doors: Shutdown,
+    /// Shared by all brokers, so that a rule counts requests over the entire cluster.
+    rules: Arc<RequestFaults>,
+    stop_proxies: Shutdown,
     proxies: Option<JoinHandle<()>>,
     _controller_ports: Vec<ReservedPort>,
     /// Removed last.
@@ -144,7 +145,7 @@ impl TestCluster {
         let directory = TempDir::with_prefix("minikafka-testing-")?;
         let ports = (0..asked.nodes).map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
         let voters: BTreeMap<i32, u16> = (1..).zip(ports.iter().map(ReservedPort::port)).collect();
-        let (script, close_doors) = (Arc::new(Script::default()), Shutdown::new());
+        let stop_proxies = Shutdown::new();
         let mut nodes = BTreeMap::new();
         let mut proxies = Vec::new();
         for id in voters.keys().copied() {
@@ -161,18 +162,18 @@ impl TestCluster {
             nodes.insert(id, node);
             proxies.push(proxy);
         }
-        let (scripted, closing) = (Arc::clone(&script), close_doors.clone());
+        let closing = stop_proxies.clone();
         let proxies = block_on_thread("test-proxies", move || async move {
             for proxy in proxies {
-                tokio::spawn(proxy.open(Arc::clone(&scripted), closing.clone()));
+                tokio::spawn(proxy.open(closing.clone()));
             }
             closing.wait().await;
         })?;
         let mut cluster = TestCluster {
             nodes,
             set: asked.set.clone(),
-            script,
-            close_doors,
+            rules: Arc::default(),
+            stop_proxies,
             proxies: Some(proxies),
             _controller_ports: ports,
             _directory: directory,
@@ -193,10 +194,10 @@ impl TestCluster {
         for id in ids {
             let node = self.node(*id);
             let (text, faults, set) = (node.config.clone(), Arc::clone(&node.faults), self.set.clone());
-            let (id, panics) = (*id, node.panics.clone());
+            let (id, panics, rules) = (*id, node.panics.clone(), Arc::clone(&self.rules));
             let start = move || {
                 let _entered = panics.enter();
-                start_node(id, &text, faults, &set)
+                start_node(id, &text, faults, rules, &set)
             };
             starting.push((id, tokio::task::spawn_blocking(start)));
         }
@@ -246,12 +247,12 @@ impl TestCluster {
 
     /// Starts a fault rule for client requests to an API; see [`Then`](crate::Then).
     pub fn when(&self, api: ApiKey) -> When<'_> {
-        When::new(&self.script, api)
+        When::new(&self.rules, api)
     }
 
     /// Removes all rules added with [`TestCluster::when`].
     pub fn forget_script(&self) {
-        self.script.clear();
+        self.rules.clear();
     }
 
     /// Returns a node's fault injector, which can delay, drop or hold inter-node traffic and slow the disk.
@@ -333,7 +334,7 @@ impl TestCluster {
     }
 
     fn shut_down(&mut self) {
-        self.close_doors.request();
+        self.stop_proxies.request();
         // Stopping blocks, so it must run outside the test's runtime.
         std::thread::scope(|scope| {
             let running =
@@ -379,6 +380,7 @@ fn start_node(
     id: i32,
     config: &str,
     faults: Arc<Faults>,
+    rules: Arc<RequestFaults>,
     set: &[(String, String)],
 ) -> Result<Running, StartError> {
     let failed = |reason: String| StartError::Node { id, reason };
@@ -391,6 +393,7 @@ fn start_node(
     // The directory is private to this cluster and needs no lock.
     (broker.take_lock, controller.take_lock) = (false, false);
     (broker.fault_table, controller.fault_table) = (Arc::clone(&faults), faults);
+    broker.request_faults = rules;
     if id == 1 {
         controller.timers.hurry.min = FIRST_ELECTION_DELAY;
         controller.timers.hurry.max = FIRST_ELECTION_DELAY;

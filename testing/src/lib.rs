@@ -27,7 +27,6 @@
 
 mod cluster;
 mod proxy;
-mod refusal;
 mod script;
 
 pub use cluster::{ClusterBuilder, NodePanic, StartError, TestCluster};

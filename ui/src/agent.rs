@@ -6,9 +6,9 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_cluster::{Http, HttpError, Signal};
+use minikafka_cluster::{Cluster, Http, HttpError, Node, Signal};
 use minikafka_lab::{Action, ActionKind, Process};
-use minikafka_watch::{Report, WatchRequest};
+use minikafka_watch::{ClientFaults, ClientFaultsReport, Report, WatchRequest};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
@@ -25,6 +25,26 @@ pub trait Supervisor: Send + Sync {
     fn signal(&self, signal: Signal);
     /// Starts a new process after the previous one has exited.
     fn start(&self) -> io::Result<()>;
+}
+
+/// A node of a local cluster.
+pub(crate) struct Child {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) node: Node,
+}
+
+impl Supervisor for Child {
+    fn status(&self) -> Result<u32, Option<ExitStatus>> {
+        self.cluster.pid(&self.node).ok_or_else(|| self.cluster.exit_status(&self.node))
+    }
+
+    fn signal(&self, signal: Signal) {
+        self.cluster.signal(&self.node, signal);
+    }
+
+    fn start(&self) -> io::Result<()> {
+        self.cluster.start(&self.node, &[]).map_err(io::Error::other)
+    }
 }
 
 /// The result of a request, and the state of the process afterwards.
@@ -117,6 +137,19 @@ impl Agent {
         Reply { process: self.process().filter(|_| !replaced), result: result.map_err(|it| it.to_string()) }
     }
 
+    pub(crate) async fn client_faults(&self, request: &ClientFaults) -> Reply<ClientFaultsReport> {
+        let process = self.process();
+        if let Some(Process::Paused(_)) = process {
+            return Reply { process, result: Err("the process is paused".to_owned()) };
+        }
+        let result = self.http.post("/v1/faults/clients", request).await;
+        let result = result.map_err(|error| match error {
+            HttpError::Status { status: 404, .. } => AgentError::FaultsDisabled.to_string(),
+            other => other.to_string(),
+        });
+        Reply { process, result }
+    }
+
     pub(crate) async fn act(self: &Arc<Self>, action: &Action) -> Reply<()> {
         let result = self.perform(action).await.map_err(|error| error.to_string());
         Reply { process: self.process(), result }
@@ -132,7 +165,7 @@ impl Agent {
         match (action.action, self.process().filter(|_| supervised)) {
             (SlowDisk | StopFetching | Cut, _) => self.inject(action).await?,
             (Start | Restart | Heal, Some(Process::Exited(_))) => self.start()?,
-            (Start | Restart | Heal, Some(Process::Stopping(_))) => self.start_after_exit(),
+            (Start | Restart | Heal, Some(Process::Stopping(_))) => self.start_after_exit(0),
             (Heal, _) => {
                 self.signal(Signal::CONT, Process::Running);
                 match self.http.clear_faults(None).await {
@@ -145,13 +178,14 @@ impl Agent {
                 self.signal(Signal::KILL, Process::Stopping);
                 // If the exit takes longer, polling reports it.
                 let _ = timeout(POLL_TIMEOUT, self.exited()).await;
+                action.for_ms.into_iter().for_each(|ms| self.start_after_exit(ms));
             }
             (Stop | Restart, _) => {
                 // A paused process would not handle SIGTERM.
                 self.signal(Signal::CONT, Process::Running);
                 self.signal(Signal::TERM, Process::Stopping);
-                if action.action == Restart {
-                    self.start_after_exit();
+                if action.action == Restart || action.for_ms.is_some() {
+                    self.start_after_exit(action.for_ms.unwrap_or(0));
                 }
             }
             (Pause, _) => {
@@ -179,10 +213,11 @@ impl Agent {
         self.supervisor.as_ref().map_or(Ok(()), |supervisor| supervisor.start())
     }
 
-    fn start_after_exit(self: &Arc<Self>) {
+    fn start_after_exit(self: &Arc<Self>, delay_ms: u64) {
         let agent = Arc::clone(self);
         self.follow_up(async move {
             agent.exited().await;
+            sleep(Duration::from_millis(delay_ms)).await;
             // After a failure the node shows as exited, and starting it again returns the error.
             let _ = agent.start();
         });

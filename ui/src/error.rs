@@ -5,10 +5,13 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use minikafka_client::{BrokerError, ConfigError};
 use minikafka_lab::ActionError;
+use minikafka_watch::RuleError;
 use serde::Serialize;
 
+/// Why an operation of the lab failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+#[expect(missing_docs, reason = "the messages document the variants")]
+pub enum Error {
     #[error("{0}")]
     Forbidden(&'static str),
     #[error("the lab key is missing or wrong; use the complete address that was printed at start-up")]
@@ -29,6 +32,12 @@ pub(crate) enum Error {
     Node(i32, String),
     #[error("this did not happen: {0}")]
     Unmet(String),
+    #[error("the cluster is not healthy after {0} s: {1}")]
+    Unhealthy(u64, String),
+    #[error("{0}")]
+    Conflict(String),
+    #[error(transparent)]
+    Rule(#[from] RuleError),
     #[error("the cluster rejected the request: {0}")]
     Rejected(BrokerError),
     #[error(transparent)]
@@ -54,12 +63,13 @@ impl IntoResponse for Error {
             Self::NotFound(_) | Self::Action(ActionError::UnknownNode(..)) => {
                 (StatusCode::NOT_FOUND, "not_found")
             }
-            Self::TooFewBrokers | Self::Action(ActionError::WrongState(..)) => {
+            Self::TooFewBrokers | Self::Conflict(_) | Self::Action(ActionError::WrongState(..)) => {
                 (StatusCode::CONFLICT, "conflict")
             }
-            Self::Invalid(_) | Self::Action(_) | Self::Rejected(_) | Self::Config(_) => {
+            Self::Invalid(_) | Self::Rule(_) | Self::Action(_) | Self::Rejected(_) | Self::Config(_) => {
                 (StatusCode::BAD_REQUEST, "invalid")
             }
+            Self::Unhealthy(..) => (StatusCode::GATEWAY_TIMEOUT, "unhealthy"),
             Self::TooManyViewers(_) => (StatusCode::TOO_MANY_REQUESTS, "too_many"),
             Self::NoBroker | Self::Node(..) | Self::Unmet(_) | Self::Client(_) => {
                 (StatusCode::BAD_GATEWAY, "unavailable")

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use minikafka_client::{Admin, ClientBuilder};
 use minikafka_explain::Question;
-use minikafka_lab::view::{Cluster, State as NodeState};
+use minikafka_lab::view::{Cluster, Severity, State as NodeState};
 use minikafka_lab::{ActionRecord, Observed, ProducerConfig, View, Write, check};
 use minikafka_model::TraceId;
 use minikafka_node::Clock;
-use minikafka_watch::{MAX_WATCHED, partition_key};
+use minikafka_watch::{LAB_CLIENT_ID, MAX_WATCHED, partition_key};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::sync::{Notify, broadcast, watch};
@@ -67,6 +67,8 @@ pub(crate) struct State {
     pub(crate) writes: VecDeque<Write>,
     /// The trace whose steps the brokers are asked for.
     pub(crate) trace: Option<TraceId>,
+    /// A saved recording that the page opens.
+    pub(crate) replay: Option<Arc<str>>,
     needed_at: u64,
 }
 
@@ -74,7 +76,11 @@ impl State {
     /// The partitions to report in detail, most important first.
     pub(crate) fn watched(&self) -> Vec<Question> {
         let viewed = self.viewers.iter().rev().filter_map(Weak::upgrade).flat_map(|it| Vec::clone(&it));
-        let chosen = self.producer.iter().map(ProducerConfig::question).chain(viewed);
+        // The headline needs the diagnosis of the worst partition.
+        let rows = self.view.partitions.values().filter(|it| !it.state.topic.starts_with("__"));
+        let worst = rows.filter(|it| it.status != Severity::Healthy).min_by_key(|it| it.status);
+        let worst = worst.map(|it| Question::new(&it.state.topic, it.state.partition));
+        let chosen = self.producer.iter().map(ProducerConfig::question).chain(viewed).chain(worst);
         let mut seen = BTreeSet::new();
         let mut is_new = |it: &Question| seen.insert(partition_key(&it.topic, it.partition));
         let mut watched: Vec<_> = chosen.filter(&mut is_new).take(MAX_WATCHED).collect();
@@ -224,6 +230,6 @@ impl Hub {
     }
 
     pub(crate) fn admin(&self) -> Result<Admin, Error> {
-        Ok(self.client()?.set("request.timeout.ms", "5000")?.build()?.admin())
+        Ok(self.client()?.client_id(LAB_CLIENT_ID).set("request.timeout.ms", "5000")?.build()?.admin())
     }
 }

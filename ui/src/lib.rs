@@ -3,7 +3,7 @@
 //! ```text
 //! node ◄── agent ◄── link ◄── collector ──► hub ──► recording ──► http ──► browser
 //!                     ▲                      ▲                     │
-//!                     └────── lab: actions, producer, scenarios ◄──┘
+//!                     └────── lab: actions, rules, scenarios ◄─────┘
 //! ```
 //!
 //! An [`Agent`] runs next to each node's supervisor: in this process under `minikafka up`, and in the entry
@@ -25,6 +25,8 @@ mod recording;
 mod server;
 
 pub use agent::{Agent, Supervisor};
+pub use error::Error;
 pub use hub::Launcher;
+pub use lab::Lab;
 pub use link::serve_agent;
 pub use server::{Options, Server};

@@ -1,8 +1,8 @@
 //! Connects the server to an [`Agent`] in this process or in another container.
 //!
 //! A remote agent dials the server, so that its container opens no port for the lab. After a [`Hello`], the
-//! server sends requests and the agent replies, one line of JSON each. Polls and actions use separate
-//! connections, so a node that hangs does not delay the action that frees it.
+//! server sends requests and the agent replies, one line of JSON each. Polls, actions and request rules use
+//! separate connections, so a node that hangs does not delay the action that frees it.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::{SinkExt, StreamExt};
 use minikafka_lab::Action;
 use minikafka_lab::view::Role;
-use minikafka_watch::{Report, WatchRequest};
+use minikafka_watch::{ClientFaults, ClientFaultsReport, Report, WatchRequest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -34,18 +34,26 @@ type Slot = Arc<Mutex<Option<Connection>>>;
 pub(crate) struct Hello {
     pub(crate) id: i32,
     pub(crate) role: Role,
-    for_actions: bool,
+    channel: Channel,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Channel {
+    Polls,
+    Actions,
+    ClientFaults,
 }
 
 #[derive(Clone)]
 pub(crate) enum Link {
     Local(Arc<Agent>),
-    Remote { polls: Slot, actions: Slot },
+    /// One connection for each [`Channel`].
+    Remote([Slot; 3]),
 }
 
 impl Link {
     pub(crate) fn remote() -> Self {
-        Self::Remote { polls: Slot::default(), actions: Slot::default() }
+        Self::Remote(Default::default())
     }
 
     /// Reads the greeting of a remote agent, and attaches its connection to the link that `find` returns.
@@ -56,9 +64,8 @@ impl Link {
         let mut connection = Framed::new(stream, LinesCodec::new_with_max_length(MAX_HELLO_BYTES));
         let hello: Hello = timeout(ACTION_TIMEOUT, receive(&mut connection)).await??;
         *connection.codec_mut() = LinesCodec::new_with_max_length(MAX_MESSAGE_BYTES);
-        if let Some(Self::Remote { polls, actions }) = find(hello) {
-            let slot = if hello.for_actions { actions } else { polls };
-            *slot.lock().await = Some(connection);
+        if let Some(Self::Remote(slots)) = find(hello) {
+            *slots[hello.channel as usize].lock().await = Some(connection);
         }
         Ok(())
     }
@@ -66,14 +73,23 @@ impl Link {
     pub(crate) async fn watch(&self, request: &WatchRequest) -> Reply<Report> {
         match self {
             Self::Local(agent) => agent.watch(request).await,
-            Self::Remote { polls, .. } => call(polls, request, 2 * POLL_TIMEOUT).await,
+            Self::Remote(slots) => call(&slots[Channel::Polls as usize], request, 2 * POLL_TIMEOUT).await,
         }
     }
 
     pub(crate) async fn act(&self, action: &Action) -> Reply<()> {
         match self {
             Self::Local(agent) => agent.act(action).await,
-            Self::Remote { actions, .. } => call(actions, action, ACTION_TIMEOUT).await,
+            Self::Remote(slots) => call(&slots[Channel::Actions as usize], action, ACTION_TIMEOUT).await,
+        }
+    }
+
+    pub(crate) async fn client_faults(&self, request: &ClientFaults) -> Reply<ClientFaultsReport> {
+        match self {
+            Self::Local(agent) => agent.client_faults(request).await,
+            Self::Remote(slots) => {
+                call(&slots[Channel::ClientFaults as usize], request, ACTION_TIMEOUT).await
+            }
         }
     }
 }
@@ -106,19 +122,19 @@ async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result
 /// Serves the requests of the UI server at `address`, and reconnects forever.
 pub async fn serve_agent(agent: Arc<Agent>, id: i32, role: Role, address: String) {
     let (agent, address) = (&agent, &address);
-    let reconnect = |for_actions| async move {
+    let reconnect = |channel| async move {
         let mut backoff = MIN_BACKOFF;
         loop {
             // The server is optional, and it shows a missing agent as a silent node.
             if let Ok(Ok(stream)) = timeout(ACTION_TIMEOUT, TcpStream::connect(address)).await {
-                let _ = serve_connection(agent, Hello { id, role, for_actions }, stream).await;
+                let _ = serve_connection(agent, Hello { id, role, channel }, stream).await;
                 backoff = MIN_BACKOFF;
             }
             sleep(backoff).await;
             backoff = MAX_BACKOFF.min(2 * backoff);
         }
     };
-    tokio::join!(reconnect(false), reconnect(true));
+    tokio::join!(reconnect(Channel::Polls), reconnect(Channel::Actions), reconnect(Channel::ClientFaults));
 }
 
 async fn serve_connection(agent: &Arc<Agent>, hello: Hello, stream: TcpStream) -> io::Result<()> {
@@ -126,16 +142,30 @@ async fn serve_connection(agent: &Arc<Agent>, hello: Hello, stream: TcpStream) -
     let connection = &mut Framed::new(stream, LinesCodec::new_with_max_length(MAX_MESSAGE_BYTES));
     send(connection, &hello).await?;
     loop {
-        if hello.for_actions {
-            let action = receive(connection).await?;
-            // The server closes the connection when it gives up, for example on a paused container.
-            if timeout(Duration::from_millis(1), connection.next()).await.is_ok() {
-                return Ok(());
+        match hello.channel {
+            Channel::Polls => {
+                let request = receive(connection).await?;
+                send(connection, &agent.watch(&request).await).await?;
             }
-            send(connection, &agent.act(&action).await).await?;
-        } else {
-            let request = receive(connection).await?;
-            send(connection, &agent.watch(&request).await).await?;
+            Channel::Actions => {
+                let action = receive(connection).await?;
+                if is_abandoned(connection).await {
+                    return Ok(());
+                }
+                send(connection, &agent.act(&action).await).await?;
+            }
+            Channel::ClientFaults => {
+                let request = receive(connection).await?;
+                if is_abandoned(connection).await {
+                    return Ok(());
+                }
+                send(connection, &agent.client_faults(&request).await).await?;
+            }
         }
     }
+}
+
+/// The server closes the connection when it gives up, for example on a paused container.
+async fn is_abandoned(connection: &mut Connection) -> bool {
+    timeout(Duration::from_millis(1), connection.next()).await.is_ok()
 }

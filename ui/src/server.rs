@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use minikafka_client::ClientBuilder;
+use minikafka_cluster::Cluster;
 use minikafka_lab::view::Role;
 use minikafka_node::net::Listener;
 use minikafka_node::{HttpAccess, HttpRoutes, Shutdown};
 use minikafka_security::Secret;
 
-use crate::agent::Agent;
+use crate::agent::{Agent, Child};
 use crate::collector::add_node;
 use crate::groups;
 use crate::http::{self, Guard};
@@ -39,6 +40,7 @@ pub struct Options {
 /// A running UI server.
 pub struct Server {
     hub: Arc<Hub>,
+    lab: Arc<Lab>,
     url: String,
 }
 
@@ -56,14 +58,15 @@ impl Server {
         let hub = Hub::new(lab, launcher, client);
         let access = key.as_deref().filter(|_| secure).map(HttpAccess::with_token).unwrap_or_default();
         let guard = Guard { key: key.filter(|_| lab).map(Secret::new), allowed_hosts };
+        let lab = Lab::new(Arc::clone(&hub));
         let routes = HttpRoutes {
-            router: http::routes(Lab::new(Arc::clone(&hub)), guard, assets),
+            router: http::routes(Arc::clone(&lab), guard, assets),
             is_public: http::is_public,
             refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints",
         };
         hub.spawn(access.serve(listener, routes, Shutdown::new()));
         hub.spawn(groups::poll(Arc::clone(&hub)));
-        Self { hub, url: format!("http://{address}/{fragment}") }
+        Self { hub, lab, url: format!("http://{address}/{fragment}") }
     }
 
     /// The address to open in a browser, including the lab key.
@@ -74,6 +77,30 @@ impl Server {
     /// The address without the key.
     pub fn public_url(&self) -> &str {
         self.url.split_once('#').map_or(&self.url, |(url, _)| url)
+    }
+
+    /// The lab, for a caller in this process.
+    pub fn lab(&self) -> &Arc<Lab> {
+        &self.lab
+    }
+
+    /// Makes the page open this recording in place of the live view.
+    pub fn replay(&self, recording: String) {
+        self.hub.lock().replay = Some(recording.into());
+    }
+
+    /// Adds all nodes of a local cluster. The server must run in a single-threaded runtime on the main thread,
+    /// because the lab calls [`Cluster::start`].
+    pub fn add_cluster(&self, cluster: &Arc<Cluster>) {
+        for node in cluster.nodes() {
+            let role = match node.role {
+                minikafka_cluster::Role::Broker => Role::Broker,
+                minikafka_cluster::Role::Controller => Role::Controller,
+                minikafka_cluster::Role::Node => Role::Combined,
+            };
+            let child = Arc::new(Child { cluster: Arc::clone(cluster), node: node.clone() });
+            self.add_node(node.id, role, Agent::new(cluster.http(node), Some(child)));
+        }
     }
 
     /// Adds a node whose agent runs in this process.
@@ -92,13 +119,19 @@ impl Server {
         });
     }
 
+    /// Stops all tasks at once, for a cluster that is about to be killed.
+    pub fn abort(&self) {
+        self.hub.shutdown.cancel();
+    }
+
     /// Stops all tasks, and ends the pauses and faults of local nodes so that they can shut down.
     pub async fn stop(&self) {
+        self.lab.clear_rules(None).await.ok();
         self.hub.shutdown.cancel();
         let links = self.hub.lock().links.clone();
         let closing = links.values().filter_map(|link| match link {
             Link::Local(agent) => Some(agent.close()),
-            Link::Remote { .. } => None,
+            Link::Remote(_) => None,
         });
         join_all(closing).await;
     }

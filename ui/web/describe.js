@@ -27,6 +27,20 @@ export function outcomeTone(outcome) {
   return outcome === "pending" ? "warn" : "bad";
 }
 
+/** @param {import("./schema.js").ClientRequest} request @returns {Tone} */
+export function requestTone({ api, error, fault }) {
+  if (!api) return "info";
+  if (error || fault === "lose_response" || fault === "disconnect") return "bad";
+  return fault ? "warn" : "ok";
+}
+
+/** @param {import("./schema.js").ClientRequest} request */
+export function requestTitle({ api, text, error, fault }) {
+  if (!api) return printable(text, 400);
+  const effects = [error && printable(error), fault && term("request", fault)].filter(Boolean);
+  return [printable(api), ...effects].join(" · ");
+}
+
 /**
  * Returns the age of a node's last report in milliseconds, or 0 while it is fresh.
  * @param {State} state

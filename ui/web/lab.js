@@ -74,7 +74,8 @@ export async function previewAction(draft) {
 
 /** @param {ActionRequest} action @param {string | null} guess The write outcome that the user expects. */
 export async function runAction(action, guess = null) {
-  const result = await change("POST", "actions", action);
+  const healsAll = action.action === "heal" && action.node == null;
+  const result = await (healsAll ? change("POST", "heal") : change("POST", "actions", action));
   if (result)
     update({ dialog: null, submittedGuess: guess ? { time: result.time_ms, outcome: guess } : null });
 }

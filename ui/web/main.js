@@ -4,7 +4,7 @@ import { startAnnouncer } from "./announcer.js";
 import { byId, render } from "./dom.js";
 import { language } from "./i18n.js";
 import { onKey } from "./keyboard.js";
-import { openFile } from "./playback.js";
+import { openFile, openReplay } from "./playback.js";
 import { settings, takeKey } from "./settings.js";
 import { changes, shownState, ui, update } from "./store.js";
 import { connect } from "./stream.js";
@@ -54,3 +54,4 @@ window.addEventListener("hashchange", () => update({ key: takeKey(), error: null
 draw();
 connect();
 startAnnouncer();
+if (location.search === "?replay") openReplay();

@@ -2,7 +2,7 @@
 
 import { t } from "./i18n.js";
 import { FILE_BYTES, Recording } from "./recording.js";
-import { recording, ui, update } from "./store.js";
+import { authorization, recording, ui, update } from "./store.js";
 import { watch } from "./stream.js";
 
 const TICK_MS = 250;
@@ -80,4 +80,12 @@ export async function openFile(file) {
   } catch (error) {
     update({ error: t("file.error", { name, problem: /** @type {Error} */ (error).message }) });
   }
+}
+
+/** Opens the recording of `minikafka ui --replay`, at its end, where the outcome is. */
+export async function openReplay() {
+  const response = await fetch("v1/replay", { headers: authorization() }).catch(() => null);
+  if (!response?.ok) return update({ error: t("error.network") });
+  await openFile(new File([await response.blob()], "--replay"));
+  if (ui.file) seek(ui.file.recording.end);
 }

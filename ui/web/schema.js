@@ -63,7 +63,24 @@ export const META = {
       term: optional(number),
     }),
   }),
-  health: object({ status: string, count: number, partitions: number, nodes: list(number) }),
+  health: object({
+    status: string,
+    count: number,
+    partitions: number,
+    nodes: list(number),
+    failed_writes: optional(
+      list(
+        object({
+          client_id: string,
+          topic: string,
+          partition: number,
+          error: string,
+          count: number,
+          ms_ago: number,
+        }),
+      ),
+    ),
+  }),
   producer: object({
     running: boolean,
     topic: string,
@@ -202,6 +219,15 @@ export const TABLES = {
     cause: optional(string),
     reason: optional(string),
   }),
+  requests: object({
+    time_ms: time,
+    api: optional(string),
+    client_id: optional(string),
+    broker: optional(number),
+    text: string,
+    error: optional(string),
+    fault: optional(string),
+  }),
   actions: object({
     id: number,
     time_ms: time,
@@ -220,6 +246,7 @@ export const TABLES = {
  * @typedef {ReturnType<typeof TABLES.partitions>} Partition
  * @typedef {ReturnType<typeof TABLES.events> & Record<string, any>} ClusterEvent
  * @typedef {ReturnType<typeof TABLES.writes>} Write
+ * @typedef {ReturnType<typeof TABLES.requests>} ClientRequest
  * @typedef {ReturnType<typeof TABLES.actions>} Action
  * @typedef {ReturnType<typeof META.trace>} Trace
  * @typedef {{action: string, node?: number | null, peer?: number | null, delay_ms?: number}} ActionRequest

@@ -1,7 +1,8 @@
-//! Records what the broker does: events, metrics, write traces and disk and follower timings.
+//! Records what the broker does: events, metrics, clients, write traces and disk and follower timings.
 //!
 //! The `explain` and `http` modules read these records. No replication decision uses them.
 
+mod clients;
 mod disk_monitor;
 mod followers;
 mod tracer;
@@ -17,11 +18,12 @@ use tokio::sync::Semaphore;
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 
+pub(crate) use clients::{Activity, Clients};
 pub(crate) use followers::StreamTimes;
 pub(crate) use write_failures::FailedWrite;
 
-/// Controllers report progress every 500 ms, so this much silence means that they are unreachable.
-const CONTROLLER_SILENCE_LIMIT: Duration = Duration::from_secs(2);
+/// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.
+const CONTROLLER_SILENCE_LIMIT: Duration = Duration::from_millis(1500);
 /// The maximum number of concurrent explain and trace queries. Each connects to every node.
 const MAX_QUERIES: usize = 16;
 
@@ -29,6 +31,7 @@ const MAX_QUERIES: usize = 16;
 pub(crate) struct Diagnostics {
     pub(crate) events: EventRing<Event>,
     pub(crate) metrics: BrokerMetrics,
+    pub(crate) clients: Clients,
     pub(crate) tracer: tracer::Tracer,
     pub(crate) followers: followers::Followers,
     pub(crate) disk: Arc<disk_monitor::DiskMonitor>,
@@ -42,6 +45,7 @@ impl Diagnostics {
         Diagnostics {
             events: EventRing::new(EventRing::<Event>::CAPACITY, order),
             metrics: BrokerMetrics::default(),
+            clients: Clients::new(clock),
             tracer: tracer::Tracer::new(id, clock),
             followers: followers::Followers::default(),
             disk: Arc::new(disk_monitor::DiskMonitor::new(clock, faults)),

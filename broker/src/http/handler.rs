@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use minikafka_group::{Body, Caller};
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
-use minikafka_watch::{BrokerReport, Roles};
+use minikafka_watch::{BrokerReport, ClientFaults, ClientFaultsReport, Roles};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -87,6 +88,24 @@ impl HttpHandler for BrokerHttp {
             ..super::watch::report(&self.explainer, &serde_json::from_str(request)?)
         };
         serde_json::to_value(Roles { broker: Some(report), controller: None })
+    }
+
+    fn client_faults(&self, request: &str) -> DiagnosticFuture {
+        let request = serde_json::from_str(request).map_err(|error| format!("invalid request: {error}"));
+        let (settings, groups) = (Arc::clone(&self.settings), Arc::clone(&self.explainer.groups));
+        Box::pin(async move {
+            let report = match request? {
+                ClientFaults::Rules(rules) => {
+                    settings.request_faults.replace(rules).map_err(|error| error.to_string())?
+                }
+                ClientFaults::Rebalance(group) => {
+                    let rebalance = groups.submit::<()>(group, Caller::broker(), Body::Rebalance);
+                    rebalance.await.map_err(|code| format!("the coordinator responded with {code}"))?;
+                    ClientFaultsReport::default()
+                }
+            };
+            Ok(serde_json::to_value(report).unwrap_or_default())
+        })
     }
 
     fn metrics(&self, scrape: &mut Scrape) {

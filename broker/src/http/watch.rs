@@ -1,18 +1,14 @@
 //! Builds the broker's part of the `/v1/watch` response.
 
-use std::time::Duration;
-
 use minikafka_explain::{Facts, Question};
 use minikafka_model::{Mono, PartitionIndex, TopicPartition};
 use minikafka_node::net::host_port;
 use minikafka_watch::{BrokerReport, Fetcher, Led, Log, Metadata, WatchRequest, partition_key};
 
-use crate::explain::Explainer;
+use crate::explain::{Explainer, late_followers};
 use crate::partition::Partition;
 
 const MAX_EPOCHS: usize = 64;
-/// A follower that is behind for less than this is merely fetching.
-const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
 
 pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport {
     let (image, now, settings) = (broker.metadata.image(), broker.clock.mono(), &broker.settings);
@@ -41,6 +37,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         transactions: request.answers(|question| Some(broker.transaction_facts(question))),
         fetchers: fetchers.collect(),
         steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
+        failed_writes: broker.diagnostics.clients.failed_writes(None),
         ..BrokerReport::default()
     }
 }
@@ -48,15 +45,10 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
 fn led(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
     let status = Some(hosted.lock()).filter(|it| it.replica.leads())?.replica.status();
     let bounds = status.bounds?;
-    let late = status.followers.iter().filter(|(id, progress)| {
-        status.isr.contains(id)
-            && progress.acknowledged.unwrap_or(bounds.high_watermark) < bounds.log_end
-            && progress.caught_up.is_none_or(|at| now.since(at) > NOTICEABLE_LAG)
-    });
     let led = Led {
         log_end: bounds.log_end.0,
         high_watermark: bounds.high_watermark.0,
-        waiting_for: late.map(|(id, _)| id.0).collect(),
+        waiting_for: late_followers(&status, now),
     };
     Some((partition_key(&hosted.topic, hosted.at.partition.0), led))
 }

@@ -53,6 +53,14 @@ impl<'a> ClusterView<'a> {
         }
     }
 
+    /// The name of a topic that a request identifies by name or, if that is empty, by id.
+    pub(crate) fn topic_name<'n>(&self, name: &'n str, id: Uuid) -> &'n str
+    where
+        'a: 'n,
+    {
+        if name.is_empty() { self.image.topic(TopicId(id)).map_or("", |topic| &topic.name) } else { name }
+    }
+
     /// Resolves a partition of a topic name or id.
     pub(crate) fn partition(&self, key: &TopicKey, index: i32) -> Result<TopicPartition, ErrorCode> {
         let topic = self.topic(key)?;

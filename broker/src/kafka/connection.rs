@@ -2,20 +2,21 @@
 //! before the next starts. Only waits overlap, and responses are sent in request order.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use futures::future::maybe_done;
 use minikafka_wire::Frame;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
+use super::client::Client;
 use super::frame_reader::{FrameEnd, FrameReader};
-use super::offload::{Offload, TIME_SLICE, Work};
+use super::intercept::{Interception, Interceptor};
+use super::offload::{TIME_SLICE, Work};
 use super::reply::{CloseReason, Reply};
+use crate::diagnostics::Activity;
 use crate::metrics::Stopwatch;
 
 /// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
@@ -28,44 +29,19 @@ const MAX_BUFFERED_BYTES: u32 = 16 << 20;
 /// Responses are gathered into one write until they reach this size.
 const GATHER_BYTES: usize = 4 << 10;
 
-/// Identifies a client in log lines and events.
-#[derive(Debug, Clone)]
-pub(crate) struct Client {
-    pub(crate) address: SocketAddr,
-    /// The listener that the client connected to.
-    pub(crate) listener: Arc<str>,
-    /// The software name and version from ApiVersions v3 or later.
-    pub(crate) software: Option<(String, String)>,
-    /// The authenticated identity, such as `User:alice`.
-    pub(crate) principal: Arc<str>,
-    pub(crate) offload: Offload,
-}
-
-impl Client {
-    pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>, offload: Offload) -> Client {
-        Client { address, listener, software: None, principal: "User:ANONYMOUS".into(), offload }
-    }
-}
-
-impl std::fmt::Display for Client {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.software {
-            Some((name, version)) => write!(f, "{name} {version} at {}", self.address),
-            None => write!(f, "client at {}", self.address),
-        }
-    }
-}
-
 /// Handles the requests of a connection.
 pub(crate) trait RequestHandler {
     /// The kind of work that `frame` causes, if it is too much for a network thread.
     fn work(&self, frame: &[u8]) -> Option<Work>;
 
+    /// Returns the fault injector, unless it has nothing to do.
+    fn interceptor(&self) -> Option<&Interceptor>;
+
     /// Runs the synchronous part of the request in `frame`.
-    fn begin(&self, client: &mut Client, frame: bytes::Bytes) -> Result<Reply, CloseReason>;
+    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason>;
 
     /// Starts timing the request in `frame`, which was fully received at `arrived`.
-    fn watch(&self, frame: &bytes::Bytes, arrived: Instant) -> Stopwatch<'_>;
+    fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_>;
 
     /// Response bytes that clients have not read yet, over all connections.
     fn unsent(&self) -> &AtomicUsize;
@@ -124,6 +100,7 @@ where
     let budget = Semaphore::new(MAX_BUFFERED_BYTES as usize);
     let (read, write) = tokio::io::split(stream);
     let (responses, queue) = mpsc::channel(MAX_IN_FLIGHT);
+    let activity = client.activity.clone();
     let reading = read_requests(
         FrameReader::new(read, already, max_request_bytes),
         responses,
@@ -131,7 +108,7 @@ where
         client,
         handler,
     );
-    let writing = write_responses(write, queue, handler.unsent());
+    let writing = write_responses(write, queue, handler.unsent(), &activity);
     tokio::pin!(reading, writing);
     // Either half ends the connection, but when a handler closes it, earlier responses are written first.
     tokio::select! {
@@ -151,7 +128,7 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
     client: &mut Client,
     handler: &'a B,
 ) -> Option<FrameEnd> {
-    let (offload, mut worked) = (client.offload.clone(), Duration::ZERO);
+    let mut worked = Duration::ZERO;
     loop {
         // Reserve the response slot first, so that a full queue stops reading.
         let Ok(slot) = responses.reserve().await else { return Some(FrameEnd::Closed) };
@@ -161,16 +138,10 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
         };
         let mut watch = handler.watch(&frame, frames.arrived());
         let begun = Instant::now();
-        let mut started = match handler.work(&frame) {
-            None => handler.begin(client, frame),
-            Some(work) => {
-                let (offloaded, _permit) = offload.start(work).await;
-                handler.begin(client, frame).map(|reply| reply.holding(offloaded))
-            }
+        let started = match handler.interceptor() {
+            None => start(handler, client, frame).await,
+            Some(interceptor) => Box::pin(start_intercepted(interceptor, handler, client, frame)).await,
         };
-        while let Ok(Reply::Deferred(rest)) = started {
-            started = rest.await;
-        }
         watch.end_local();
         worked += begun.elapsed();
         match started {
@@ -196,6 +167,39 @@ async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
     }
 }
 
+/// Runs a request until the connection may start the next one. The reply is never deferred.
+async fn start<B: RequestHandler>(
+    handler: &B,
+    client: &mut Client,
+    frame: Bytes,
+) -> Result<Reply, CloseReason> {
+    let mut reply = match handler.work(&frame) {
+        None => handler.begin(client, frame)?,
+        Some(work) => {
+            let offload = client.offload.clone();
+            let (offloaded, _permit) = offload.start(work).await;
+            handler.begin(client, frame)?.holding(offloaded)
+        }
+    };
+    while let Reply::Deferred(rest) = reply {
+        reply = rest.await?;
+    }
+    Ok(reply)
+}
+
+async fn start_intercepted<B: RequestHandler>(
+    interceptor: &Interceptor,
+    handler: &B,
+    client: &mut Client,
+    frame: Bytes,
+) -> Result<Reply, CloseReason> {
+    match interceptor.before(client, frame).await {
+        Interception::Pass(frame) => start(handler, client, frame).await,
+        Interception::Execute(frame, after) => after.apply(start(handler, client, frame).await),
+        Interception::Replace(reply) => reply,
+    }
+}
+
 /// A finished response, with its share of the connection's buffer limit if it was queued.
 type Ready<'a> = (Counted<'a>, Stopwatch<'a>, Option<SemaphorePermit<'a>>);
 
@@ -204,6 +208,7 @@ async fn write_responses<'a, W: AsyncWrite + Unpin>(
     mut to: W,
     mut queue: mpsc::Receiver<Next<'a>>,
     unsent: &'a AtomicUsize,
+    activity: &Activity,
 ) -> ConnectionEnd {
     let (mut frames, mut gathered) = (Frame::default(), Vec::<Ready<'a>>::new());
     loop {
@@ -222,6 +227,7 @@ async fn write_responses<'a, W: AsyncWrite + Unpin>(
         match next.take_output().expect("the future has completed") {
             Ok((mut response, mut watch, held)) => {
                 watch.end_remote();
+                activity.responded(watch.api(), response.size, response.frame.error());
                 frames.append(std::mem::take(&mut response.frame));
                 gathered.push((response, watch, held));
             }
@@ -257,13 +263,15 @@ async fn write_frame<W: AsyncWrite + Unpin>(to: &mut W, frame: &mut Frame) -> io
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
+    use std::sync::Arc;
+
     use minikafka_wire::{api_versions::ApiVersionsResponse, encode_response, metadata::MetadataResponse};
     use parking_lot::Mutex;
     use tokio::io::AsyncReadExt;
     use tokio::sync::oneshot;
 
     use super::*;
+    use crate::kafka::offload::Offload;
 
     /// The first body byte selects the behaviour: `w` waits for a release, `n` responds immediately, `l`
     /// responds with 5 MiB, `0` sends no response and `x` closes the connection.
@@ -280,6 +288,10 @@ mod tests {
 
     impl RequestHandler for MockHandler {
         fn work(&self, _: &[u8]) -> Option<Work> {
+            None
+        }
+
+        fn interceptor(&self) -> Option<&Interceptor> {
             None
         }
 

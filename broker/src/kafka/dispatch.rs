@@ -9,12 +9,18 @@ use bytes::Bytes;
 use futures::FutureExt;
 use minikafka_group::Caller;
 use minikafka_metadata::Image;
+use minikafka_wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use minikafka_wire::fetch::FetchRequest;
+use minikafka_wire::heartbeat::HeartbeatRequest;
+use minikafka_wire::join_group::JoinGroupRequest;
+use minikafka_wire::offset_commit::OffsetCommitRequest;
 use minikafka_wire::{ApiKey, RequestFrame, RequestRefusal, encode_api_versions_fallback};
 
 use super::authorization::Authorizer;
 use super::call::Call;
+use super::client::Client;
 use super::cluster_view::ClusterView;
-use super::connection::{Client, RequestHandler};
+use super::connection::RequestHandler;
 use super::handlers::{
     acls, alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
     describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
@@ -23,6 +29,7 @@ use super::handlers::{
     offset_for_leader_epoch, produce, reassignments, sasl, scram_credentials, transaction, transaction_admin,
     txn_offset_commit, unregister_broker, update_features,
 };
+use super::intercept::Interceptor;
 use super::offload::{Work, Workers};
 use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
@@ -53,6 +60,7 @@ pub(crate) struct KafkaApis {
     pub(crate) forwarder: Forwarder,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) workers: Arc<Workers>,
+    pub(crate) interceptor: Interceptor,
 }
 
 impl RequestHandler for KafkaApis {
@@ -60,7 +68,12 @@ impl RequestHandler for KafkaApis {
         Work::of(frame, || self.metadata.image())
     }
 
+    fn interceptor(&self) -> Option<&Interceptor> {
+        self.interceptor.is_active().then_some(&self.interceptor)
+    }
+
     fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {
+        let size = frame.len();
         let frame = match RequestFrame::parse(frame) {
             Ok(frame) => frame,
             Err(RequestRefusal::ApiVersionsFallback { correlation_id, .. }) => {
@@ -76,6 +89,7 @@ impl RequestHandler for KafkaApis {
                 return Err(CloseReason::NotServed(reason));
             }
         };
+        client.count_request(&self.diagnostics.clients, &frame, size);
         let access = self.authorizer.as_ref().map(|authorizer| {
             authorizer.access(&client.principal, client.address.ip(), &frame, self.metadata.image())
         });
@@ -85,9 +99,12 @@ impl RequestHandler for KafkaApis {
             ApiKey::Produce => call
                 .read_limited()?
                 .reply(|it, responder| produce::handle(it, responder, client, access, &self.produce)),
-            ApiKey::Fetch => call
-                .read_limited()?
-                .reply(|it, responder| fetch::handle(it, responder, &client.listener, access, &self.fetch)),
+            ApiKey::Fetch => call.read_limited()?.reply(|it: FetchRequest, responder| {
+                let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
+                let topics = it.topics.iter().map(|topic| view.topic_name(&topic.topic, topic.topic_id));
+                client.activity.fetches(topics, it.isolation_level == 1);
+                fetch::handle(it, responder, &client.listener, access, &self.fetch)
+            }),
             ApiKey::ApiVersions if is_query => {
                 call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
             }
@@ -196,22 +213,32 @@ impl KafkaApis {
         let caller =
             Caller { client_id: call.take_client_id(), address: client.address.ip(), version, requester };
         match key {
-            ApiKey::JoinGroup => call.read()?.when_ready(|it| group_membership::join(it, caller, groups)),
+            ApiKey::JoinGroup => call.read()?.when_ready(|it: JoinGroupRequest| {
+                client.activity.uses_group(&it.group_id);
+                group_membership::join(it, caller, groups)
+            }),
             ApiKey::SyncGroup => {
                 call.read_limited()?.when_ready(|it| group_membership::sync(it, caller, groups))
             }
-            ApiKey::Heartbeat => {
-                call.read()?.when_ready(|it| group_membership::heartbeat(it, caller, groups))
-            }
+            ApiKey::Heartbeat => call.read()?.when_ready(|it: HeartbeatRequest| {
+                client.activity.uses_group(&it.group_id);
+                group_membership::heartbeat(it, caller, groups)
+            }),
             ApiKey::LeaveGroup => {
                 call.read_limited()?.when_ready(|it| group_membership::leave(it, caller, groups))
             }
             ApiKey::ConsumerGroupHeartbeat => {
-                call.read_limited()?.when_ready(|it| group_membership::consumer_heartbeat(it, caller, groups))
+                call.read_limited()?.when_ready(|it: ConsumerGroupHeartbeatRequest| {
+                    client.activity.uses_group(&it.group_id);
+                    group_membership::consumer_heartbeat(it, caller, groups)
+                })
             }
             ApiKey::OffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };
-                call.read_limited()?.later(|it| group_offsets::commit(it, caller, &view, groups))
+                call.read_limited()?.later(|it: OffsetCommitRequest| {
+                    client.activity.uses_group(&it.group_id);
+                    group_offsets::commit(it, caller, &view, groups)
+                })
             }
             ApiKey::TxnOffsetCommit => {
                 let view = ClusterView { image: &image, listener: &client.listener };

@@ -68,7 +68,7 @@ struct Slot {
 }
 
 /// One session.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Session {
     epoch: i32,
     by_id: bool,
@@ -78,7 +78,7 @@ pub(crate) struct Session {
     next_place: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct CachedPartition {
     params: FetchPartition,
     place: u64,
@@ -172,6 +172,17 @@ impl FetchSessions {
         let size = session.partitions.len();
         sessions.insert(id, Slot { created: now, used: now, size, session: Arc::new(Mutex::new(session)) });
         id
+    }
+
+    /// Returns the partitions that a request would read, without changing its session.
+    pub(crate) fn peek(&self, version: i16, request: &FetchRequest) -> Vec<RequestedPartition> {
+        let by_id = version >= 13;
+        let slot = (request.session_epoch > 0).then(|| self.sessions.lock());
+        let session = slot.and_then(|it| Some(Arc::clone(&it.get(&request.session_id)?.session)));
+        let Some(session) = session else { return listed(request, by_id) };
+        let mut session = session.lock().clone();
+        session.update(request);
+        session.wanted()
     }
 
     /// Returns the number of sessions and their total number of partitions.

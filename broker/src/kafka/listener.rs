@@ -16,11 +16,13 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::authentication::{ListenerSecurity, serve_secured};
-use super::connection::{Client, ConnectionEnd, serve};
+use super::client::Client;
+use super::connection::{ConnectionEnd, serve};
 use super::connection_quota::{ConnectionQuota, Permit};
 use super::dispatch::KafkaApis;
 use super::frame_reader::FrameEnd;
 use super::offload::Offload;
+use super::reply::CloseReason;
 use crate::settings::ListenerSettings;
 
 /// How many pairs of client host and reason a listener warns about in one period of its [`WarningLimiter`].
@@ -164,7 +166,9 @@ impl Acceptor {
             {
                 tracing::info!("closed the connection of {client}: {error} (connections.max.idle.ms)");
             }
-            ConnectionEnd::Frame(FrameEnd::Closed | FrameEnd::Io(_)) | ConnectionEnd::Write(_) => {
+            ConnectionEnd::Frame(FrameEnd::Closed | FrameEnd::Io(_))
+            | ConnectionEnd::Write(_)
+            | ConnectionEnd::Closed(CloseReason::Injected) => {
                 tracing::debug!("{client}: {end}");
             }
             ConnectionEnd::Frame(

@@ -51,6 +51,9 @@ pub(crate) enum CloseReason {
     /// The client has authenticated, but the broker is at its limit.
     #[error("max.connections ({0}) is reached")]
     TooManyConnections(usize),
+    /// A rule of the lab closed it.
+    #[error("injected fault")]
+    Injected,
     /// The response cannot be encoded.
     #[error("cannot encode a response: {0}")]
     Unwritable(String),

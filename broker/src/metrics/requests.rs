@@ -40,7 +40,7 @@ impl RequestTimes {
             times.taken.one();
             times.queue.took(started.saturating_duration_since(arrived));
         }
-        Stopwatch { times, arrived, last: started }
+        Stopwatch { api: place.map(|place| APIS[place].key), times, arrived, last: started }
     }
 
     pub(super) fn scrape(&self, scrape: &mut Scrape) {
@@ -66,6 +66,7 @@ impl RequestTimes {
 /// Times the phases of one request.
 #[derive(Debug)]
 pub(crate) struct Stopwatch<'a> {
+    api: Option<ApiKey>,
     times: Option<&'a ApiTimes>,
     arrived: Instant,
     last: Instant,
@@ -76,7 +77,11 @@ impl Stopwatch<'_> {
     #[cfg(test)]
     pub(crate) fn none() -> Stopwatch<'static> {
         let now = Instant::now();
-        Stopwatch { times: None, arrived: now, last: now }
+        Stopwatch { api: None, times: None, arrived: now, last: now }
+    }
+
+    pub(crate) fn api(&self) -> Option<ApiKey> {
+        self.api
     }
 
     /// Ends the local phase.

@@ -14,7 +14,7 @@ use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
 use crate::http::{BrokerHttp, Gauges, StateReader};
-use crate::kafka::{Authorizer, FetchHandler, FetchSessions, KafkaApis, ProduceHandler};
+use crate::kafka::{Authorizer, FetchHandler, FetchSessions, Interceptor, KafkaApis, ProduceHandler};
 use crate::log_maintenance::LogMaintenance;
 use crate::metadata_cache::MetadataCache;
 use crate::metadata_publisher::MetadataPublisher;
@@ -135,6 +135,14 @@ impl Components {
             forwarder,
             producer_ids,
             workers: Arc::default(),
+            interceptor: Interceptor {
+                broker: self.id.0,
+                clock: self.clock,
+                faults: Arc::clone(&self.settings.request_faults),
+                metadata: Arc::clone(&self.metadata),
+                sessions: Arc::clone(&self.sessions),
+                diagnostics: Arc::clone(&self.diagnostics),
+            },
         }
     }
 

@@ -1,4 +1,4 @@
-//! Arguments of `minikafka explain`.
+//! Arguments of `minikafka explain` and `minikafka clients`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(crate) struct Subject {
 #[derive(Debug, Args)]
 #[group(id = "write", multiple = true)]
 pub(crate) struct WriteParams {
-    /// Partition number [default: 0]
+    /// Partition number [default: the worst partition]
     #[arg(short, long, value_name = "P")]
     pub(crate) partition: Option<i32>,
     /// Required acknowledgements: all, 1 or 0 [default: all]
@@ -69,6 +69,19 @@ pub(crate) struct WriteParams {
     /// Sequence number of the producer's next record
     #[arg(long, value_name = "N", requires = "producer_id")]
     pub(crate) sequence: Option<i32>,
+}
+
+/// List the clients of all brokers, and warn of risky behaviour
+#[derive(Debug, Args)]
+pub(crate) struct Clients {
+    /// Include minikafka's own commands and web UI
+    #[arg(long)]
+    pub(crate) all: bool,
+    #[command(flatten)]
+    pub(crate) target: QueryTarget,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
 }
 
 /// Flags that select the node to query.

@@ -3,19 +3,37 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use minikafka_command::{Output, duration};
 
-/// Break and heal the nodes of a cluster started with `up --lab`
+pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:9442";
+
+/// Break and heal the nodes and requests of a cluster started with `up --lab`
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka lab status
   minikafka lab kill --leader-of orders:0 --wait
+  minikafka lab kill --coordinator-of billing --for 5s
+  minikafka lab fail produce --topic orders --error NOT_ENOUGH_REPLICAS --count 3
+  minikafka lab restart --all
   minikafka lab cut 2 --from 1 --for 1m
   minikafka lab heal")]
 pub(crate) struct Lab {
     #[command(subcommand)]
     pub(crate) command: LabCommand,
+    #[command(flatten)]
+    pub(crate) address: LabAddress,
+    /// Wait until each prediction is met or missed
+    #[arg(long, global = true)]
+    pub(crate) wait: bool,
+    /// Output format
+    #[arg(short, long, global = true, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+/// Flags that find the UI server of a cluster.
+#[derive(Debug, Args)]
+pub(crate) struct LabAddress {
     /// Data directory of the cluster
     #[arg(long, global = true, value_name = "DIR", default_value = "minikafka-data")]
     pub(crate) data_dir: PathBuf,
@@ -25,12 +43,6 @@ pub(crate) struct Lab {
     /// File that contains that address
     #[arg(long, global = true, value_name = "FILE", env = "MINIKAFKA_UI_FILE")]
     pub(crate) address_file: Option<PathBuf>,
-    /// Wait until each prediction is met or missed
-    #[arg(long, global = true)]
-    pub(crate) wait: bool,
-    /// Output format
-    #[arg(short, long, global = true, value_enum, default_value_t = Output::Table)]
-    pub(crate) output: Output,
 }
 
 #[derive(Debug, Subcommand)]
@@ -38,9 +50,9 @@ pub(crate) enum LabCommand {
     /// Show the state and the faults of each node
     Status,
     /// Crash a node (SIGKILL)
-    Kill(Target),
+    Kill(Outage),
     /// Shut a node down cleanly (SIGTERM)
-    Stop(Target),
+    Stop(Outage),
     /// Freeze a node with its connections open (SIGSTOP)
     Pause(Temporary),
     /// Continue a paused node
@@ -48,7 +60,13 @@ pub(crate) enum LabCommand {
     /// Start a node that has exited
     Start(Target),
     /// Shut a node down cleanly and start it again
-    Restart(Target),
+    Restart {
+        #[command(flatten)]
+        target: Target,
+        /// Restart all nodes one by one, each when the cluster is healthy again
+        #[arg(long, conflicts_with_all = ["nodes", "leader_of", "coordinator_of"])]
+        all: bool,
+    },
     /// Delay each append of a broker
     SlowDisk {
         #[command(flatten)]
@@ -67,8 +85,37 @@ pub(crate) enum LabCommand {
         #[arg(long, value_name = "NODE")]
         from: Option<i32>,
     },
-    /// Resume or start nodes and clear their faults (all nodes by default)
+    /// Resume or start nodes and clear their faults; for all nodes, also end the rules, wait for health and
+    /// restore the preferred leaders
     Heal(Target),
+    Fail(Box<Fail>),
+    /// List the rules of `lab fail` with their hits
+    Rules,
+    /// Remove a rule of `lab fail`, and release the requests that it holds
+    Clear {
+        /// Rule id [default: all]
+        rule: Option<u64>,
+    },
+    /// Make all members of a consumer group rebalance
+    Rebalance {
+        /// Group id
+        group: String,
+    },
+    /// Remove members from a consumer group, as if their sessions had expired
+    Expire {
+        /// Group id
+        group: String,
+        /// Member id, instance id or client id [default: all members]
+        member: Option<String>,
+    },
+    /// Move the coordinator of a consumer group to another broker
+    MoveCoordinator {
+        /// Group id
+        group: String,
+        /// The new coordinator [default: the next in-sync replica]
+        #[arg(long, value_name = "NODE")]
+        to: Option<i32>,
+    },
     /// Limit the disk of a local node, or drop what a killed node has not synced
     Disk(LabDisk),
 }
@@ -111,11 +158,85 @@ pub(crate) enum Loss {
 
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// Node id
-    pub(crate) node: Option<i32>,
+    /// Node ids; several are affected at the same moment
+    #[arg(value_name = "NODE")]
+    pub(crate) nodes: Vec<i32>,
     /// Select the leader of this partition
-    #[arg(long, value_name = "TOPIC:PARTITION", conflicts_with = "node", value_parser = partition)]
+    #[arg(long, value_name = "TOPIC:PARTITION", conflicts_with = "nodes", value_parser = partition)]
     pub(crate) leader_of: Option<String>,
+    /// Select the coordinator of this consumer group
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["nodes", "leader_of"])]
+    pub(crate) coordinator_of: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Outage {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    /// Start it again after this time
+    #[arg(long = "for", value_name = "TIME", value_parser = duration)]
+    pub(crate) duration: Option<Duration>,
+}
+
+/// Add a rule that makes client requests fail
+#[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("action").args(["error", "lose_response", "hold", "disconnect"])),
+    group(ArgGroup::new("effect").args(["error", "lose_response", "hold", "disconnect", "delay"]).required(true).multiple(true)),
+    after_help = "Examples:
+  minikafka lab fail produce --topic orders --error INVALID_RECORD --count 1
+  minikafka lab fail produce --lose-response --probability 0.1 --seed 7
+  minikafka lab fail offset-commit --group billing --delay 2s --for 1m
+  minikafka lab fail --client-id billing --hold --for 30s"
+)]
+pub(crate) struct Fail {
+    /// Kafka API, such as produce, fetch, offset-commit or end-txn [default: all]
+    pub(crate) api: Option<String>,
+    /// Only requests that name this topic
+    #[arg(long, help_heading = "Selectors")]
+    pub(crate) topic: Option<String>,
+    /// Only requests that name this partition of the topic
+    #[arg(short, long, value_name = "N", requires = "topic", help_heading = "Selectors")]
+    pub(crate) partition: Option<i32>,
+    /// Only requests that name this consumer group
+    #[arg(short, long, help_heading = "Selectors")]
+    pub(crate) group: Option<String>,
+    /// Only requests that name this transactional id
+    #[arg(long, value_name = "ID", help_heading = "Selectors")]
+    pub(crate) transactional_id: Option<String>,
+    /// Only requests with this client.id
+    #[arg(long, value_name = "ID", help_heading = "Selectors")]
+    pub(crate) client_id: Option<String>,
+    /// Only requests to this broker
+    #[arg(long, value_name = "NODE", help_heading = "Selectors")]
+    pub(crate) broker: Option<i32>,
+    /// Respond with this Kafka error, by name or number, and do not execute the request
+    #[arg(long, value_name = "ERROR", allow_negative_numbers = true, help_heading = "Fault")]
+    pub(crate) error: Option<String>,
+    /// Execute the request, and close the connection in place of the response
+    #[arg(long, help_heading = "Fault")]
+    pub(crate) lose_response: bool,
+    /// Send the response, the error or the loss this much later
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = "Fault")]
+    pub(crate) delay: Option<Duration>,
+    /// Execute the request only when the rule expires or is cleared
+    #[arg(long, help_heading = "Fault")]
+    pub(crate) hold: bool,
+    /// Close the connection, and do not execute the request
+    #[arg(long, help_heading = "Fault")]
+    pub(crate) disconnect: bool,
+    /// Hit only the next N matching requests in the cluster
+    #[arg(short = 'c', long, value_name = "N", help_heading = "Limits")]
+    pub(crate) count: Option<u64>,
+    /// How long the rule lasts [default: 5m]
+    #[arg(long = "for", value_name = "TIME", value_parser = duration, help_heading = "Limits")]
+    pub(crate) duration: Option<Duration>,
+    /// Hit each matching request with this probability, above 0 and at most 1
+    #[arg(long, value_name = "P", help_heading = "Limits")]
+    pub(crate) probability: Option<f64>,
+    /// Seed of the probability [default: 0]
+    #[arg(long, value_name = "N", requires = "probability", help_heading = "Limits")]
+    pub(crate) seed: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -131,16 +252,20 @@ pub(crate) struct Temporary {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka ui --node 1@127.0.0.1:9292 --node 101@127.0.0.1:9392
+  minikafka ui --replay minikafka-check/write-rejected.jsonl
   MINIKAFKA_HTTP_TOKEN=... minikafka ui --node 1@https://kafka1:9292 --command-config admin.properties")]
 pub(crate) struct Ui {
     /// Id and HTTP address (minikafka.http.listen) of a node; repeat for all nodes
-    #[arg(long, value_name = "ID@HOST:PORT", value_parser = node, required_unless_present = "agents")]
+    #[arg(long, value_name = "ID@HOST:PORT", value_parser = node, required_unless_present_any = ["agents", "replay"])]
     pub(crate) node: Vec<(i32, String)>,
     /// Address on which to accept containers that set MINIKAFKA_LAB
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) agents: Option<String>,
+    /// Show this recording, such as one of `minikafka check`, in place of a cluster
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["node", "agents", "lab"])]
+    pub(crate) replay: Option<PathBuf>,
     /// Address on which to serve browsers
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9442")]
+    #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_LISTEN)]
     pub(crate) listen: String,
     /// A name or address that browsers may use for this server, besides loopback
     #[arg(long, value_name = "NAME")]

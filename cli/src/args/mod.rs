@@ -2,11 +2,13 @@
 
 mod admin;
 mod chaos;
+mod check;
 mod explain;
 mod group;
 mod lab;
 mod partition;
 mod values;
+mod wait;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -22,12 +24,14 @@ pub(crate) use admin::{
     Offsets, Quorum, TopicAlter, TopicWatch,
 };
 pub(crate) use chaos::Chaos;
-pub(crate) use explain::{Explain, QueryTarget};
+pub(crate) use check::{Check, Guarantee};
+pub(crate) use explain::{Clients, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
-pub(crate) use lab::{Down, Lab, LabCommand, LabDisk, Loss, Target, Ui};
+pub(crate) use lab::{DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, Loss, Target, Ui};
 pub(crate) use partition::{Partition, PartitionReassign};
 pub(crate) use values::Position;
-use values::{Assignment, TopicName, TopicNames, assignment, position};
+use values::{Assignment, TopicName, TopicNames, assignment, position, topic_and_partitions};
+pub(crate) use wait::{Brokers, Wait, WaitFor};
 
 /// The default HTTP address of a node in a container, which its health check uses.
 pub(crate) const CONTAINER_HTTP: &str = "127.0.0.1:9644";
@@ -54,7 +58,9 @@ pub(crate) enum Command {
     /// Run a local cluster until Ctrl-C
     Up(Up),
     Down(Down),
-    Lab(Lab),
+    Check(Box<Check>),
+    Lab(Box<Lab>),
+    Wait(Wait),
     Ui(Ui),
     /// Run one broker in the foreground
     Broker(Role),
@@ -67,6 +73,7 @@ pub(crate) enum Command {
     /// Check whether a local node is ready (exit code 10 if it is not)
     Health(Health),
     Explain(Explain),
+    Clients(Clients),
     /// Create, list, describe, watch, alter and delete topics
     #[command(subcommand)]
     Topic(Topic),
@@ -128,6 +135,7 @@ pub(crate) enum Command {
 #[command(after_help = "Examples:
   minikafka up
   minikafka up --lab --detach
+  minikafka up --lab --detach --fast --base-port 0 --topic orders:3
   minikafka up --secure
   minikafka up --brokers 1 --controllers 1 --fresh
   minikafka up --combined -X min.insync.replicas=2
@@ -142,12 +150,12 @@ pub(crate) struct Up {
     /// Run nodes that are both broker and controller, with ids from 1
     #[arg(long)]
     pub(crate) combined: bool,
-    /// First port of the cluster
+    /// First port of the cluster, or 0 for any free ports
     #[arg(
         long,
         value_name = "P",
         default_value_t = 9092,
-        value_parser = clap::value_parser!(u16).range(1..=65186)
+        value_parser = clap::value_parser!(u16).range(0..=65186)
     )]
     pub(crate) base_port: u16,
     /// Directory for data, configuration and logs
@@ -165,6 +173,15 @@ pub(crate) struct Up {
     /// Allow the web UI and `minikafka lab` to kill, pause and disconnect nodes
     #[arg(long)]
     pub(crate) lab: bool,
+    /// Create this topic with up to three replicas, unless it exists; may be repeated
+    #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic_and_partitions)]
+    pub(crate) topic: Vec<(String, i32)>,
+    /// Shorten the cluster's timers, for tests
+    #[arg(long)]
+    pub(crate) fast: bool,
+    /// Kill the cluster when standard input closes, so that it cannot outlive a test fixture
+    #[arg(long, hide = true, conflicts_with = "detach")]
+    pub(crate) until_eof: bool,
     /// Return when the cluster is ready, and keep it running until `minikafka down`
     #[arg(short, long)]
     pub(crate) detach: bool,
@@ -445,6 +462,9 @@ impl Command {
         let json = match self {
             Command::Lab(args) => return args.output,
             Command::Explain(args) => return args.output,
+            Command::Clients(args) => return args.output,
+            Command::Check(args) => return args.output,
+            Command::Wait(args) => return args.output(),
             Command::Bench(args) => return args.output(),
             Command::Log(Log::Dump(args)) => args.json,
             Command::Chaos(args) => args.json,
@@ -465,6 +485,9 @@ impl Command {
             | Command::Container(_)
             | Command::Completions { .. }
             | Command::Lab(_)
+            | Command::Check(_)
+            | Command::Wait(_)
+            | Command::Clients(_)
             | Command::Explain(_)
             | Command::Log(_)
             | Command::Chaos(_)

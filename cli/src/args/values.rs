@@ -72,3 +72,10 @@ pub(super) fn position(text: &str) -> Result<Position, String> {
         },
     }
 }
+
+/// Parses `NAME` or `NAME:PARTITIONS`.
+pub(super) fn topic_and_partitions(text: &str) -> Result<(String, i32), &'static str> {
+    let (name, count) = text.split_once(':').unwrap_or((text, "1"));
+    let count = count.parse().ok().filter(|count| *count >= 1 && !name.is_empty());
+    Ok((name.to_owned(), count.ok_or("expected a topic and its number of partitions, such as orders:3")?))
+}

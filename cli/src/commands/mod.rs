@@ -1,6 +1,7 @@
 //! The client and inspection commands, one per module.
 
 mod api_versions;
+mod clients;
 mod cluster;
 mod completions;
 mod configs;
@@ -26,6 +27,7 @@ mod warnings;
 mod watch;
 
 pub(crate) use api_versions::api_versions;
+pub(crate) use clients::clients;
 pub(crate) use cluster::info;
 pub(crate) use completions::completions;
 pub(crate) use configs::configs;

@@ -29,7 +29,8 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
             extra.push(("enable.idempotence", "true"));
         }
         let client = connect(&args.connection, &extra).await?;
-        write_lines(args, trace_id, &client).await.map_err(|failure| failure.with_acks(client.config().acks))
+        let (config, written) = (client.config(), write_lines(args, trace_id, &client).await);
+        written.map_err(|failure| failure.with_acks(config.acks).with_request_timeout(config.request_timeout))
     });
     // The trace is most useful when the write failed.
     let printed = trace_id.map_or(Ok(()), |id| trace::print(args, id));

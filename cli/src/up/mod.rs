@@ -3,12 +3,13 @@
 mod detach;
 mod events;
 mod supervise;
+mod topics;
 mod web;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use minikafka_cluster::{Cluster, Environment, Shape, Spec, recorded_shape};
+use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, PortRange, Shape, Spec, recorded_shape};
 use minikafka_command::{Failure, Outcome, errln};
 
 use crate::args::Up;
@@ -21,13 +22,17 @@ const DEFAULT_COUNT: u16 = 3;
 pub(crate) fn run(args: &Up) -> Outcome {
     let started = Instant::now();
     let faults = args.lab.then(|| ("minikafka.lab.faults.enable".to_owned(), "true".to_owned()));
+    let timers =
+        FAST_TIMERS.iter().filter(|_| args.fast).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    let shape = resolved_shape(args)?;
+    let ports = (args.base_port == 0).then(|| PortRange::reserve(shape)).transpose()?;
     let spec = Spec {
         program: std::env::current_exe().map_err(Failure::error)?,
-        shape: resolved_shape(args)?,
-        base_port: args.base_port,
+        shape,
+        base_port: ports.as_ref().map_or(args.base_port, PortRange::base),
         data_dir: args.data_dir.clone(),
         fresh: args.fresh,
-        settings: faults.into_iter().chain(args.set.clone()).collect(),
+        settings: timers.chain(faults).chain(args.set.clone()).collect(),
         environment: Environment::ClusterWide,
     };
     let create = if args.secure { Cluster::create_secure } else { Cluster::create };

@@ -9,7 +9,7 @@ use minikafka_cluster::{Cluster, Health, Http, Node, Role, Signal, StopSignals, 
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
-use super::{detach, web};
+use super::{detach, topics, web};
 use crate::args::Up;
 
 /// Readiness is polled quickly at first, because a new cluster starts in less than a second.
@@ -33,6 +33,10 @@ pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> 
             ui.stop().await;
             supervisor.stop_in_order(&mut signals).await
         }
+        () = end_of_input(), if args.until_eof => {
+            cluster.kill_all();
+            Ok(())
+        }
         Err(failure) = supervisor.serve(args, url, started) => {
             ui.stop().await;
             // The failed start is the error to report, even if this stop is interrupted.
@@ -40,6 +44,15 @@ pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> 
             Err(failure)
         }
     }
+}
+
+async fn end_of_input() {
+    let (sender, closed) = tokio::sync::oneshot::channel();
+    // The runtime would wait for a blocking task when it shuts down.
+    std::thread::spawn(move || {
+        sender.send(std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).is_ok())
+    });
+    let _ = closed.await;
 }
 
 struct Supervisor<'a> {
@@ -67,6 +80,7 @@ impl Supervisor<'_> {
                 return Err(Failure::error(format!("the cluster did not start: {exit}")).hint(hint));
             }
         }
+        topics::create(cluster, &args.topic).await?;
         let ready_ms = started.elapsed().as_millis() as u64;
         Event::Ready {
             ready_ms,

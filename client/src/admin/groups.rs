@@ -1,4 +1,4 @@
-//! Lists, describes and deletes groups.
+//! Lists, describes and deletes groups, and removes their members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use minikafka_wire::consumer_group_describe::{Assignment, ConsumerGroupDescribeR
 use minikafka_wire::consumer_protocol::PROTOCOL_TYPE;
 use minikafka_wire::delete_groups::DeleteGroupsRequest;
 use minikafka_wire::describe_groups::DescribeGroupsRequest;
+use minikafka_wire::leave_group::{LeaveGroupRequest, LeavingMember};
 use minikafka_wire::list_groups::ListGroupsRequest;
 
 use super::handle::{Admin, RetryPolicy};
@@ -136,6 +137,39 @@ impl Admin {
         let mut description = coordinator.retry("describing", describe).await?;
         description.members.sort_by(|one, other| one.id.cmp(&other.id));
         Ok(description)
+    }
+
+    /// Removes members from a group of either protocol, which then rebalances. A member that has left already
+    /// is ignored, and one that is still running joins again.
+    ///
+    /// # Errors
+    /// The request fails or is rejected.
+    pub async fn remove_group_members(
+        &self,
+        group: &str,
+        members: &[GroupMember],
+        reason: &str,
+    ) -> Result<(), Error> {
+        let coordinator = &Coordinator::new(&self.shared, group);
+        let members = members.iter().map(|member| LeavingMember {
+            member_id: member.id.clone(),
+            group_instance_id: member.instance_id.clone(),
+            reason: Some(reason.to_owned()),
+        });
+        let request = &LeaveGroupRequest {
+            group_id: group.to_owned(),
+            members: members.collect(),
+            ..Default::default()
+        };
+        coordinator
+            .retry("removing members of", |connection| async move {
+                let response = connection.call(request, coordinator.request_timeout()).await?;
+                let codes = response.members.iter().map(|member| member.error_code);
+                let mut codes = codes.filter(|code| *code != ErrorCode::UnknownMemberId.code());
+                coordinator.check(response.error_code, None)?;
+                codes.try_for_each(|code| coordinator.check(code, None))
+            })
+            .await
     }
 
     /// Deletes a group and its offsets.

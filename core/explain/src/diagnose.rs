@@ -28,8 +28,8 @@ const CHECKS: [Check; 8] = [
 /// Predicts the outcome of a write from the state that the nodes reported.
 pub fn diagnose(question: &Question, reports: &[NodeReport]) -> Explanation {
     let view = ClusterView::of(question, reports);
-    let verdict =
-        view.frame().or_else(|| view.topic()).or_else(|| view.obstacle()).unwrap_or_else(|| view.fine());
+    let verdict = view.frame().or_else(|| view.topic()).or_else(|| view.obstacle());
+    let verdict = verdict.or_else(|| view.failed_writes()).unwrap_or_else(|| view.fine());
     Explanation {
         cause: verdict.cause,
         outcome: verdict.outcome,
@@ -69,6 +69,17 @@ impl ClusterView<'_> {
     }
 
     fn topic(&self) -> Option<Verdict> {
+        let is_internal = INTERNAL.contains(&self.question.topic.as_str());
+        let created = self.brokers.values().find_map(|broker| broker.auto_creation);
+        if let Some(topic) = created.filter(|_| self.partition.is_none() && !is_internal && self.has_quorum())
+        {
+            let text = format!(
+                "Topic {} does not exist. A producer's first write creates it (auto.create.topics.enable=true), \
+                 with num.partitions={} and default.replication.factor={}.",
+                self.question.topic, topic.partitions, topic.replication_factor
+            );
+            return Some(Verdict::accepted(Cause::Unknown, None, text));
+        }
         if self.partition.is_none() {
             let text = if self.brokers.is_empty() && self.controllers.is_empty() {
                 "No node responded, so the state of the partition is unknown.".to_owned()
@@ -77,7 +88,7 @@ impl ClusterView<'_> {
             };
             return Some(Verdict::refused(Cause::Unknown, ErrorCode::UnknownTopicOrPartition, text));
         }
-        INTERNAL.contains(&self.question.topic.as_str()).then(|| {
+        is_internal.then(|| {
             let text =
                 format!("{} is an internal topic: producers may not write to it.", self.question.topic);
             Verdict::refused(Cause::InternalTopic, ErrorCode::InvalidTopicException, text)
@@ -332,6 +343,15 @@ impl ClusterView<'_> {
         };
         let text = format!("{} A write to {} succeeds now; after that, {then}.", problem.text, self.at());
         Some(Verdict::accepted(problem.cause, None, text))
+    }
+
+    /// Reports a real client's writes that fail for a reason that the hypothetical one lacks, such as its size.
+    fn failed_writes(&self) -> Option<Verdict> {
+        let all = self.brokers.values().flat_map(|broker| &broker.failed_writes);
+        let latest = all.filter(|it| it.partition == self.question.partition).min_by_key(|it| it.ms_ago)?;
+        let text =
+            format!("{latest} Replication is not the cause: another write to {} can succeed.", self.at());
+        Some(Verdict::accepted(Cause::ClientWritesFail, None, text))
     }
 
     fn fine(&self) -> Verdict {

@@ -72,6 +72,8 @@ pub enum Cause {
     MemberSilent,
     /// A node lacks disk space or file descriptors.
     DiskFull,
+    /// The partition accepts writes, but those of a real client are rejected.
+    ClientWritesFail,
 }
 
 /// The predicted outcome of a write.

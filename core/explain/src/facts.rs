@@ -5,6 +5,8 @@ use std::fmt;
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 use serde::{Deserialize, Serialize};
 
+use crate::client_activity::FailedWrites;
+
 /// The result of querying one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeReport {
@@ -89,6 +91,24 @@ pub struct BrokerFacts {
     /// Some of its partitions whose repair is blocked, as `topic-partition`.
     #[serde(default)]
     pub blocked_repairs: Vec<String>,
+    /// The writes of real clients to any partition of the topic that failed just now.
+    #[serde(default)]
+    pub failed_writes: Vec<FailedWrites>,
+    /// The topic that a write would create, if it is missing.
+    #[serde(default)]
+    pub auto_creation: Option<AutoCreation>,
+    /// Some partitions of the topic whose local replica is offline or waits for a follower.
+    #[serde(default)]
+    pub troubled_partitions: Vec<i32>,
+}
+
+/// The defaults of a topic that is created automatically.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AutoCreation {
+    /// `num.partitions`.
+    pub partitions: usize,
+    /// `default.replication.factor`.
+    pub replication_factor: usize,
 }
 
 /// The size limits for a write, in bytes.

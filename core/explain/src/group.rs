@@ -195,6 +195,7 @@ fn change(rebalance: &Rebalance, now: WallMs) -> String {
         RebalanceCause::SessionTimeout => format!("{who} timed out without a heartbeat"),
         RebalanceCause::RebalanceTimeout => format!("{who} timed out in a rebalance (max.poll.interval.ms)"),
         RebalanceCause::TopicsChanged => "a subscribed topic was created, deleted or extended".to_owned(),
+        RebalanceCause::Forced => "the lab forced a rebalance".to_owned(),
         RebalanceCause::Downgraded => "the group returned to the classic protocol".to_owned(),
         RebalanceCause::TooLarge => "the group exceeded group.max.size or max.message.bytes".to_owned(),
     };

@@ -7,6 +7,7 @@
 //!
 //! Causes are checked in the order of the produce path: rejections come before delays.
 
+mod client_activity;
 mod clients;
 mod diagnose;
 mod explanation;
@@ -19,12 +20,17 @@ mod risks;
 mod stability;
 mod trace;
 mod view;
+mod worst_partition;
 
+pub use client_activity::{
+    BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, FailedWrites,
+    ListedClient, Rates, merge_clients,
+};
 pub use diagnose::diagnose;
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
 pub use facts::{
-    BrokerFacts, BrokerLiveness, ControllerFacts, Facts, Fetching, FollowerFacts, IsrChange, Limits, Node,
-    NodeReport, PartitionFacts, Recent, ReplicaFacts, Role, StreamFacts,
+    AutoCreation, BrokerFacts, BrokerLiveness, ControllerFacts, Facts, Fetching, FollowerFacts, IsrChange,
+    Limits, Node, NodeReport, PartitionFacts, Recent, ReplicaFacts, Role, StreamFacts,
 };
 pub use group::{CoordinatorFacts, diagnose_group, offsets_question};
 pub use problems::{diagnose_cluster, problems};
@@ -36,6 +42,7 @@ pub use stability::{
 };
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::SLOW_APPEND_MS;
+pub use worst_partition::{representative_partitions, severity, troubled_partitions};
 
 // Earlier names, kept for compatibility.
 #[doc(hidden)]

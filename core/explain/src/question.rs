@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub enum Query {
     /// A write.
     Write(Question),
+    /// A write to the worst partition of a topic.
+    Topic(Question),
     /// The consumer group with this id.
     Group(String),
     /// The nodes and the controller quorum.
@@ -25,7 +27,11 @@ impl Query {
         let (key, query) = match params.get("group") {
             Some(id) => ("group", Query::Group(id.clone())),
             None if params.contains_key("cluster") => ("cluster", Query::Cluster),
-            None => return Question::from_words(params).map(Query::Write),
+            // A producer's sequence belongs to one partition.
+            None if params.contains_key("partition") || params.contains_key("producer_id") => {
+                return Question::from_words(params).map(Query::Write);
+            }
+            None => return Question::from_words(params).map(Query::Topic),
         };
         match params.keys().find(|other| *other != key) {
             Some(other) => Err(format!("parameter '{other}' cannot be combined with '{key}'")),

@@ -146,6 +146,15 @@ impl Group {
         }))
     }
 
+    pub(crate) fn force_rebalance(&mut self, op: &mut Operation) -> Reply {
+        match self {
+            Group::Classic(group) if !group.members.is_empty() => group.force_rebalance(op),
+            Group::Consumer(group) if !group.members.is_empty() => group.force_rebalance(op),
+            _ => return Err(ErrorCode::GroupIdNotFound),
+        }
+        Ok(Outcome::AfterCommit(Response::Done(())))
+    }
+
     pub(crate) fn consumer_heartbeat(
         &mut self,
         op: &mut Operation,

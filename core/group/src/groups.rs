@@ -246,6 +246,7 @@ impl StateMachine for Groups {
                 fetch(op, group, offsets, &caller, request, require_stable)
             }
             Body::DeleteOffsets(topics) => delete_offsets(op, group, offsets, &topics),
+            Body::Rebalance => group.force_rebalance(op),
             Body::Delete => delete_group(op, group, offsets),
         })
     }

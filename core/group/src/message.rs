@@ -33,6 +33,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// The broker itself.
+    pub fn broker() -> Caller {
+        Caller { client_id: String::new(), address: [0; 4].into(), version: 0, requester: None }
+    }
+
     /// Formats the address as Java does.
     pub(crate) fn host(&self) -> String {
         format!("/{}", self.address.to_canonical())
@@ -86,13 +91,14 @@ pub enum Body {
     DeleteOffsets(Vec<(String, Vec<i32>)>),
     /// DeleteGroups.
     Delete,
+    /// Makes all members rebalance. Kafka has no such request; the lab uses it.
+    Rebalance,
 }
 
 impl Request {
     /// Creates the request that writes a transaction marker.
     pub fn marker(marker: Marker, v2: bool) -> Request {
-        let caller = Caller { client_id: String::new(), address: [0; 4].into(), version: 0, requester: None };
-        Request { group_id: String::new(), caller, body: Body::Marker { marker, v2 } }
+        Request { group_id: String::new(), caller: Caller::broker(), body: Body::Marker { marker, v2 } }
     }
 
     /// Runs the checks that come before the coordinator is looked up.
@@ -134,7 +140,7 @@ pub enum Response {
     Offsets(Vec<FetchedGroupTopic>),
     /// One code for each member or partition of the request, in order.
     Codes(Vec<ErrorCode>),
-    /// For [`Body::Heartbeat`], [`Body::Delete`] and [`Body::Marker`].
+    /// For [`Body::Heartbeat`], [`Body::Delete`], [`Body::Marker`] and [`Body::Rebalance`].
     Done(()),
     /// An error that holds only once the preceding records are committed.
     Failed(ErrorCode),

@@ -41,7 +41,7 @@ pub struct Action {
     pub peer: Option<i32>,
     /// For `slow_disk`: the added time per append.
     pub delay_ms: Option<u64>,
-    /// How long a pause or a fault lasts.
+    /// How long a pause or a fault lasts, or how long a killed or stopped node stays down.
     pub for_ms: Option<u64>,
 }
 
@@ -121,13 +121,14 @@ impl Action {
                 return Err(ActionError::OutOfRange(name, max));
             }
         }
-        let expires = self.action == ActionKind::Pause || !self.faults().is_empty();
+        let expires = matches!(self.action, ActionKind::Pause | ActionKind::Kill | ActionKind::Stop)
+            || !self.faults().is_empty();
         let problems = [
             (self.node.is_none() && self.action != ActionKind::Heal, "the action needs a node"),
             (self.peer.is_some() && self.action != ActionKind::Cut, "only cut takes a peer"),
             (self.peer.is_some() && self.peer == self.node, "a broker cannot be cut from itself"),
             (self.delay_ms.is_some() && self.action != ActionKind::SlowDisk, "only slow_disk takes a delay"),
-            (self.for_ms.is_some() && !expires, "only pauses and faults take a duration"),
+            (self.for_ms.is_some() && !expires, "only kill, stop, pause and faults take a duration"),
         ];
         problems
             .iter()

@@ -8,6 +8,7 @@
 
 mod action;
 mod observed;
+mod operation;
 mod predict;
 mod prediction;
 mod scenario;
@@ -19,6 +20,7 @@ mod write;
 
 pub use action::{Action, ActionError, ActionKind};
 pub use observed::{Observed, ObservedNode, Process};
+pub use operation::{GroupAction, GroupOutcome, Heal, RollingRestart, RuleStatus};
 pub use predict::predict;
 pub use prediction::{ActionRecord, Condition, Prediction, Status, check};
 pub use scenario::{Operation, Scenario, Step, scenarios};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::{Explanation, TransactionStatus};
-use minikafka_watch::{Partition, Raft};
+use minikafka_explain::{Explanation, FailedWrites, TransactionStatus};
+use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
+use minikafka_watch::{Partition, Raft, partition_key};
 use serde::{Deserialize, Serialize};
 
 /// The earliest and the latest time of an expected change.
@@ -23,6 +24,14 @@ pub struct View {
 impl View {
     pub fn responds(&self, node: i32) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.state.responds())
+    }
+
+    /// The broker that leads the offsets partition of a group, with the partition.
+    pub fn coordinator(&self, group: &str) -> Option<(i32, &Partition)> {
+        let count = self.partitions.values().filter(|it| it.state.topic == OFFSETS_TOPIC).count();
+        let row =
+            self.partitions.get(&partition_key(OFFSETS_TOPIC, coordinator_partition(group, count).0))?;
+        Some((row.state.leader?, &row.state))
     }
 
     pub fn voters(&self) -> impl Iterator<Item = i32> {
@@ -78,6 +87,9 @@ pub struct Health {
     pub partitions: usize,
     /// The nodes that are not running normally.
     pub nodes: Vec<i32>,
+    /// The writes of real clients that were rejected in the last seconds, most recent first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_writes: Vec<FailedWrites>,
 }
 
 /// The status of the cluster or a partition, worst first.

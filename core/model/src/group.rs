@@ -209,6 +209,8 @@ pub enum RebalanceCause {
     Downgraded,
     /// The group exceeds `group.max.size`, or its record exceeds the topic's `max.message.bytes`.
     TooLarge,
+    /// The lab requested it.
+    Forced,
 }
 
 #[cfg(test)]

@@ -1,17 +1,26 @@
-//! The request and response of `POST /v1/watch`, with which the UI server polls a node.
+//! The messages between the UI server and a node: `POST /v1/watch` polls the node, and `POST /v1/faults/clients`
+//! injects faults into client requests.
 //!
 //! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
 //! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
 
 #![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
 
+mod client_faults;
+mod request_log;
+mod rule;
+
 use std::collections::BTreeMap;
 
-use minikafka_explain::{Facts, Question, Step, TransactionFacts};
+use minikafka_explain::{Facts, FailedWrites, Question, Step, TransactionFacts};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+pub use client_faults::{ClientFaults, ClientFaultsReport, LogRequest, PlacedRule, RuleCounts, RuleSet};
+pub use request_log::{Commit, LoggedRequest, RecordIds};
+pub use rule::{LAB_CLIENT_ID, MAX_RULES, Rule, RuleAction, RuleError, can_fail};
 
 /// The maximum number of partitions that are watched in detail.
 pub const MAX_WATCHED: usize = 16;
@@ -91,6 +100,8 @@ pub struct BrokerReport {
     pub transactions: BTreeMap<String, TransactionFacts>,
     pub fetchers: Vec<Fetcher>,
     pub steps: Vec<Step>,
+    #[serde(default)]
+    pub failed_writes: Vec<FailedWrites>,
 }
 
 /// A partition as its leader sees it.

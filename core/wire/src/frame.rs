@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use minikafka_model::ErrorCode;
 
 /// One encoded request or response with its four length bytes, as a list of parts. It is a [`Buf`], so that a
 /// vectored write sends header parts and record slices together.
@@ -12,12 +13,22 @@ pub struct Frame {
     /// The first part not fully consumed.
     next: usize,
     len: usize,
+    error_code: i16,
 }
 
 impl Frame {
     pub(crate) fn new(chunks: Vec<Bytes>) -> Frame {
         let len = chunks.iter().map(Bytes::len).sum();
-        Frame { chunks, next: 0, len }
+        Frame { chunks, next: 0, len, error_code: 0 }
+    }
+
+    pub(crate) fn with_error_code(self, error_code: i16) -> Frame {
+        Frame { error_code, ..self }
+    }
+
+    /// The first error in an encoded response, at any depth.
+    pub fn error(&self) -> Option<ErrorCode> {
+        ErrorCode::from_code(self.error_code).filter(|code| *code != ErrorCode::None)
     }
 
     /// Bytes not consumed yet, the four length bytes included.

@@ -46,6 +46,17 @@ macro_rules! maybe {
     };
 }
 
+/// Passes the value of an error field to the writer, and ignores other fields.
+macro_rules! note_error {
+    (error_code, $value:expr, $to:ident) => {
+        $to.note_error($value)
+    };
+    (partition_error_code, $value:expr, $to:ident) => {
+        $to.note_error($value)
+    };
+    ($other:ident, $value:expr, $to:ident) => {};
+}
+
 /// Structures of one API: see the notation above.
 macro_rules! wire_structs {
     ($(
@@ -113,6 +124,7 @@ macro_rules! wire_structs {
                     const TAG: Option<u32> = maybe!($($tag)?);
                     if versions!($($versions)+).contains(version) {
                         if TAG.is_none() {
+                            note_error!($field, self.$field, to);
                             self.$field.write(to, versions!($($($null)+)?).contains(version));
                         } else {
                             let unset: $type = default_value!($($($default)+)?);

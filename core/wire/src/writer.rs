@@ -27,6 +27,8 @@ pub struct Writer {
     in_tag: bool,
     /// The first thing that could not be written; reported by `finish`.
     failure: Option<WireError>,
+    /// The first error code other than NONE in the message.
+    error_code: i16,
 }
 
 impl Writer {
@@ -43,6 +45,13 @@ impl Writer {
             inline: INLINE_RECORDS,
             in_tag: false,
             failure: None,
+            error_code: 0,
+        }
+    }
+
+    pub(crate) fn note_error(&mut self, code: i16) {
+        if self.error_code == 0 {
+            self.error_code = code;
         }
     }
 
@@ -202,7 +211,7 @@ impl Writer {
         self.head[..4].copy_from_slice(&(len as i32).to_be_bytes());
         let head = self.head.freeze();
         if self.slices.is_empty() {
-            return Ok(Frame::new(vec![head]));
+            return Ok(Frame::new(vec![head]).with_error_code(self.error_code));
         }
         let mut chunks = Vec::with_capacity(self.slices.len() * 2 + 1);
         let mut from = 0;
@@ -216,6 +225,6 @@ impl Writer {
         if from < head.len() {
             chunks.push(head.slice(from..));
         }
-        Ok(Frame::new(chunks))
+        Ok(Frame::new(chunks).with_error_code(self.error_code))
     }
 }

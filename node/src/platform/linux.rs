@@ -26,6 +26,16 @@ pub fn end_with_parent(parent: u32) -> io::Result<()> {
     check_parent(parent)
 }
 
+/// The running processes that were started with `variable`, given as `NAME=VALUE`, in their environment.
+pub fn processes_with_variable(variable: &str) -> Vec<u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let has_variable = |pid: &u32| {
+        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|it| it == variable.as_bytes())
+    };
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(has_variable).collect()
+}
+
 /// Reserves disk space for the first `len` bytes, if the file system can. The file's size does not change.
 ///
 /// # Errors

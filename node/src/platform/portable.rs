@@ -91,3 +91,9 @@ fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).env("LC_ALL", "C").output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
+
+/// Other systems do not show the environment of a process, so this finds none.
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+pub fn processes_with_variable(_variable: &str) -> Vec<u32> {
+    Vec::new()
+}

@@ -17,8 +17,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coordinator", &["model", "storage", "metadata", "replication"]),
     ("group", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
     ("transaction", &["model", "wire", "storage", "metadata", "replication", "coordinator"]),
-    ("watch", &["model", "metadata", "explain"]),
-    ("lab", &["model", "metadata", "explain", "watch"]),
+    ("watch", &["model", "wire", "metadata", "explain"]),
+    ("lab", &["model", "wire", "metadata", "explain", "watch"]),
     (
         "ui",
         &[
@@ -30,6 +30,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("log-manager", &["model", "storage", "metadata", "replication"]),
     ("cluster", &["model", "security", "storage", "node"]),
     ("chaos", &["model", "security", "wire", "storage", "node", "client", "cluster", "history"]),
+    (
+        "check",
+        &[
+            "model", "security", "metadata", "explain", "watch", "lab", "wire", "storage", "node", "client",
+            "cluster", "ui", "history",
+        ],
+    ),
     ("command", &["model", "security", "wire", "storage", "node", "client", "cluster"]),
     ("bench", &["model", "security", "wire", "storage", "node", "client", "cluster", "command"]),
     (
@@ -84,6 +91,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "cluster",
             "chaos",
+            "check",
+            "watch",
             "lab",
             "ui",
             "command",
@@ -91,7 +100,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kafka-tools",
         ],
     ),
-    ("testing", &["model", "security", "wire", "node", "broker", "controller", "client"]),
+    ("testing", &["model", "security", "wire", "watch", "node", "broker", "controller", "client"]),
     (
         "sim",
         &[

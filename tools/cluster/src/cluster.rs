@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::credentials::Credentials;
-use crate::data_dir::{DataDir, SECURITY, is_secured};
+use crate::data_dir::{DataDir, SECURITY, bootstrap_file, is_secured};
 use crate::environment::Environment;
 use crate::error::Error;
 use crate::http::{Health, Http};
@@ -113,6 +113,8 @@ impl Cluster {
         for node in &nodes {
             data.add_node(node, &layout::properties(node, &nodes, &id, &credentials.node, &spec.settings))?;
         }
+        let path = bootstrap_file(data.path());
+        std::fs::write(&path, bootstrap(&nodes) + "\n").map_err(Error::at(&path))?;
         let http_token = nodes.first().and_then(|node| http_token(node, spec.environment));
         Ok(Self { spec, id, nodes, processes: Mutex::default(), data, credentials, http_token })
     }

@@ -78,6 +78,11 @@ pub fn ui_address_file(directory: &Path) -> PathBuf {
     directory.join(CONFIG).join("ui-address")
 }
 
+/// The file in a data directory that holds `bootstrap.servers`.
+pub fn bootstrap_file(directory: &Path) -> PathBuf {
+    directory.join(CONFIG).join("bootstrap-servers")
+}
+
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
     #[derive(Deserialize)]
     struct Version {

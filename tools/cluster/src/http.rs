@@ -103,6 +103,11 @@ impl Http {
         self.request(Method::POST, path, key, body).await
     }
 
+    /// Sends a DELETE request with the lab key of a UI server.
+    pub async fn delete_with_key<T: DeserializeOwned>(&self, path: &str, key: &str) -> Result<T, HttpError> {
+        self.request(Method::DELETE, path, key, String::new()).await
+    }
+
     /// Checks whether the node is ready.
     pub async fn health(&self) -> Health {
         #[derive(Default, Deserialize)]

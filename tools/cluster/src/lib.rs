@@ -1,4 +1,4 @@
-//! Starts and supervises a local cluster of real processes, for `minikafka up`, `bench` and `chaos`.
+//! Starts and supervises a local cluster of real processes, for `minikafka up`, `check`, `bench` and `chaos`.
 //!
 //! [`Cluster::create`] validates a [`Spec`] and prepares the data directory. The caller then starts, signals
 //! and restarts nodes by id, and queries them through [`Http`].
@@ -16,9 +16,12 @@ mod layout;
 mod ports;
 mod process;
 mod signals;
+mod timers;
 
 pub use cluster::{Cluster, Spec};
-pub use data_dir::{has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid, ui_address_file};
+pub use data_dir::{
+    bootstrap_file, has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid, ui_address_file,
+};
 pub use environment::Environment;
 pub use error::Error;
 pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};
@@ -27,3 +30,4 @@ pub use ports::PortRange;
 pub use process::Exit;
 pub use rustix::process::Signal;
 pub use signals::StopSignals;
+pub use timers::FAST_TIMERS;

@@ -8,23 +8,30 @@ use rand::seq::SliceRandom;
 use crate::error::Error;
 use crate::layout::{self, HOST, Node, Shape};
 
+/// A block of 400 ports has room for several small clusters, side by side in slots of ten ports.
+const SLOT_PORTS: u16 = 10;
+const SLOTS_PER_BLOCK: u16 = 5;
+
 /// A base port that no other `PortRange` on this machine gets while this value exists.
 #[derive(Debug)]
 pub struct PortRange {
     base: u16,
-    /// Listens just below the base, so that the range stays reserved while every node is down.
-    _guard: TcpListener,
+    /// Listen just below each slot, so that the range stays reserved while every node is down.
+    _guards: Vec<TcpListener>,
 }
 
 impl PortRange {
     /// Reserves free ports for a cluster, below the ephemeral range and away from round numbers.
     pub fn reserve(shape: Shape) -> Result<Self, Error> {
-        let mut bases: Vec<u16> = (20_050..32_000).step_by(400).collect();
+        let slots = (2 * shape.brokers).max(shape.controllers).div_ceil(SLOT_PORTS).min(SLOTS_PER_BLOCK);
+        let in_block = |block| (0..=SLOTS_PER_BLOCK - slots).map(move |slot| block + slot * SLOT_PORTS);
+        let mut bases: Vec<u16> = (20_050..32_000).step_by(400).flat_map(in_block).collect();
         bases.shuffle(&mut rand::rng());
         let reserve = |base| {
-            let guard = TcpListener::bind((HOST, base - 1)).ok()?;
+            let guard = |slot| TcpListener::bind((HOST, base + slot * SLOT_PORTS - 1)).ok();
+            let guards = (0..slots).map(guard).collect::<Option<_>>()?;
             check_free(&layout::nodes(shape, base, Path::new(""))).ok()?;
-            Some(Self { base, _guard: guard })
+            Some(Self { base, _guards: guards })
         };
         bases.into_iter().find_map(reserve).ok_or(Error::NoFreePorts)
     }
@@ -69,7 +76,7 @@ mod tests {
 
     #[test]
     fn reserved_ranges_are_distinct() {
-        let ranges: Vec<_> = (0..15).map(|_| PortRange::reserve(SHAPE).unwrap()).collect();
-        assert_eq!(ranges.iter().map(PortRange::base).collect::<BTreeSet<_>>().len(), 15);
+        let ranges: Vec<_> = (0..60).map(|_| PortRange::reserve(SHAPE).unwrap()).collect();
+        assert_eq!(ranges.iter().map(PortRange::base).collect::<BTreeSet<_>>().len(), 60);
     }
 }

@@ -21,8 +21,8 @@ struct Finding {
 
 impl Finding {
     fn is_problem(&self) -> bool {
-        // The loss of a minority of the controllers makes no command fail.
-        !["nothing", "unknown", "group_empty", "controller_silent", "internal_topic"]
+        // The loss of a minority of the controllers makes no command fail, nor do another client's writes.
+        !["nothing", "unknown", "group_empty", "controller_silent", "internal_topic", "client_writes_fail"]
             .contains(&self.cause.as_str())
     }
 }

@@ -56,7 +56,16 @@ impl Brokers {
 
     /// Like [`query_brokers`], with the security settings.
     pub fn query<T: DeserializeOwned>(&self, route: &str, params: &[(&str, String)]) -> Outcome<T> {
-        run(query(self, route, params, TIMEOUT))
+        run(self.query_async(route, params))
+    }
+
+    /// Like [`Brokers::query`], inside a runtime.
+    pub async fn query_async<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        params: &[(&str, String)],
+    ) -> Outcome<T> {
+        query(self, route, params, TIMEOUT).await
     }
 }
 
@@ -66,7 +75,8 @@ impl Connection {
         self.brokers()?.query(route, params)
     }
 
-    pub(crate) fn brokers(&self) -> Outcome<Brokers> {
+    /// The servers and security settings of these flags.
+    pub fn brokers(&self) -> Outcome<Brokers> {
         Ok(Brokers::new(&self.servers(), builder(self, &[])?.connector().map_err(Failure::usage)?))
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use minikafka_client::{Acks, EnqueueError, Error, GaveUp, ProduceError};
 use minikafka_model::ErrorCode;
@@ -151,6 +152,16 @@ impl Failure {
         self
     }
 
+    /// Sets the `request.timeout.ms` of a failed write, if that is shorter than its deadline.
+    pub fn with_request_timeout(mut self, timeout: Duration) -> Failure {
+        if let Some(Subject::Write(params)) = self.subjects.first_mut() {
+            let deadline = params.extract_if(.., |(name, _)| *name == "timeout_ms").last();
+            let deadline = deadline.and_then(|(_, ms)| ms.parse().ok()).unwrap_or(u128::MAX);
+            params.push(("timeout_ms", timeout.as_millis().min(deadline).to_string()));
+        }
+        self
+    }
+
     /// Marks the failure as a timeout without changing its exit code.
     pub fn after_timeout(self) -> Failure {
         Failure { timed_out: true, ..self }
@@ -169,6 +180,11 @@ impl Failure {
 
     pub(crate) fn with_report(self, report: Option<Report>) -> Failure {
         Failure { report: report.map(Box::new).or(self.report), ..self }
+    }
+
+    /// Returns what failed, without the hint.
+    pub fn message(&self) -> &str {
+        &self.message
     }
 
     /// Returns the kind, which determines the exit code.
@@ -329,8 +345,6 @@ impl From<ProduceError> for Failure {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn unreachable() -> Error {

@@ -21,5 +21,5 @@ pub use failure::{Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};
 pub use member::{Interrupts, LEAVE_GRACE, run_member};
-pub use output::{Written, print_line, written};
+pub use output::{Written, print_line, printable, written};
 pub use permission::Permission;

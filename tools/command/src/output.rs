@@ -28,6 +28,15 @@ pub fn print_line(text: &str) -> Outcome {
     written(writeln!(out, "{}", text.trim_end_matches('\n')).and_then(|()| out.flush())).map(|_| ())
 }
 
+/// Escapes the control characters in text from a client, so that it stays text on a terminal.
+pub fn printable(text: &str) -> String {
+    let is_plain =
+        |it: char| !it.is_control() && !matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars()
+        .map(|it| if is_plain(it) { it.to_string() } else { it.escape_default().to_string() })
+        .collect()
+}
+
 /// Like `eprintln!`, but ignores a closed pipe or a full disk instead of panicking.
 #[macro_export]
 macro_rules! errln {

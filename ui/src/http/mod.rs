@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::Uri;
-use axum::routing::{get, post, put};
+use axum::routing::{delete, get, post, put};
 use axum::{Json, Router, middleware};
-use minikafka_lab::{ActionRecord, Prediction, Scenario};
+use minikafka_lab::{ActionRecord, GroupOutcome, Heal, Prediction, RuleStatus, Scenario};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -36,6 +36,18 @@ struct Scenarios {
     scenarios: Vec<Scenario>,
 }
 
+#[derive(Serialize)]
+struct Rules {
+    rules: Vec<RuleStatus>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Performed {
+    One(ActionRecord),
+    Several(Vec<ActionRecord>),
+}
+
 pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) -> Router {
     let asset = |uri: Uri| async move {
         assets::find(directory.as_deref(), uri.path()).ok_or_else(|| Error::NotFound(uri.path().to_owned()))
@@ -44,9 +56,15 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) ->
         .route("/v1/live", get(stream::live))
         .route("/v1/snapshot", get(stream::snapshot))
         .route("/v1/recording", get(stream::recording))
+        .route("/v1/replay", get(stream::replay))
         .with_state(Arc::clone(&lab.hub))
         .route("/v1/lab/predictions", post(predict))
         .route("/v1/lab/actions", post(act))
+        .route("/v1/lab/heal", post(heal))
+        .route("/v1/lab/rolling-restart", post(rolling_restart))
+        .route("/v1/lab/groups", post(act_on_group))
+        .route("/v1/lab/rules", get(list_rules).post(add_rule).delete(clear_rules))
+        .route("/v1/lab/rules/{id}", delete(clear_rule))
         .route("/v1/lab/producer", put(start_producer).delete(stop_producer))
         .route("/v1/lab/scenarios", get(list_scenarios).delete(cancel_scenario))
         .route("/v1/lab/scenarios/{name}", post(start_scenario))
@@ -70,8 +88,42 @@ async fn predict(lab: State<Arc<Lab>>, body: String) -> Response<Predictions> {
     Ok(Json(Predictions { predictions: lab.actions.predict(&parse(&body)?).await? }))
 }
 
-async fn act(lab: State<Arc<Lab>>, body: String) -> Response<ActionRecord> {
-    lab.act(parse(&body)?).await.map(Json)
+async fn act(lab: State<Arc<Lab>>, body: String) -> Response<Performed> {
+    Ok(Json(if body.trim_start().starts_with('[') {
+        Performed::Several(lab.act_together(parse(&body)?).await?)
+    } else {
+        Performed::One(lab.act(parse(&body)?).await?)
+    }))
+}
+
+async fn heal(lab: State<Arc<Lab>>, body: String) -> Response<ActionRecord> {
+    lab.heal(parse::<Heal>(&body)?.wait).await.map(Json)
+}
+
+async fn rolling_restart(lab: State<Arc<Lab>>, body: String) -> Response {
+    lab.rolling_restart(parse(&body)?).await?;
+    Ok(Json(Done {}))
+}
+
+async fn act_on_group(lab: State<Arc<Lab>>, body: String) -> Response<GroupOutcome> {
+    lab.act_on_group(parse(&body)?).await.map(Json)
+}
+
+async fn list_rules(lab: State<Arc<Lab>>) -> Json<Rules> {
+    Json(Rules { rules: lab.list_rules().await })
+}
+
+async fn add_rule(lab: State<Arc<Lab>>, body: String) -> Response<RuleStatus> {
+    lab.add_rule(parse(&body)?).await.map(Json)
+}
+
+async fn clear_rules(lab: State<Arc<Lab>>) -> Response<Rules> {
+    Ok(Json(Rules { rules: lab.clear_rules(None).await? }))
+}
+
+async fn clear_rule(lab: State<Arc<Lab>>, Path(id): Path<String>) -> Response<Rules> {
+    let id = id.parse().map_err(|_| Error::NotFound(format!("rule {id:?}")))?;
+    Ok(Json(Rules { rules: lab.clear_rules(Some(id)).await? }))
 }
 
 async fn start_producer(lab: State<Arc<Lab>>, body: String) -> Response {

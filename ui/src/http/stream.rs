@@ -89,3 +89,9 @@ pub(super) async fn recording(State(hub): State<Arc<Hub>>) -> impl IntoResponse 
     ];
     (headers, Body::from_stream(lines))
 }
+
+pub(super) async fn replay(State(hub): State<Arc<Hub>>) -> Result<impl IntoResponse, Error> {
+    let recording =
+        hub.lock().replay.clone().ok_or_else(|| Error::NotFound("a recording to replay".to_owned()))?;
+    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], recording.to_string()))
+}

@@ -1,5 +1,6 @@
-//! Performs actions, one at a time, and records them with their predictions.
+//! Performs actions, one request at a time, and records them with their predictions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -31,34 +32,68 @@ impl Actions {
         Ok(predict(&state.view, action, &subject(&state, action), state.producer.as_ref()))
     }
 
-    /// The action completes even if the caller is cancelled.
     pub(super) async fn perform(self: &Arc<Self>, action: Action) -> Result<ActionRecord, Error> {
-        tokio::spawn(Arc::clone(self).run(action)).await.expect("the task is never aborted")
+        Ok(self.perform_together(vec![action]).await?.remove(0))
     }
 
-    async fn run(self: Arc<Self>, action: Action) -> Result<ActionRecord, Error> {
+    /// Performs all actions at the same moment, or none if one is invalid. They complete even if the caller is
+    /// cancelled.
+    pub(super) async fn perform_together(
+        self: &Arc<Self>,
+        actions: Vec<Action>,
+    ) -> Result<Vec<ActionRecord>, Error> {
+        tokio::spawn(Arc::clone(self).run(actions)).await.expect("the task is never aborted")
+    }
+
+    async fn run(self: Arc<Self>, actions: Vec<Action>) -> Result<Vec<ActionRecord>, Error> {
         let (hub, mut last_id) = (&self.hub, self.last_id.lock().await);
-        let predictions = self.predict(&action).await?;
-        let record = ActionRecord { id: *last_id + 1, time_ms: hub.now(), action, predictions };
-        let mut links = hub.lock().links.clone();
-        links.retain(|id, _| action.affects(*id));
-        let replies = join_all(links.values().map(|link| link.act(&action))).await;
-        let mut errors = Vec::new();
-        for (&id, reply) in links.keys().zip(replies) {
-            hub.lock().observed.nodes.entry(id).or_default().process = reply.process;
-            errors.extend(reply.result.err().map(|reason| Error::Node(id, reason)));
-        }
-        if errors.len() < links.len() {
-            *last_id = record.id;
+        let mut predictions = match &actions[..] {
+            [action] => self.predict(action).await?,
+            // Each prediction assumes that the other nodes stay as they are.
+            several => self.validate_together(several).await.map(|()| Vec::new())?,
+        };
+        let (time_ms, links) = (hub.now(), hub.lock().links.clone());
+        let targets =
+            |action: &Action| links.iter().filter(|(id, _)| action.affects(**id)).collect::<Vec<_>>();
+        let act = |action| {
+            join_all(
+                targets(action)
+                    .into_iter()
+                    .map(move |(id, link)| async move { (*id, link.act(action).await) }),
+            )
+        };
+        let replies = join_all(actions.iter().map(act)).await;
+        let (mut records, mut errors) = (Vec::new(), Vec::new());
+        for (&action, replies) in actions.iter().zip(replies) {
             let mut state = hub.lock();
-            if let Some(mut previous) = state.last_action.replace(record.clone()) {
-                previous.supersede();
-                state.recording.set("actions", &previous.id, &previous);
+            if replies.iter().any(|(_, reply)| reply.result.is_ok()) {
+                *last_id += 1;
+                let predictions = std::mem::take(&mut predictions);
+                let record = ActionRecord { id: *last_id, time_ms, action, predictions };
+                if let Some(mut previous) = state.last_action.replace(record.clone()) {
+                    previous.supersede();
+                    state.recording.set("actions", &previous.id, &previous);
+                }
+                state.recording.set("actions", &record.id.saturating_sub(MAX_ACTIONS), &());
+                records.push(record);
             }
-            state.recording.set("actions", &record.id.saturating_sub(MAX_ACTIONS), &());
+            for (id, reply) in replies {
+                state.observed.nodes.entry(id).or_default().process = reply.process;
+                errors.extend(reply.result.err().map(|reason| Error::Node(id, reason)));
+            }
         }
         hub.refresh(INTERVAL).await;
-        errors.pop().map_or(Ok(record), Err)
+        let none = records.is_empty().then_some(Error::NoBroker);
+        errors.pop().or(none).map_or(Ok(records), Err)
+    }
+
+    async fn validate_together(&self, actions: &[Action]) -> Result<(), Error> {
+        let nodes: BTreeSet<i32> = actions.iter().filter_map(|it| it.node).collect();
+        if actions.is_empty() || nodes.len() < actions.len() {
+            return Err(Error::Invalid("a list of actions must name a different node in each".to_owned()));
+        }
+        self.hub.refresh(POLL_TIMEOUT).await;
+        Ok(actions.iter().try_for_each(|action| action.validate(&self.hub.lock().view))?)
     }
 }
 

@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::actions::Actions;
 use super::producer::LabProducer;
+use super::rules::Rules;
 use super::{fetchers, topics};
 use crate::error::Error;
 use crate::hub::{self, Hub, INTERVAL};
@@ -49,6 +50,7 @@ pub(crate) struct Runner {
     hub: Arc<Hub>,
     actions: Arc<Actions>,
     producer: Arc<LabProducer>,
+    rules: Arc<Rules>,
     /// Locked before the hub.
     progress: Mutex<Progress>,
     /// The topic that the latest scenario created. The next one deletes it.
@@ -56,8 +58,20 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    pub(super) fn new(hub: Arc<Hub>, actions: Arc<Actions>, producer: Arc<LabProducer>) -> Arc<Self> {
-        Arc::new(Self { hub, actions, producer, progress: Mutex::default(), created: Mutex::default() })
+    pub(super) fn new(
+        hub: Arc<Hub>,
+        actions: Arc<Actions>,
+        producer: Arc<LabProducer>,
+        rules: Arc<Rules>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            hub,
+            actions,
+            producer,
+            rules,
+            progress: Mutex::default(),
+            created: Mutex::default(),
+        })
     }
 
     fn nodes_other_than(&self, role: Role) -> Vec<i32> {
@@ -145,6 +159,7 @@ impl Runner {
 
     async fn prepare(&self, replicas: i32, min_isr: u16, acks: Acks) -> Result<(), Error> {
         self.producer.stop();
+        self.rules.clear(None).await?;
         self.actions.perform(Action::HEAL_ALL).await?;
         let healed =
             |it: &mut hub::State| it.view.health.nodes.is_empty() && it.view.cluster.quorum.active.is_some();

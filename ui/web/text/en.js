@@ -71,6 +71,8 @@ export const en = {
   "writes.unknown": "No diagnosis yet",
   "writes.would_succeed": "A write would succeed",
   "writes.would_wait": "A write could be delayed",
+  "writes.client":
+    "Client {client_id} had {count} {count|write|writes} to {name} rejected, the last {age} ago.",
   "writes.would_fail": "A write would fail",
 
   // Nodes
@@ -211,6 +213,7 @@ export const en = {
   "cause.isr_change_stuck": "The leader's ISR change gets no response.",
   "cause.follower_silent": "A follower in the ISR does not respond.",
   "cause.link_cut": "A follower in the ISR cannot reach the leader.",
+  "cause.client_writes_fail": "The writes of a real client are rejected.",
   "cause.disk_full": "A node has no disk space or file descriptors left.",
   "cause.follower_disk_slow": "A follower in the ISR has a slow disk.",
   "cause.follower_slow": "A follower in the ISR does not keep up.",
@@ -366,6 +369,13 @@ export const en = {
 
   // Key events
   events: "Events",
+  requests: "Application requests",
+  "requests.route": "{client} to broker {broker}",
+  "request.error": "injected",
+  "request.lose_response": "response lost",
+  "request.delay": "response delayed",
+  "request.hold": "held",
+  "request.disconnect": "disconnected",
   "events.all": "Show all",
   "events.none": "No events yet.",
   "change.election": "Broker {to} leads {topic}-{partition} in epoch {leader_epoch}",

@@ -70,6 +70,7 @@ export const zh = {
   "writes.unknown": "暂无诊断结果",
   "writes.would_succeed": "现在写入会成功",
   "writes.would_wait": "现在写入可能延迟",
+  "writes.client": "客户端 {client_id} 对 {name} 的 {count} 次写入被拒绝，最近一次在 {age}前。",
   "writes.would_fail": "现在写入会失败",
 
   // Nodes
@@ -209,6 +210,7 @@ export const zh = {
   "cause.isr_change_stuck": "Leader 的 ISR 变更请求没有得到响应。",
   "cause.follower_silent": "ISR 中有 follower 无响应。",
   "cause.link_cut": "ISR 中有 follower 与 leader 的链路中断。",
+  "cause.client_writes_fail": "真实客户端的写入被拒绝。",
   "cause.disk_full": "有节点的磁盘空间或文件描述符已耗尽。",
   "cause.follower_disk_slow": "ISR 中有 follower 磁盘缓慢。",
   "cause.follower_slow": "ISR 中有 follower 跟不上。",
@@ -364,6 +366,13 @@ export const zh = {
 
   // Key events
   events: "事件",
+  requests: "应用程序的请求",
+  "requests.route": "{client} 发往 broker {broker}",
+  "request.error": "注入的错误",
+  "request.lose_response": "响应丢失",
+  "request.delay": "响应延迟",
+  "request.hold": "被挂起",
+  "request.disconnect": "连接断开",
   "events.all": "显示全部",
   "events.none": "尚无事件。",
   "change.election": "Broker {to} 成为 {topic}-{partition} 的 leader（epoch {leader_epoch}）",

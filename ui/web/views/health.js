@@ -2,7 +2,7 @@
 
 /** @import { State } from "../schema.js" */
 /** @import { Tone } from "../describe.js" */
-import { healthSentence, nodeName, partitionName, statusTone } from "../describe.js";
+import { healthSentence, nodeName, partitionName, STATUSES, statusTone } from "../describe.js";
 import { h } from "../dom.js";
 import { clock, duration, seconds, t, term } from "../i18n.js";
 import { keyOf, outdated, shownPartitions, ui, update } from "../store.js";
@@ -35,13 +35,29 @@ function clusterHeadline(state) {
 }
 
 /**
- * Reports the producer's real results, or without them the diagnosis of the selected partition.
+ * Returns the key of the worst partition that has a diagnosis. The selected one wins a tie.
+ * @param {State} state
+ */
+function worstPartition(state) {
+  /** @param {string} key */
+  const rank = (key) => STATUSES.indexOf(state.partitions.get(key)?.status ?? "healthy");
+  const keys = [...shownPartitions(state), ...state.details.keys()];
+  return keys.sort((a, b) => rank(a) - rank(b))[0];
+}
+
+/**
+ * Reports the failing writes of real clients, the producer's results, or the diagnosis of the worst partition.
  * @param {State} state
  * @returns {Headline}
  */
 function writesHeadline(state) {
-  const { producer } = state.meta;
-  const key = producer?.running ? keyOf(producer) : shownPartitions(state)[0];
+  const { producer, health } = state.meta;
+  const [failed] = health?.failed_writes ?? [];
+  if (failed) {
+    const values = { ...failed, name: partitionName(failed), age: seconds(failed.ms_ago) };
+    return { tone: "bad", title: t("writes.fail", failed), detail: t("writes.client", values) };
+  }
+  const key = producer?.running ? keyOf(producer) : worstPartition(state);
   const partition = state.partitions.get(key);
   const verdict = state.details.get(key)?.verdict;
   if (!partition) return { tone: "idle", title: t("writes.none"), detail: t("writes.no_topic") };

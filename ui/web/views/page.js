@@ -15,6 +15,7 @@ import { partitionsView } from "./partitions.js";
 import { predictionsView } from "./predictions.js";
 import { producerView } from "./producer.js";
 import { replicasView } from "./replicas.js";
+import { requestsView } from "./requests.js";
 import { scenarioView, welcomeView } from "./scenarios.js";
 import { timelineView } from "./timeline.js";
 import { traceView } from "./trace.js";
@@ -118,6 +119,7 @@ function dashboard(state) {
       welcomeView(state),
       scenarioView(state),
       predictionsView(state),
+      requestsView(state),
       eventsView(state),
       traceView(state),
     ),

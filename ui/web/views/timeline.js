@@ -2,7 +2,16 @@
 
 /** @import { State } from "../schema.js" */
 /** @import { Recording } from "../recording.js" */
-import { actionTitle, eventTitle, healthSentence, keyEvent, outcomeTone, statusTone } from "../describe.js";
+import {
+  actionTitle,
+  eventTitle,
+  healthSentence,
+  keyEvent,
+  outcomeTone,
+  requestTitle,
+  requestTone,
+  statusTone,
+} from "../describe.js";
 import { byId, h } from "../dom.js";
 import { clock, t } from "../i18n.js";
 import { goLive, save, seek, togglePlayback } from "../playback.js";
@@ -47,6 +56,12 @@ function summarize({ entries, start, end, latest }, markerSlots) {
       if (!write || write.outcome === "pending") continue;
       if (write.took_ms > WRITE_MS) paint(writes, write.sent_at_ms, time, "warn");
       paint(writes, time, time + WRITE_MS, outcomeTone(write.outcome));
+    }
+    for (const request of Object.values(tables.requests ?? {})) {
+      if (request?.api === "Produce")
+        paint(writes, request.time_ms, request.time_ms + STEP_MS, requestTone(request));
+      if (request?.fault) mark(request.time_ms, requestTone(request), "!", () => requestTitle(request));
+      else if (request && !request.api) mark(request.time_ms, "info", "A", () => requestTitle(request));
     }
     for (const event of Object.values(tables.events ?? {})) {
       const key = event && keyEvent(event);

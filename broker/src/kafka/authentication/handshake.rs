@@ -16,10 +16,12 @@ use tokio::time::sleep;
 use super::principal_mapping;
 use super::sasl_session::{SaslSession, SessionError, Step};
 use super::settings::ListenerSecurity;
-use crate::kafka::connection::{Client, ConnectionEnd, RequestHandler, serve};
+use crate::kafka::client::Client;
+use crate::kafka::connection::{ConnectionEnd, RequestHandler, serve};
 use crate::kafka::connection_quota::ConnectionQuota;
 use crate::kafka::dispatch::KafkaApis;
 use crate::kafka::frame_reader::{FrameEnd, FrameReader};
+use crate::kafka::intercept::Interceptor;
 use crate::kafka::offload::Work;
 use crate::kafka::reply::{CloseReason, Reply};
 use crate::metrics::Stopwatch;
@@ -145,6 +147,10 @@ struct Authenticated<'a> {
 impl RequestHandler for Authenticated<'_> {
     fn work(&self, frame: &[u8]) -> Option<Work> {
         self.apis.work(frame)
+    }
+
+    fn interceptor(&self) -> Option<&Interceptor> {
+        self.apis.interceptor()
     }
 
     fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {

@@ -7,7 +7,7 @@ use minikafka_wire::api_versions::{
     ApiVersionsRequest, ApiVersionsResponse, FinalizedFeature, SupportedFeature,
 };
 
-use crate::kafka::connection::Client;
+use crate::kafka::client::Client;
 
 /// The supported features, with their minimum and maximum levels.
 const FEATURES: &[(&str, i16, i16)] =

@@ -1,4 +1,4 @@
-//! Serves `explain` and `trace` queries that arrive in an ApiVersions request.
+//! Serves `explain`, `trace` and `clients` queries that arrive in an ApiVersions request.
 
 use minikafka_node::DiagnosticQuery;
 use minikafka_wire::api::advertised;
@@ -18,7 +18,8 @@ pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> 
     let result = match request.route.as_str() {
         "explain" => explainer.query(DiagnosticQuery::Explain, params).await,
         "trace" => explainer.query(DiagnosticQuery::Trace, params).await,
-        other => Err(format!("unknown route '{other}'; expected explain or trace")),
+        "clients" => explainer.query(DiagnosticQuery::Clients, params).await,
+        other => Err(format!("unknown route '{other}'; expected explain, trace or clients")),
     };
     let response = DiagnosticResponse { api_keys: advertised(), ..DiagnosticResponse::default() };
     match result {

@@ -11,8 +11,8 @@ use minikafka_wire::list_offsets::{
 };
 
 use crate::error_code::HasErrorCode;
+use crate::kafka::client::Client;
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
-use crate::kafka::connection::Client;
 use crate::kafka::offload::Work;
 use crate::replica_manager::ReplicaManager;
 

@@ -19,12 +19,12 @@ use minikafka_wire::produce::{
 use tokio::sync::oneshot;
 
 use crate::coordinator::{TransactionCoordinator, TransactionalWrite};
-use crate::diagnostics::{Diagnostics, FailedWrite};
+use crate::diagnostics::{Activity, Diagnostics, FailedWrite};
 use crate::error_code::HasErrorCode;
 use crate::kafka::authorization::Access;
 use crate::kafka::batch_budget::BatchBudget;
+use crate::kafka::client::Client;
 use crate::kafka::cluster_view::{ClusterView, is_internal, topic_key};
-use crate::kafka::connection::Client;
 use crate::kafka::item_limit::Items;
 use crate::kafka::offload::{Offload, TIME_SLICE, Work};
 use crate::kafka::payload::{Payload, payload};
@@ -115,6 +115,22 @@ const fn reason(code: ErrorCode) -> &'static str {
     }
 }
 
+/// Whether a client gives up on a batch after this error. It retries the others, or recovers from them.
+const fn is_final(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::MessageTooLarge
+            | ErrorCode::RecordListTooLarge
+            | ErrorCode::InvalidRecord
+            | ErrorCode::InvalidTimestamp
+            | ErrorCode::InvalidRequiredAcks
+            | ErrorCode::InvalidTopicException
+            | ErrorCode::UnsupportedCompressionType
+            | ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
+    )
+}
+
 /// Appends the batches. The response waits for the acknowledgements that `acks` requires.
 pub(crate) fn handle(
     request: ProduceRequest,
@@ -147,6 +163,12 @@ fn begin(
         request.topic_data.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
     let transactional_id = request.transactional_id.clone();
     let slots = validate(request, responder.version, &view, access);
+    let idempotent = slots.iter().find_map(|slot| match &slot.state {
+        State::Payload(records, _) => Some(BatchHeader::parse(records).ok()?.producer_id.is_some()),
+        _ => None,
+    });
+    let topics = names.iter().map(|(name, id)| view.topic_name(name, *id));
+    client.activity.produces(topics, acks, idempotent, transactional_id.as_deref());
     let acks = match acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -154,8 +176,13 @@ fn begin(
         _ => None,
     };
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    let builder =
-        ResponseBuilder { responder, names, listener: Arc::clone(listener), handler: Arc::clone(handler) };
+    let builder = ResponseBuilder {
+        responder,
+        names,
+        listener: Arc::clone(listener),
+        activity: client.activity.clone(),
+        handler: Arc::clone(handler),
+    };
     let size = |slot: &Slot| if let State::Payload(records, _) = &slot.state { records.len() } else { 0 };
     let budget = BatchBudget::new(slots.iter().map(size).sum());
     let mut appends = Appends { slots, next: 0, acks, timeout, budget, builder };
@@ -294,7 +321,7 @@ impl Appends {
         let Appends { slots, acks, builder, .. } = self;
         let responder = builder.responder;
         if acks == Some(Acks::None) {
-            return finish_without_response(&slots, &builder.names, &builder.handler);
+            return builder.finish_without_response(&slots);
         }
         if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
             return Ok(responder.later(builder.wait(slots)));
@@ -397,29 +424,6 @@ fn refuse_repeated(slots: &mut [Slot]) {
     }
 }
 
-/// Finishes an acks=0 request. There is no response, so an error is signalled by closing the connection.
-fn finish_without_response(
-    slots: &[Slot],
-    names: &[(String, minikafka_model::Uuid)],
-    handler: &ProduceHandler,
-) -> Result<Reply, CloseReason> {
-    for slot in slots {
-        let code = slot.state.code();
-        if code != ErrorCode::None {
-            let hosted = slot.at.and_then(|at| handler.replicas.get(at));
-            let failed = FailedWrite {
-                topic: &names[slot.topic].0,
-                partition: slot.index,
-                hosted: hosted.as_deref(),
-                code,
-            };
-            handler.diagnostics.write_failed(&failed, || slot.state.why());
-            return Err(CloseReason::AcksZero(format!("partition {}: {code}", slot.index)));
-        }
-    }
-    Ok(Reply::Nothing)
-}
-
 fn failed(code: ErrorCode, message: Option<String>) -> PartitionResponse {
     PartitionResponse {
         error_code: code.code(),
@@ -474,6 +478,7 @@ struct ResponseBuilder {
     responder: Responder,
     names: Vec<(String, minikafka_model::Uuid)>,
     listener: Arc<str>,
+    activity: Activity,
     handler: Arc<ProduceHandler>,
 }
 
@@ -505,6 +510,15 @@ impl ResponseBuilder {
         (slot.topic, slot.at, PartitionResponse { index: slot.index, ..response })
     }
 
+    /// Finishes an acks=0 request. There is no response, so an error is signalled by closing the connection.
+    fn finish_without_response(&self, slots: &[Slot]) -> Result<Reply, CloseReason> {
+        let Some(slot) = slots.iter().find(|slot| slot.state.code() != ErrorCode::None) else {
+            return Ok(Reply::Nothing);
+        };
+        self.report_failure(slot);
+        Err(CloseReason::AcksZero(format!("partition {}: {}", slot.index, slot.state.code())))
+    }
+
     fn report_failure(&self, slot: &Slot) {
         let code = slot.state.code();
         if code == ErrorCode::None {
@@ -515,6 +529,9 @@ impl ResponseBuilder {
         let topic = hosted.as_ref().map_or(self.names[slot.topic].0.as_str(), |hosted| &hosted.topic);
         let failed = FailedWrite { topic, partition: slot.index, hosted: hosted.as_deref(), code };
         self.handler.diagnostics.write_failed(&failed, || slot.state.why());
+        if is_final(code) {
+            self.activity.write_failed(topic, slot.index, code, || slot.state.why());
+        }
     }
 
     /// Names the lagging replicas in a timeout. Timeouts and NOT_ENOUGH_REPLICAS also mention unreachable

@@ -68,6 +68,9 @@ impl Cluster {
         let broker = |id, replica| BrokerFacts {
             shortage: None,
             blocked_repairs: Vec::new(),
+            failed_writes: Vec::new(),
+            auto_creation: None,
+            troubled_partitions: Vec::new(),
             id: BrokerId(id),
             fenced: false,
             controller_silence_ms: Some(20),

@@ -27,6 +27,11 @@ impl ClassicGroup {
         self.rebalance(op);
     }
 
+    pub(crate) fn force_rebalance(&mut self, op: &mut Operation) {
+        op.record_rebalance(self.generation, RebalanceCause::Forced, None, None);
+        self.rebalance(op);
+    }
+
     /// Starts the join phase unless it is running, and completes it if nobody is missing.
     pub(super) fn rebalance(&mut self, op: &mut Operation) {
         if self.state != GroupState::PreparingRebalance {

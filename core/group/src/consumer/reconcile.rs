@@ -34,7 +34,8 @@ impl ConsumerGroup {
     /// Computes a new target if the group has changed and the assignment interval has passed.
     pub(super) fn update_target(&mut self, op: &mut Operation) {
         self.follow_topics(op);
-        if self.assignment_epoch >= self.epoch || op.cx.now.mono < self.next_assignment {
+        self.revoking_all &= !self.held.is_empty();
+        if self.revoking_all || self.assignment_epoch >= self.epoch || op.cx.now.mono < self.next_assignment {
             return;
         }
         // Static members are ordered by instance id, so that their ranges survive a restart.

@@ -32,6 +32,9 @@ pub(crate) struct ConsumerGroup {
     pub(crate) hashed_version: Option<u64>,
     /// The earliest time for the next target assignment.
     pub(crate) next_assignment: Mono,
+    /// Whether the next target assignment waits until no partition is held. It is not stored: a new
+    /// coordinator assigns at once.
+    pub(crate) revoking_all: bool,
     /// The group epoch at which a downgrade was last attempted.
     pub(crate) downgrade_epoch: Option<i32>,
 }
@@ -128,6 +131,19 @@ impl ConsumerGroup {
     fn rebalance(&mut self, op: &mut Operation, cause: RebalanceCause, member: Option<&str>) {
         op.record_rebalance(self.epoch, cause, member, None);
         self.raise_epoch(op);
+    }
+
+    /// A new epoch alone would move no partition. So the members get an empty target first, and the real one
+    /// in the epoch after it.
+    pub(crate) fn force_rebalance(&mut self, op: &mut Operation) {
+        self.rebalance(op, RebalanceCause::Forced, None);
+        for (id, member) in &mut self.members {
+            member.target.clear();
+            member.store_target(op, id);
+        }
+        self.store_assignment_epoch(op);
+        self.raise_epoch(op);
+        self.revoking_all = true;
     }
 
     pub(crate) fn raise_epoch(&mut self, op: &mut Operation) {

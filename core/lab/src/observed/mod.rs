@@ -48,6 +48,9 @@ impl Observed {
         view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
         view.details = watched.iter().filter_map(|it| detail::of(&self.nodes, &view, it, now)).collect();
         view.health = health(&view);
+        let brokers = self.nodes.values().filter(|node| node.responds(now)).filter_map(ObservedNode::broker);
+        view.health.failed_writes = brokers.flat_map(|it| it.failed_writes.clone()).collect();
+        view.health.failed_writes.sort_by_key(|it| it.ms_ago);
         view
     }
 
@@ -149,5 +152,5 @@ fn health(view: &View) -> Health {
     };
     let status = view.partitions.values().map(|it| it.status).fold(of_nodes, Severity::min);
     let count = view.partitions.values().filter(|it| it.status == status).count();
-    Health { status, count, partitions: view.partitions.len(), nodes }
+    Health { status, count, partitions: view.partitions.len(), nodes, failed_writes: Vec::new() }
 }

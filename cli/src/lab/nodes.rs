@@ -1,20 +1,20 @@
-//! `minikafka lab`: sends actions to the UI server, and prints their predictions.
+//! The lab's actions on nodes, with their predictions, and its status.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use comfy_table::{Table, presets};
-use minikafka_cluster::{Http, HttpError, supervisor_pid, ui_address_file};
-use minikafka_command::{Failure, Kind, Outcome, Output, print_line, read_text};
-use minikafka_lab::{Action, ActionKind};
+use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line};
+use minikafka_lab::{Action, ActionKind, Heal, RollingRestart};
+use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
+use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::server::LabServer;
 use crate::args::{Lab, LabCommand, Target};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const START_HINT: &str = "start one with `minikafka up --lab --detach`, or pass its --data-dir or --ui";
 
 #[derive(Deserialize)]
 struct Snapshot {
@@ -40,56 +40,79 @@ struct Status<'a> {
     partitions: Vec<&'a Value>,
 }
 
-#[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(args: &Lab) -> Outcome {
-    if let LabCommand::Disk(disk) = &args.command {
-        return crate::lab_disk::run(disk, args.output);
+pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
+    if let LabCommand::Restart { all: true, .. } = args.command {
+        let done: Value = server.post_and_wait("/v1/lab/rolling-restart", &RollingRestart::default()).await?;
+        let text = "restarted all nodes; the cluster is healthy".to_owned();
+        return print_line(&if args.output == Output::Json { done.to_string() } else { text });
     }
-    let url = url(args)?;
-    let (base, key) = url.split_once("#key=").unwrap_or((&url, ""));
-    let address = crate::ui::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
-    let http = &Http::at(address).with_token(Some(key)).with_timeout(TIMEOUT);
-    let Some((mut action, target)) = action(&args.command) else {
-        return print_status(&url, &tables(http).await?, args.output);
+    let Some((action, target)) = action(&args.command) else {
+        return print_status(&server.url, &tables(server).await?, args.output);
     };
-    if let Some(partition) = &target.leader_of {
-        action.node = Some(leader(&tables(http).await?, partition)?);
-    } else if action.node.is_none() && action.action != ActionKind::Heal {
-        return Err(Failure::usage("pass a node id or --leader-of TOPIC:PARTITION"));
-    }
-    let mut record: Value = http.post_with_key("/v1/lab/actions", key, &action).await.map_err(failure)?;
-    while args.wait && items(&record["predictions"]).any(|it| it["status"] == "pending") {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(current) = tables(http).await?.actions.remove(&record["id"].to_string()) else { break };
-        record = current;
-    }
-    print_line(&if args.output == Output::Json { record.to_string() } else { describe(&record) })
+    let actions: Vec<Action> =
+        nodes(server, target).await?.into_iter().map(|id| Action { node: Some(id), ..action }).collect();
+    let result: Value = match &actions[..] {
+        [] if action.action == ActionKind::Heal => return heal(server, args).await,
+        [] => {
+            return Err(Failure::usage(
+                "pass a node id, --leader-of TOPIC:PARTITION or --coordinator-of GROUP",
+            ));
+        }
+        [action] => {
+            let mut record: Value = server.post("/v1/lab/actions", action).await?;
+            while args.wait && items(&record["predictions"]).any(|it| it["status"] == "pending") {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let Some(current) = tables(server).await?.actions.remove(&record["id"].to_string()) else {
+                    break;
+                };
+                record = current;
+            }
+            record
+        }
+        several => server.post("/v1/lab/actions", &several).await?,
+    };
+    let records = result.as_array().map_or(std::slice::from_ref(&result), Vec::as_slice);
+    let text = records.iter().map(describe).collect::<Vec<_>>().join("\n");
+    print_line(&if args.output == Output::Json { result.to_string() } else { text })
 }
 
-fn url(args: &Lab) -> Outcome<String> {
-    let path = match (&args.ui, &args.address_file) {
-        (Some(url), _) => return Ok(url.clone()),
-        (None, Some(path)) => path.clone(),
-        _ if supervisor_pid(&args.data_dir)?.is_some() => ui_address_file(&args.data_dir),
-        _ => {
-            let message = format!("no cluster is running in {}", args.data_dir.display());
-            return Err(Failure::of(Kind::CannotConnect, message).hint(START_HINT));
+async fn heal(server: &LabServer, args: &Lab) -> Outcome {
+    match server.post_and_wait::<Value>("/v1/lab/heal", &Heal { wait: true }).await {
+        Ok(record) if args.output == Output::Json => print_line(&record.to_string()),
+        Ok(_) => print_line("heal: all nodes\n  the cluster is healthy, and has its preferred leaders"),
+        // The faults are gone, which is all that `heal` promises without --wait.
+        Err(failure) if failure.kind() == Kind::TimedOut && !args.wait => {
+            errln!("warning: {}", failure.message());
+            let record = tables(server).await?.actions.into_values().max_by_key(|it| it["id"].as_u64());
+            let record = record.unwrap_or_default();
+            print_line(&if args.output == Output::Json { record.to_string() } else { describe(&record) })
         }
-    };
-    let text =
-        read_text(&path).map_err(|it| Failure::error(format!("cannot read {}: {it}", path.display())))?;
-    Ok(text.trim().to_owned())
+        Err(failure) => Err(failure),
+    }
+}
+
+async fn nodes(server: &LabServer, target: &Target) -> Outcome<Vec<i32>> {
+    if let Some(partition) = &target.leader_of {
+        return Ok(vec![leader(&tables(server).await?, partition)?]);
+    }
+    let Some(group) = &target.coordinator_of else { return Ok(target.nodes.clone()) };
+    let tables = tables(server).await?;
+    match tables.partitions.values().filter(|row| row["topic"] == OFFSETS_TOPIC).count() {
+        0 => Err(Failure::of(Kind::NotFound, "there is no coordinator yet, because no group has been used")),
+        count => {
+            Ok(vec![leader(&tables, &partition_key(OFFSETS_TOPIC, coordinator_partition(group, count).0))?])
+        }
+    }
 }
 
 fn action(command: &LabCommand) -> Option<(Action, &Target)> {
     let (mut peer, mut delay_ms) = (None, None);
     let (action, target, duration) = match command {
-        LabCommand::Status | LabCommand::Disk(_) => return None,
-        LabCommand::Kill(target) => (ActionKind::Kill, target, None),
-        LabCommand::Stop(target) => (ActionKind::Stop, target, None),
+        LabCommand::Kill(outage) => (ActionKind::Kill, &outage.target, outage.duration),
+        LabCommand::Stop(outage) => (ActionKind::Stop, &outage.target, outage.duration),
         LabCommand::Resume(target) => (ActionKind::Resume, target, None),
         LabCommand::Start(target) => (ActionKind::Start, target, None),
-        LabCommand::Restart(target) => (ActionKind::Restart, target, None),
+        LabCommand::Restart { target, .. } => (ActionKind::Restart, target, None),
         LabCommand::Heal(target) => (ActionKind::Heal, target, None),
         LabCommand::Pause(fault) => (ActionKind::Pause, &fault.target, fault.duration),
         LabCommand::StopFetching(fault) => (ActionKind::StopFetching, &fault.target, fault.duration),
@@ -101,32 +124,20 @@ fn action(command: &LabCommand) -> Option<(Action, &Target)> {
             peer = *from;
             (ActionKind::Cut, &fault.target, fault.duration)
         }
+        _ => return None,
     };
     let for_ms = duration.map(|it| it.as_millis() as u64);
-    Some((Action { action, node: target.node, peer, delay_ms, for_ms }, target))
+    Some((Action { action, node: None, peer, delay_ms, for_ms }, target))
 }
 
-async fn tables(http: &Http) -> Outcome<Tables> {
-    Ok(http.get::<Snapshot>("/v1/snapshot").await.map_err(failure)?.tables)
+async fn tables(server: &LabServer) -> Outcome<Tables> {
+    Ok(server.get::<Snapshot>("/v1/snapshot").await?.tables)
 }
 
 fn leader(tables: &Tables, partition: &str) -> Outcome<i32> {
     let failed = |kind, problem| Failure::of(kind, format!("partition {partition} {problem}"));
     let row = tables.partitions.get(partition).ok_or_else(|| failed(Kind::NotFound, "does not exist"))?;
     i32::deserialize(&row["leader"]).map_err(|_| failed(Kind::Refused, "has no leader"))
-}
-
-fn failure(error: HttpError) -> Failure {
-    let HttpError::Status { status, body, .. } = &error else {
-        return Failure::of(Kind::CannotConnect, error);
-    };
-    let kind = match status {
-        400 => Kind::Usage,
-        404 => Kind::NotFound,
-        _ => Kind::Error,
-    };
-    let body: Value = serde_json::from_str(body).unwrap_or_default();
-    body["error"].as_str().map_or_else(|| Failure::error(error), |message| Failure::of(kind, message))
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

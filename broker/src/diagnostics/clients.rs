@@ -1,0 +1,318 @@
+//! Remembers what each client does, for `minikafka clients` and for `explain`.
+//!
+//! Connections with the same identity share one entry. Every list and name in it has a limit, because clients
+//! choose them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use minikafka_explain::{BrokerClients, ClientActivity, ClientError, ClientIdentity, FailedWrites, Rates};
+use minikafka_model::{BrokerId, ErrorCode, Mono};
+use minikafka_node::Clock;
+use minikafka_wire::ApiKey;
+use parking_lot::Mutex;
+
+const MAX_CLIENTS: usize = 1000;
+/// The limit on each list of one client: topics, groups, errors and so on.
+const MAX_ITEMS: usize = 16;
+/// The longest topic name.
+const MAX_NAME_BYTES: usize = 249;
+/// How long a client without a connection is listed.
+const RETENTION: Duration = Duration::from_secs(15 * 60);
+/// Rates cover this many seconds, and a failed write counts as current for as long.
+const WINDOW_SECONDS: u64 = 10;
+
+#[derive(Debug)]
+pub(crate) struct Clients {
+    clock: Clock,
+    entries: Mutex<BTreeMap<ClientIdentity, Arc<Entry>>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    clock: Clock,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Everything but the rates, the errors and the times.
+    activity: ClientActivity,
+    first_seen: Mono,
+    last_seen: Mono,
+    /// The traffic of the last seconds, each with its number.
+    seconds: [(u64, Rates); WINDOW_SECONDS as usize],
+    errors: BTreeMap<(ApiKey, ErrorCode), (u64, Mono)>,
+    failed_writes: Vec<(FailedWrites, Mono)>,
+}
+
+/// One connection's handle to its client's entry. It records nothing until the client is identified.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Activity(Arc<OnceLock<Connection>>);
+
+#[derive(Debug)]
+struct Connection(Arc<Entry>);
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.0.state.lock().activity.connections -= 1;
+    }
+}
+
+fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
+}
+
+fn remember(names: &mut BTreeSet<String>, name: &str) {
+    let name = shortened(name);
+    if names.len() < MAX_ITEMS && !name.is_empty() && !names.contains(name) {
+        names.insert(name.to_owned());
+    }
+}
+
+fn ms(span: Duration) -> u64 {
+    span.as_millis() as u64
+}
+
+fn second(time: Mono) -> u64 {
+    time.since(Mono(0)).as_secs()
+}
+
+impl Clients {
+    pub(super) fn new(clock: Clock) -> Clients {
+        Clients { clock, entries: Mutex::default() }
+    }
+
+    fn connect(&self, mut identity: ClientIdentity) -> Connection {
+        let ClientIdentity { client_id, principal, library, version, .. } = &mut identity;
+        for name in
+            [Some(client_id), Some(principal), library.as_mut(), version.as_mut()].into_iter().flatten()
+        {
+            *name = shortened(name).to_owned();
+        }
+        let (entries, now) = (&mut *self.entries.lock(), self.clock.mono());
+        if entries.len() >= MAX_CLIENTS && !entries.contains_key(&identity) && !evict(entries) {
+            identity =
+                ClientIdentity { client_id: "(other clients)".to_owned(), ..ClientIdentity::default() };
+        }
+        let entry = entries.entry(identity).or_insert_with(|| {
+            let state = State { first_seen: now, last_seen: now, ..State::default() };
+            Arc::new(Entry { clock: self.clock, state: Mutex::new(state) })
+        });
+        entry.state.lock().activity.connections += 1;
+        Connection(Arc::clone(entry))
+    }
+
+    pub(crate) fn list(&self, broker: BrokerId) -> BrokerClients {
+        let (mut entries, now) = (self.entries.lock(), self.clock.mono());
+        entries.retain(|_, entry| {
+            let state = entry.state.lock();
+            state.activity.connections > 0 || now.since(state.last_seen) < RETENTION
+        });
+        let listed = entries.clone();
+        drop(entries);
+        let clients =
+            listed.into_iter().map(|(identity, entry)| (identity, entry.state.lock().snapshot(now)));
+        BrokerClients { broker, clients: clients.collect() }
+    }
+
+    /// The current failures on one topic or on all, most recent first.
+    pub(crate) fn failed_writes(&self, topic: Option<&str>) -> Vec<FailedWrites> {
+        let (now, mut found) = (self.clock.mono(), Vec::new());
+        for (identity, entry) in self.entries.lock().iter() {
+            for (failed, at) in &entry.state.lock().failed_writes {
+                if now.since(*at).as_secs() < WINDOW_SECONDS && topic.is_none_or(|it| it == failed.topic) {
+                    let (client_id, ms_ago) = (identity.client_id.clone(), ms(now.since(*at)));
+                    found.push(FailedWrites { client_id, ms_ago, ..failed.clone() });
+                }
+            }
+        }
+        found.sort_by_key(|it| it.ms_ago);
+        found.truncate(MAX_ITEMS);
+        found
+    }
+}
+
+/// Removes the client without a connection that was seen longest ago. Returns whether there is one.
+fn evict(entries: &mut BTreeMap<ClientIdentity, Arc<Entry>>) -> bool {
+    let idle = entries.iter().filter_map(|(identity, entry)| {
+        let state = entry.state.lock();
+        (state.activity.connections == 0).then_some((state.last_seen, identity))
+    });
+    let oldest = idle.min().map(|(_, identity)| identity.clone());
+    oldest.and_then(|identity| entries.remove(&identity)).is_some()
+}
+
+impl State {
+    fn traffic(&mut self, now: Mono) -> &mut Rates {
+        let (number, traffic) = &mut self.seconds[(second(now) % WINDOW_SECONDS) as usize];
+        if std::mem::replace(number, second(now)) != second(now) {
+            *traffic = Rates::default();
+        }
+        traffic
+    }
+
+    fn snapshot(&self, now: Mono) -> ClientActivity {
+        let oldest = second(now).saturating_sub(WINDOW_SECONDS - 1);
+        let elapsed = (ms(now.since(Mono(0))) - 1000 * oldest).min(ms(now.since(self.first_seen))).max(1000);
+        let rate = |of: fn(&Rates) -> u64| {
+            let recent = self.seconds.iter().filter(|(number, _)| *number >= oldest);
+            (1000 * recent.map(|(_, traffic)| of(traffic)).sum::<u64>()).div_ceil(elapsed)
+        };
+        let errors = self.errors.iter().map(|((api, error), (count, last))| ClientError {
+            api: api.name().to_owned(),
+            error: error.name().to_owned(),
+            count: *count,
+            ms_ago: ms(now.since(*last)),
+        });
+        ClientActivity {
+            idle_ms: ms(now.since(self.last_seen)),
+            per_second: Rates {
+                requests: rate(|it| it.requests),
+                bytes_in: rate(|it| it.bytes_in),
+                bytes_out: rate(|it| it.bytes_out),
+            },
+            errors: errors.collect(),
+            ..self.activity.clone()
+        }
+    }
+}
+
+impl Activity {
+    /// Only the first call has an effect.
+    pub(crate) fn identify(&self, clients: &Clients, identity: impl FnOnce() -> ClientIdentity) {
+        self.0.get_or_init(|| clients.connect(identity()));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State, Clock)) {
+        if let Some(Connection(entry)) = self.0.get() {
+            change(&mut entry.state.lock(), entry.clock);
+        }
+    }
+
+    pub(crate) fn requested(&self, api: ApiKey, bytes: usize) {
+        self.update(|state, clock| {
+            state.last_seen = clock.mono();
+            state.activity.produce_requests += u64::from(api == ApiKey::Produce);
+            state.activity.producers_started += u64::from(api == ApiKey::InitProducerId);
+            let traffic = state.traffic(state.last_seen);
+            traffic.requests += 1;
+            traffic.bytes_in += bytes as u64;
+        });
+    }
+
+    pub(crate) fn responded(&self, api: Option<ApiKey>, bytes: usize, error: Option<ErrorCode>) {
+        self.update(|state, clock| {
+            state.traffic(state.last_seen).bytes_out += bytes as u64;
+            // MEMBER_ID_REQUIRED is a step of every join.
+            let Some(key) = api.zip(error.filter(|it| *it != ErrorCode::MemberIdRequired)) else { return };
+            if state.errors.len() == MAX_ITEMS && !state.errors.contains_key(&key) {
+                let oldest = state.errors.iter().min_by_key(|(_, (_, last))| *last).map(|(key, _)| *key);
+                state.errors.retain(|key, _| Some(*key) != oldest);
+            }
+            let (count, last) = state.errors.entry(key).or_default();
+            (*count, *last) = (*count + 1, clock.mono());
+        });
+    }
+
+    /// `idempotent` is `None` if the request has no valid batch.
+    pub(crate) fn produces<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a str>,
+        acks: i16,
+        idempotent: Option<bool>,
+        transactional_id: Option<&str>,
+    ) {
+        self.update(|State { activity, .. }, _| {
+            topics.take(MAX_ITEMS).for_each(|topic| remember(&mut activity.produces_to, topic));
+            activity.acks.extend(Some(acks).filter(|acks| (-1..=1).contains(acks)));
+            if let Some(idempotent) = idempotent {
+                *activity.idempotent.get_or_insert(true) &= idempotent;
+            }
+            remember(&mut activity.transactional_ids, transactional_id.unwrap_or_default());
+        });
+    }
+
+    pub(crate) fn fetches<'a>(&self, topics: impl Iterator<Item = &'a str>, read_committed: bool) {
+        self.update(|State { activity, .. }, _| {
+            topics.take(MAX_ITEMS).for_each(|topic| remember(&mut activity.consumes_from, topic));
+            *activity.read_committed.get_or_insert(true) &= read_committed;
+        });
+    }
+
+    pub(crate) fn uses_group(&self, group: &str) {
+        self.update(|state, _| remember(&mut state.activity.groups, group));
+    }
+
+    /// Records a write that failed for a reason that the state of the cluster does not show.
+    pub(crate) fn write_failed(
+        &self,
+        topic: &str,
+        partition: i32,
+        error: ErrorCode,
+        why: impl FnOnce() -> String,
+    ) {
+        self.update(|state, clock| {
+            let (topic, error, now) = (shortened(topic), error.name(), clock.mono());
+            state.activity.rejected_writes += 1;
+            let is_same =
+                |it: &FailedWrites| it.partition == partition && it.topic == topic && it.error == error;
+            if let Some((known, at)) = state.failed_writes.iter_mut().find(|(it, _)| is_same(it)) {
+                (known.count, *at) = (known.count + 1, now);
+                return;
+            }
+            state.failed_writes.sort_by_key(|(_, at)| std::cmp::Reverse(*at));
+            state.failed_writes.truncate(MAX_ITEMS - 1);
+            let (topic, error, why) = (topic.to_owned(), error.to_owned(), shortened(&why()).to_owned());
+            state
+                .failed_writes
+                .push((FailedWrites { topic, partition, error, why, count: 1, ..Default::default() }, now));
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connect(clients: &Clients, id: &str) -> Activity {
+        let activity = Activity::default();
+        activity
+            .identify(clients, || ClientIdentity { client_id: id.to_owned(), ..ClientIdentity::default() });
+        activity
+    }
+
+    #[test]
+    fn memory_is_bounded_whatever_clients_send() {
+        let clients = Clients::new(Clock::new());
+        let connected: Vec<_> = (0..MAX_CLIENTS + 50).map(|id| connect(&clients, &id.to_string())).collect();
+        let listed = clients.list(BrokerId(1)).clients;
+        assert_eq!(listed.len(), MAX_CLIENTS + 1);
+        assert_eq!((&*listed[0].0.client_id, listed[0].1.connections), ("(other clients)", 50));
+        drop(connected);
+
+        let client = connect(&clients, &"é".repeat(5000));
+        for (index, code) in ErrorCode::ALL.iter().enumerate() {
+            let name = format!("{index}{}", "x".repeat(1000));
+            client.produces([&*name].into_iter(), index as i16, Some(true), Some(&name));
+            client.responded(Some(ApiKey::Produce), 10, Some(*code));
+            client.write_failed(&name, 0, *code, String::new);
+        }
+        let listed = clients.list(BrokerId(1)).clients;
+        assert_eq!(listed.len(), MAX_CLIENTS + 1, "it replaces a client that has gone");
+        let (identity, activity) = listed.last().expect("a client");
+        assert_eq!(identity.client_id.len(), MAX_NAME_BYTES - 1);
+        let lengths = [activity.produces_to.len(), activity.transactional_ids.len(), activity.errors.len()];
+        assert_eq!((lengths, activity.acks.len()), ([MAX_ITEMS; 3], 2));
+        assert_eq!(clients.failed_writes(None).len(), MAX_ITEMS);
+    }
+
+    #[test]
+    fn rates_cover_the_last_seconds() {
+        let (mut state, at) = (State::default(), |seconds| Mono(0).after(Duration::from_secs(seconds)));
+        (0..30).for_each(|second| state.traffic(at(second)).requests += 100);
+        assert_eq!(state.snapshot(at(30)).per_second.requests, 100);
+        assert_eq!(state.snapshot(at(40)).per_second.requests, 0);
+    }
+}

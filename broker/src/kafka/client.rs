@@ -1,0 +1,54 @@
+//! The client at the other end of a connection.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use minikafka_explain::ClientIdentity;
+use minikafka_wire::{ApiKey, RequestFrame};
+
+use super::offload::Offload;
+use crate::diagnostics::{Activity, Clients};
+
+/// Identifies a client in log lines and events.
+#[derive(Debug, Clone)]
+pub(crate) struct Client {
+    pub(crate) address: SocketAddr,
+    /// The listener that the client connected to.
+    pub(crate) listener: Arc<str>,
+    /// The software name and version from ApiVersions v3 or later.
+    pub(crate) software: Option<(String, String)>,
+    /// The authenticated identity, such as `User:alice`.
+    pub(crate) principal: Arc<str>,
+    pub(crate) offload: Offload,
+    pub(crate) activity: Activity,
+}
+
+impl Client {
+    pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>, offload: Offload) -> Client {
+        let (principal, activity) = ("User:ANONYMOUS".into(), Activity::default());
+        Client { address, listener, software: None, principal, offload, activity }
+    }
+
+    /// Counts a request. The client is listed from its first request after the handshakes, which identify it.
+    pub(crate) fn count_request(&self, clients: &Clients, request: &RequestFrame, size: usize) {
+        if !matches!(request.key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            self.activity.identify(clients, || ClientIdentity {
+                client_id: request.client_id.clone().unwrap_or_default(),
+                host: self.address.ip().to_canonical().to_string(),
+                principal: self.principal.to_string(),
+                library: self.software.as_ref().map(|(name, _)| name.clone()),
+                version: self.software.as_ref().map(|(_, version)| version.clone()),
+            });
+        }
+        self.activity.requested(request.key, size);
+    }
+}
+
+impl std::fmt::Display for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.software {
+            Some((name, version)) => write!(f, "{name} {version} at {}", self.address),
+            None => write!(f, "client at {}", self.address),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Fails only the topic or partition that a rule selects. The handler gets the rest of the request, and the
+//! errors are added to its response.
+
+use bytes::Bytes;
+use minikafka_model::{ErrorCode, Uuid};
+use minikafka_watch::Rule;
+use minikafka_wire::fetch::{self, FetchRequest};
+use minikafka_wire::list_offsets::ListOffsetsRequest;
+use minikafka_wire::metadata::MetadataRequest;
+use minikafka_wire::offset_commit::OffsetCommitRequest;
+use minikafka_wire::produce::ProduceRequest;
+use minikafka_wire::txn_offset_commit::TxnOffsetCommitRequest;
+use minikafka_wire::{
+    ApiKey, Frame, Request, RequestFrame, WireError, decode_response, encode_request, encode_response,
+};
+
+use super::refusal;
+use super::subject::{decode, name_of};
+use crate::kafka::cluster_view::{ClusterView, TopicKey, topic_key};
+use crate::kafka::fetch_sessions::{FetchSessions, by_topic};
+
+pub(super) type Amendment = Box<dyn FnOnce(&Frame) -> Result<Frame, WireError> + Send + Sync>;
+type Split = Result<Option<(Bytes, Amendment)>, WireError>;
+
+/// The length prefix of a frame.
+const PREFIX: usize = 4;
+
+/// Returns the rest of the request and the change to its response, or `None` if the entire request fails.
+pub(super) fn split(
+    request: &RequestFrame,
+    rule: &Rule,
+    error: ErrorCode,
+    view: &ClusterView<'_>,
+    sessions: &FetchSessions,
+) -> Split {
+    if rule.topic.is_none() {
+        return Ok(None);
+    }
+    let code = error.code();
+    macro_rules! by_partition {
+        ($type:ty, $topics:ident . $partitions:ident . $index:ident, $id:expr, $refuse:ident . $results:ident) => {{
+            let mut rest: $type = decode(request)?;
+            let mut failed = rest.clone();
+            for (half, is_selected) in [(&mut failed, true), (&mut rest, false)] {
+                half.$topics.retain_mut(|topic| {
+                    let name = view.topic_name(&topic.name, $id(&*topic));
+                    topic.$partitions.retain(|it| rule.selects(name, Some(it.$index)) == is_selected);
+                    !topic.$partitions.is_empty()
+                });
+            }
+            if rest.$topics.is_empty() {
+                return Ok(None);
+            }
+            let errors = refusal::$refuse(&failed, code).$results;
+            amended(request, &rest, move |response| response.$results.extend(errors))
+        }};
+    }
+    match request.key {
+        ApiKey::Produce => {
+            let id = |it: &minikafka_wire::produce::TopicData| it.topic_id;
+            by_partition!(ProduceRequest, topic_data.partition_data.index, id, produced.responses)
+        }
+        ApiKey::ListOffsets => {
+            by_partition!(
+                ListOffsetsRequest,
+                topics.partitions.partition_index,
+                |_| Uuid::ZERO,
+                listed.topics
+            )
+        }
+        ApiKey::OffsetCommit => {
+            let id = |it: &minikafka_wire::offset_commit::CommitTopic| it.topic_id;
+            by_partition!(OffsetCommitRequest, topics.partitions.partition_index, id, committed.topics)
+        }
+        ApiKey::TxnOffsetCommit => {
+            let id = |it: &minikafka_wire::txn_offset_commit::CommitTopic| it.topic_id;
+            by_partition!(
+                TxnOffsetCommitRequest,
+                topics.partitions.partition_index,
+                id,
+                committed_in_transaction.topics
+            )
+        }
+        ApiKey::Fetch => split_fetch(request, rule, code, view, sessions),
+        ApiKey::Metadata => {
+            let topic = rule.topic.clone();
+            amended(request, &decode::<MetadataRequest>(request)?, move |response| {
+                for failed in response.topics.iter_mut().filter(|it| it.name == topic) {
+                    (failed.error_code, failed.partitions) = (code, Vec::new());
+                }
+            })
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The handler gets the entire request, so that the session stays in step. A read has no other effect.
+fn split_fetch(
+    request: &RequestFrame,
+    rule: &Rule,
+    error_code: i16,
+    view: &ClusterView<'_>,
+    sessions: &FetchSessions,
+) -> Split {
+    let (fetch, by_id): (FetchRequest, _) = (decode(request)?, request.version >= 13);
+    let mut failed = sessions.peek(request.version, &fetch);
+    failed.retain(|it| rule.selects(name_of(view, &it.topic), Some(it.params.partition)));
+    let failed: Vec<(TopicKey, i32)> = failed.into_iter().map(|it| (it.topic, it.params.partition)).collect();
+    amended(request, &fetch, move |response| {
+        if response.error_code != ErrorCode::None.code() {
+            return;
+        }
+        let mut partitions = Vec::new();
+        for topic in std::mem::take(&mut response.responses) {
+            let key = topic_key(by_id, &topic.topic, topic.topic_id);
+            let kept = topic
+                .partitions
+                .into_iter()
+                .filter(|it| !failed.contains(&(key.clone(), it.partition_index)));
+            partitions.extend(kept.map(|it| (key.clone(), it)));
+        }
+        partitions.extend(failed.into_iter().map(|(key, partition_index)| {
+            (
+                key,
+                fetch::PartitionResponse {
+                    partition_index,
+                    error_code,
+                    high_watermark: -1,
+                    ..Default::default()
+                },
+            )
+        }));
+        partitions.sort_by(|one, other| one.0.cmp(&other.0));
+        response.responses = by_topic(partitions);
+    })
+}
+
+fn amended<R: Request>(
+    request: &RequestFrame,
+    rest: &R,
+    amend: impl FnOnce(&mut R::Response) + Send + Sync + 'static,
+) -> Split {
+    let (id, version) = (request.correlation_id, request.version);
+    let rest = encode_request(id, request.client_id.as_deref(), version, rest)?.to_bytes().slice(PREFIX..);
+    let amendment = move |frame: &Frame| {
+        let mut response = decode_response::<R>(&frame.to_bytes().slice(PREFIX..), id, version)?;
+        amend(&mut response);
+        encode_response(id, version, &response)
+    };
+    Ok(Some((rest, Box::new(amendment))))
+}

@@ -1,0 +1,243 @@
+//! Reads what a request is about, for the selectors of a rule and for the request log.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use minikafka_model::Uuid;
+use minikafka_model::batch::{BatchHeader, Records};
+use minikafka_watch::{Commit, LoggedRequest, RecordIds, Rule};
+use minikafka_wire::{self as wire, ApiKey, Request, RequestFrame, WireError};
+
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::kafka::fetch_sessions::FetchSessions;
+use crate::kafka::item_limit::MAX_DECODED_OVERHEAD;
+
+/// Limits on one entry of the log.
+const MAX_LOGGED_ITEMS: usize = 32;
+const MAX_LOGGED_RECORDS: usize = 2048;
+const MAX_LOGGED_CHARS: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct Subject {
+    client_id: String,
+    groups: Vec<String>,
+    transactional_ids: Vec<String>,
+    /// Each topic with its partitions, which are none if the API has only topics.
+    topics: Vec<(Arc<str>, Vec<i32>)>,
+    /// The fields of the log entry that are specific to the API.
+    details: LoggedRequest,
+}
+
+pub(super) fn decode<R: Request>(request: &RequestFrame) -> Result<R, WireError> {
+    request.decode_within(MAX_DECODED_OVERHEAD)
+}
+
+pub(super) fn name_of<'a>(view: &ClusterView<'a>, key: &'a TopicKey) -> &'a str {
+    match key {
+        TopicKey::Name(name) => name,
+        TopicKey::Id(id) => view.topic_name("", *id),
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(MAX_LOGGED_CHARS).collect()
+}
+
+impl Subject {
+    pub(super) fn read(
+        request: &RequestFrame,
+        view: &ClusterView<'_>,
+        sessions: &FetchSessions,
+        ids: Option<RecordIds>,
+    ) -> Result<Subject, WireError> {
+        let mut subject =
+            Subject { client_id: request.client_id.clone().unwrap_or_default(), ..Self::default() };
+        subject.details.api = request.key.name().to_owned();
+        match request.key {
+            ApiKey::Produce => subject.read_produce(decode(request)?, view, ids),
+            ApiKey::Fetch => {
+                for wanted in sessions.peek(request.version, &decode(request)?) {
+                    subject.add(name_of(view, &wanted.topic), [wanted.params.partition]);
+                }
+            }
+            _ => {
+                subject.read_topics(request, view)?;
+                subject.read_group(request, view)?;
+                subject.read_transaction(request)?;
+            }
+        }
+        Ok(subject)
+    }
+
+    fn add(&mut self, topic: &str, partitions: impl IntoIterator<Item = i32>) {
+        match self.topics.last_mut() {
+            Some((last, known)) if **last == *topic => known.extend(partitions),
+            _ => self.topics.push((topic.into(), partitions.into_iter().collect())),
+        }
+    }
+
+    fn add_commit(&mut self, topic: &str, offsets: impl Iterator<Item = (i32, i64)> + Clone) {
+        self.add(topic, offsets.clone().map(|(partition, _)| partition));
+        let commits =
+            offsets.map(|(partition, offset)| Commit { topic: shortened(topic), partition, offset });
+        self.details.commits.extend(commits.take(MAX_LOGGED_ITEMS - self.details.commits.len()));
+    }
+
+    fn read_produce(
+        &mut self,
+        request: wire::produce::ProduceRequest,
+        view: &ClusterView<'_>,
+        ids: Option<RecordIds>,
+    ) {
+        self.transactional_ids.extend(request.transactional_id);
+        self.details.acks = Some(request.acks);
+        for topic in &request.topic_data {
+            self.add(
+                view.topic_name(&topic.name, topic.topic_id),
+                topic.partition_data.iter().map(|it| it.index),
+            );
+            topic
+                .partition_data
+                .iter()
+                .flat_map(|it| &it.records)
+                .for_each(|batch| self.read_batch(batch, ids));
+        }
+    }
+
+    fn read_batch(&mut self, batch: &Bytes, ids: Option<RecordIds>) {
+        self.details.idempotent |= BatchHeader::parse(batch).is_ok_and(|header| header.producer_id.is_some());
+        let Some(ids) = ids else { return };
+        let records = Records::of(batch).into_iter().flatten().flatten();
+        let found =
+            records.flat_map(|it| ids.find_in_record(it.key.as_deref(), it.value.as_deref(), &it.headers));
+        self.details.records.extend(found.take(MAX_LOGGED_RECORDS - self.details.records.len()));
+    }
+
+    fn read_topics(&mut self, request: &RequestFrame, view: &ClusterView<'_>) -> Result<(), WireError> {
+        let mut add_optional = |name: Option<String>, id: Uuid| {
+            self.add(view.topic_name(name.as_deref().unwrap_or_default(), id), []);
+        };
+        match request.key {
+            ApiKey::Metadata => match decode::<wire::metadata::MetadataRequest>(request)?.topics {
+                Some(topics) => topics.into_iter().for_each(|it| add_optional(it.name, it.topic_id)),
+                None => view.image.topics_by_name().for_each(|it| add_optional(None, it.id.0)),
+            },
+            ApiKey::DeleteTopics => {
+                let request: wire::delete_topics::DeleteTopicsRequest = decode(request)?;
+                request.topics.into_iter().for_each(|it| add_optional(it.name, it.topic_id));
+                request.topic_names.iter().for_each(|name| self.add(name, []));
+            }
+            ApiKey::CreateTopics => {
+                let request: wire::create_topics::CreateTopicsRequest = decode(request)?;
+                request.topics.iter().for_each(|it| self.add(&it.name, []));
+            }
+            ApiKey::ListOffsets => {
+                for topic in decode::<wire::list_offsets::ListOffsetsRequest>(request)?.topics {
+                    self.add(&topic.name, topic.partitions.iter().map(|it| it.partition_index));
+                }
+            }
+            ApiKey::OffsetForLeaderEpoch => {
+                for topic in
+                    decode::<wire::offset_for_leader_epoch::OffsetForLeaderEpochRequest>(request)?.topics
+                {
+                    self.add(&topic.topic, topic.partitions.iter().map(|it| it.partition));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn read_group(&mut self, request: &RequestFrame, view: &ClusterView<'_>) -> Result<(), WireError> {
+        let group = match request.key {
+            ApiKey::JoinGroup => decode::<wire::join_group::JoinGroupRequest>(request)?.group_id,
+            ApiKey::SyncGroup => decode::<wire::sync_group::SyncGroupRequest>(request)?.group_id,
+            ApiKey::Heartbeat => decode::<wire::heartbeat::HeartbeatRequest>(request)?.group_id,
+            ApiKey::LeaveGroup => decode::<wire::leave_group::LeaveGroupRequest>(request)?.group_id,
+            ApiKey::ConsumerGroupHeartbeat => {
+                decode::<wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest>(request)?.group_id
+            }
+            ApiKey::OffsetFetch => {
+                let request: wire::offset_fetch::OffsetFetchRequest = decode(request)?;
+                self.groups.extend(request.groups.into_iter().map(|it| it.group_id));
+                request.group_id
+            }
+            ApiKey::OffsetCommit => {
+                let request: wire::offset_commit::OffsetCommitRequest = decode(request)?;
+                for topic in &request.topics {
+                    let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
+                    self.add_commit(view.topic_name(&topic.name, topic.topic_id), offsets);
+                }
+                request.group_id
+            }
+            ApiKey::TxnOffsetCommit => {
+                let request: wire::txn_offset_commit::TxnOffsetCommitRequest = decode(request)?;
+                for topic in &request.topics {
+                    let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
+                    self.add_commit(view.topic_name(&topic.name, topic.topic_id), offsets);
+                }
+                self.transactional_ids.push(request.transactional_id);
+                request.group_id
+            }
+            _ => return Ok(()),
+        };
+        self.groups.push(group);
+        Ok(())
+    }
+
+    fn read_transaction(&mut self, request: &RequestFrame) -> Result<(), WireError> {
+        match request.key {
+            ApiKey::FindCoordinator => {
+                let request: wire::find_coordinator::FindCoordinatorRequest = decode(request)?;
+                let keys = if request.key_type == 0 { &mut self.groups } else { &mut self.transactional_ids };
+                keys.extend(request.coordinator_keys.into_iter().chain([request.key]));
+            }
+            ApiKey::InitProducerId => {
+                let request: wire::init_producer_id::InitProducerIdRequest = decode(request)?;
+                self.transactional_ids.extend(request.transactional_id);
+            }
+            ApiKey::AddPartitionsToTxn => {
+                let request: wire::add_partitions_to_txn::AddPartitionsToTxnRequest = decode(request)?;
+                self.transactional_ids.push(request.v3_and_below_transactional_id);
+                request.v3_and_below_topics.into_iter().for_each(|it| self.add(&it.name, it.partitions));
+            }
+            ApiKey::AddOffsetsToTxn => {
+                let request: wire::add_offsets_to_txn::AddOffsetsToTxnRequest = decode(request)?;
+                self.transactional_ids.push(request.transactional_id);
+                self.groups.push(request.group_id);
+            }
+            ApiKey::EndTxn => {
+                let request: wire::end_txn::EndTxnRequest = decode(request)?;
+                self.transactional_ids.push(request.transactional_id);
+                self.details.aborts = !request.committed;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Each partition, and each topic that is named without one.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, Option<i32>)> {
+        self.topics.iter().flat_map(|(topic, partitions)| {
+            let indexes = partitions.iter().copied().map(Some).chain(partitions.is_empty().then_some(None));
+            indexes.map(|index| (&**topic, index))
+        })
+    }
+
+    pub(super) fn matches(&self, rule: &Rule) -> bool {
+        rule.client_id.as_ref().is_none_or(|id| *id == self.client_id)
+            && rule.group.as_ref().is_none_or(|id| self.groups.contains(id))
+            && rule.transactional_id.as_ref().is_none_or(|id| self.transactional_ids.contains(id))
+            && (rule.topic.is_none() || self.partitions().any(|(topic, index)| rule.selects(topic, index)))
+    }
+
+    pub(super) fn log_entry(&self) -> LoggedRequest {
+        LoggedRequest {
+            client_id: shortened(&self.client_id),
+            group: self.groups.first().map(|it| shortened(it)),
+            transactional_id: self.transactional_ids.first().map(|it| shortened(it)),
+            topics: self.topics.iter().take(MAX_LOGGED_ITEMS).map(|(topic, _)| shortened(topic)).collect(),
+            ..self.details.clone()
+        }
+    }
+}

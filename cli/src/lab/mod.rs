@@ -1,0 +1,35 @@
+//! `minikafka lab`: sends actions to the UI server, and prints their results.
+
+mod disk;
+mod groups;
+mod nodes;
+mod rules;
+mod server;
+
+use minikafka_command::Outcome;
+use minikafka_lab::GroupAction;
+
+use crate::args::{Lab, LabCommand};
+pub(crate) use server::LabServer;
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(args: &Lab) -> Outcome {
+    let (server, output) = (|| LabServer::find(&args.address), args.output);
+    let action = match &args.command {
+        LabCommand::Disk(disk) => return disk::run(disk, output),
+        LabCommand::Fail(rule) => return rules::add(&server()?, rule, output).await,
+        LabCommand::Rules => return rules::print(&server()?.rules().await?, "no rules", output),
+        LabCommand::Clear { rule } => {
+            return rules::print(&server()?.clear(*rule).await?, "no rules to remove", output);
+        }
+        LabCommand::Rebalance { group } => GroupAction::Rebalance { group: group.clone() },
+        LabCommand::Expire { group, member } => {
+            GroupAction::Expire { group: group.clone(), member: member.clone() }
+        }
+        LabCommand::MoveCoordinator { group, to } => {
+            GroupAction::MoveCoordinator { group: group.clone(), to: *to }
+        }
+        _ => return nodes::run(&server()?, args).await,
+    };
+    groups::run(&server()?, &action, output).await
+}

@@ -1,0 +1,86 @@
+//! `minikafka lab fail`, `lab rules` and `lab clear`.
+
+use comfy_table::{Table, presets};
+use minikafka_command::{Failure, Outcome, Output, print_line, printable};
+use minikafka_lab::RuleStatus;
+use minikafka_watch::{Rule, RuleAction};
+
+use super::server::{LabServer, Rules};
+use crate::args::Fail;
+
+pub(super) async fn add(server: &LabServer, args: &Fail, output: Output) -> Outcome {
+    let actions = [
+        (args.error.is_some(), RuleAction::Error),
+        (args.lose_response, RuleAction::LoseResponse),
+        (args.hold, RuleAction::Hold),
+        (args.disconnect, RuleAction::Disconnect),
+    ];
+    let rule = Rule {
+        api: args.api.clone(),
+        topic: args.topic.clone(),
+        partition: args.partition,
+        group: args.group.clone(),
+        transactional_id: args.transactional_id.clone(),
+        client_id: args.client_id.clone(),
+        broker: args.broker,
+        action: actions
+            .into_iter()
+            .find(|(is_set, _)| *is_set)
+            .map_or(RuleAction::Delay, |(_, action)| action),
+        error: args.error.clone(),
+        delay_ms: args.delay.map(|it| it.as_millis() as u64),
+        count: args.count,
+        for_ms: args.duration.map(|it| it.as_millis() as u64),
+        probability: args.probability,
+        seed: args.seed,
+    };
+    // JSON has no form for a probability that is not a number.
+    let rule = rule.validated().map_err(Failure::usage)?;
+    let status: RuleStatus = server.post("/v1/lab/rules", &rule).await?;
+    print_line(&match output {
+        Output::Json => serde_json::to_string(&status).map_err(Failure::error)?,
+        Output::Table => format!("rule {}: {}", status.id, describe(&status.rule)),
+    })
+}
+
+pub(super) fn print(rules: &Rules, if_empty: &str, output: Output) -> Outcome {
+    if output == Output::Json {
+        return print_line(&serde_json::to_string(rules).map_err(Failure::error)?);
+    }
+    if rules.rules.is_empty() {
+        return print_line(if_empty);
+    }
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(["RULE", "STATE", "HITS", "FAULT"]);
+    for it in &rules.rules {
+        let state = if it.active { "active" } else { "ended" };
+        table.add_row([it.id.to_string(), state.to_owned(), it.hits.to_string(), describe(&it.rule)]);
+    }
+    print_line(&table.trim_fmt())
+}
+
+fn describe(rule: &Rule) -> String {
+    let seconds = |ms: u64| ms as f64 / 1000.0;
+    let partition = rule.partition.map(|index| format!("-{index}")).unwrap_or_default();
+    let words = [
+        Some(rule.count.map_or_else(|| "all".to_owned(), |count| format!("the next {count}"))),
+        rule.api.clone(),
+        Some(if rule.count == Some(1) { "request" } else { "requests" }.to_owned()),
+        rule.client_id.as_ref().map(|id| format!("of client {id}")),
+        rule.topic.as_ref().map(|topic| format!("for {topic}{partition}")),
+        rule.group.as_ref().map(|id| format!("in group {id}")),
+        rule.transactional_id.as_ref().map(|id| format!("with transactional id {id}")),
+        rule.broker.map(|id| format!("to broker {id}")),
+        Some(match rule.action {
+            RuleAction::Error => format!("will fail with {}", rule.error.as_deref().unwrap_or_default()),
+            RuleAction::LoseResponse => "will get no response".to_owned(),
+            RuleAction::Delay => "will get a response".to_owned(),
+            RuleAction::Hold => "will be held".to_owned(),
+            RuleAction::Disconnect => "will be disconnected".to_owned(),
+        }),
+        rule.delay_ms.map(|ms| format!("after {} s", seconds(ms))),
+        rule.probability.map(|probability| format!("with probability {probability}")),
+        Some(format!("(for {} s)", seconds(rule.duration_ms()))),
+    ];
+    printable(&words.into_iter().flatten().collect::<Vec<_>>().join(" "))
+}

@@ -1,0 +1,217 @@
+//! `minikafka wait`: polls the cluster until a condition holds.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use futures::StreamExt;
+use minikafka_client::{Client, Offset, OffsetSpec, Start};
+use minikafka_cluster::{bootstrap_file, supervisor_pid};
+use minikafka_command::{
+    BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, connect, print_line, printable, read_text,
+};
+use minikafka_watch::LAB_CLIENT_ID;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::args::{Brokers, Wait, WaitFor};
+use crate::lab::LabServer;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of one attempt's requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_DATA_DIR: &str = "minikafka-data";
+
+/// What holds, or what does not hold yet.
+type Progress = Result<String, String>;
+
+#[derive(Serialize)]
+struct Done<'a> {
+    text: &'a str,
+    waited_ms: u128,
+}
+
+#[derive(Deserialize)]
+struct Diagnosis {
+    cause: String,
+    text: String,
+}
+
+pub(crate) fn run(args: &Wait) -> Outcome {
+    minikafka_command::run(async {
+        let started = Instant::now();
+        let text = match &args.condition {
+            WaitFor::Healthy(brokers) => poll_cluster(brokers, healthy).await,
+            WaitFor::Stable { group, members, brokers } => {
+                poll_cluster(brokers, async |client, _| stable(client, group, *members).await).await
+            }
+            WaitFor::Lag { group, topic, brokers } => {
+                poll_cluster(brokers, async |client, _| caught_up(client, group, topic).await).await
+            }
+            WaitFor::Hits { rule, count, lab, timeout, .. } => {
+                let server = LabServer::find(lab)?;
+                poll(*timeout, async || hits(&server, *rule, *count).await).await
+            }
+        }?;
+        let done = Done { text: &text, waited_ms: started.elapsed().as_millis() };
+        print_line(&match args.output() {
+            Output::Json => serde_json::to_string(&done).map_err(Failure::error)?,
+            Output::Table => printable(&text),
+        })
+    })
+}
+
+async fn poll(
+    timeout: Option<Duration>,
+    mut check: impl AsyncFnMut() -> Outcome<Progress>,
+) -> Outcome<String> {
+    let (timeout, mut last) = (timeout.unwrap_or(DEFAULT_TIMEOUT), "the cluster did not respond".to_owned());
+    let deadline = Instant::now() + timeout;
+    while let Ok(progress) = timeout_at(deadline, check()).await {
+        match progress? {
+            Ok(text) => return Ok(text),
+            Err(problem) => last = problem,
+        }
+        sleep(POLL_INTERVAL).await;
+        if Instant::now() >= deadline {
+            break;
+        }
+    }
+    Err(Failure::of(Kind::TimedOut, format!("timed out after {timeout:?}: {}", printable(&last))))
+}
+
+/// The cluster may still be starting, so only wrong settings and missing permissions end the wait early.
+async fn poll_cluster(
+    args: &Brokers,
+    check: impl AsyncFn(&Client, &Connection) -> Outcome<Progress>,
+) -> Outcome<String> {
+    let (flags, mut client) = (connection(args)?, None);
+    let settings = [
+        ("client.id", LAB_CLIENT_ID),
+        ("isolation.level", "read_committed"),
+        ("allow.auto.create.topics", "false"),
+    ];
+    let mut attempt = async || {
+        let client = match &client {
+            Some(client) => client,
+            None => client.insert(connect(&flags, &settings).await?),
+        };
+        check(client, &flags).await
+    };
+    poll(args.connection.timeout, async || match attempt().await {
+        Err(failure) if matches!(failure.kind(), Kind::Usage | Kind::Error) => Err(failure),
+        Err(failure) => Ok(Err(failure.message().to_owned())),
+        progress => progress,
+    })
+    .await
+}
+
+fn connection(args: &Brokers) -> Outcome<Connection> {
+    let mut flags = Connection { timeout: Some(REQUEST_TIMEOUT), ..args.connection.clone() };
+    if flags.servers() != BOOTSTRAP || flags.command_config.is_some() {
+        return Ok(flags);
+    }
+    let directory = args.data_dir.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIR));
+    match read_text(&bootstrap_file(directory)) {
+        Ok(servers) if args.data_dir.is_some() || supervisor_pid(directory)?.is_some() => {
+            flags.bootstrap = servers.trim().to_owned();
+            flags.command_config =
+                Some(directory.join("security/client.properties")).filter(|it| it.is_file());
+        }
+        Err(_) if args.data_dir.is_some() => {
+            return Err(Failure::of(Kind::NotFound, format!("{} contains no cluster", directory.display())));
+        }
+        _ => {}
+    }
+    Ok(flags)
+}
+
+async fn healthy(client: &Client, flags: &Connection) -> Outcome<Progress> {
+    let nodes: Diagnosis = flags.brokers()?.query_async("explain", &[("cluster", String::new())]).await?;
+    if nodes.cause != "nothing" {
+        return Ok(Err(nodes.text));
+    }
+    for topic in client.admin().describe_all_topics().await?.topics.values() {
+        if let Some(it) =
+            topic.partitions.values().find(|it| it.leader.is_none() || it.isr.len() < it.replicas.len())
+        {
+            return Ok(Err(format!("{}-{} has a replica that is not in sync", topic.name, it.index)));
+        }
+    }
+    Ok(Ok("the cluster is healthy".to_owned()))
+}
+
+async fn stable(client: &Client, group: &str, members: Option<u32>) -> Outcome<Progress> {
+    let description = client.admin().describe_group(group).await?;
+    let (state, count) = (description.state, description.members.len());
+    let text =
+        format!("group {group} is {state} with {count} {}", if count == 1 { "member" } else { "members" });
+    Ok(if state == "Stable" && members.is_none_or(|it| it as usize == count) { Ok(text) } else { Err(text) })
+}
+
+async fn caught_up(client: &Client, group: &str, topics: &[String]) -> Outcome<Progress> {
+    let admin = client.admin();
+    let committed = admin.group_offsets(group).await?;
+    let mut topics: BTreeSet<String> = topics.iter().cloned().collect();
+    if topics.is_empty() {
+        let members = admin.describe_group(group).await?.members;
+        let assigned = members.into_iter().flat_map(|member| member.assignment);
+        topics = assigned.chain(committed.keys().cloned()).map(|(topic, _)| topic).collect();
+    }
+    if topics.is_empty() {
+        return Ok(Err(format!("group {group} has no assignment and no offsets")));
+    }
+    for topic in admin.describe_topics(&Vec::from_iter(topics)).await? {
+        if let Some(error) = topic.error {
+            return Ok(Err(format!("topic {}: {error}", topic.name)));
+        }
+        let lookups: Vec<_> =
+            topic.partitions.keys().map(|it| (topic.name.clone(), it.0, OffsetSpec::Latest)).collect();
+        for (key, end) in admin.list_offsets(&lookups).await {
+            let (end, offset) =
+                (end?.offset.unwrap_or(Offset::ZERO), committed.get(&key).map(|it| it.offset));
+            if offset.unwrap_or(Offset::ZERO) < end && has_records(client, &key, offset, end).await? {
+                let offset = offset.map_or_else(|| "no offset".to_owned(), |it| format!("offset {it}"));
+                return Ok(Err(format!(
+                    "group {group} has committed {offset} of {}-{}, which ends at {end}",
+                    key.0, key.1
+                )));
+            }
+        }
+    }
+    Ok(Ok(format!("group {group} has no lag")))
+}
+
+/// Transaction markers and aborted records have offsets too, but a consumer need not commit past them.
+async fn has_records(
+    client: &Client,
+    (topic, index): &(String, i32),
+    from: Option<Offset>,
+    end: Offset,
+) -> Outcome<bool> {
+    let mut consumer =
+        client.consumer().assign(topic, *index, from.map_or(Start::Earliest, Start::At)).start();
+    let (positions, ends) = (consumer.positions(), [(*index, end)].into());
+    tokio::select! {
+        biased;
+        record = consumer.next() => Ok(record.transpose()?.is_some()),
+        () = positions.reached(topic, &ends) => Ok(false),
+    }
+}
+
+async fn hits(server: &LabServer, id: u64, count: Option<u64>) -> Outcome<Progress> {
+    let status = server.rules().await?.rules.into_iter().find(|it| it.id == id).ok_or_else(|| {
+        Failure::of(Kind::NotFound, format!("rule {id} does not exist"))
+            .hint("`minikafka lab rules` lists them")
+    })?;
+    let wanted = count.or(status.rule.count).unwrap_or(1);
+    let text = format!("rule {id} has {} of {wanted} hits", status.hits);
+    match (status.hits >= wanted, status.active) {
+        (true, _) => {
+            Ok(Ok(format!("rule {id} has {} {}", status.hits, if status.hits == 1 { "hit" } else { "hits" })))
+        }
+        (false, true) => Ok(Err(text)),
+        (false, false) => Err(Failure::of(Kind::TimedOut, format!("{text}, and has ended"))),
+    }
+}

@@ -1,0 +1,314 @@
+//! What the brokers know about their clients, and the risks that follow from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use minikafka_model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+/// A client that started at least this many producers, with few writes each, probably starts one per record.
+const MANY_PRODUCERS: u64 = 20;
+/// The errors with which a member learns that its group has removed it.
+const REMOVED: [&str; 3] = ["UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "FENCED_MEMBER_EPOCH"];
+
+/// Connections that agree in all of this count as one client.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClientIdentity {
+    /// `client.id`.
+    pub client_id: String,
+    /// The IP address.
+    pub host: String,
+    /// The authenticated identity, such as `User:alice`.
+    pub principal: String,
+    /// The software name, if the client sends one (KIP-511).
+    pub library: Option<String>,
+    /// The software version.
+    pub version: Option<String>,
+}
+
+/// What a client has done since a broker first saw it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientActivity {
+    /// The open connections.
+    pub connections: u64,
+    /// The time since its last request.
+    pub idle_ms: u64,
+    /// The topics that it writes to.
+    pub produces_to: BTreeSet<String>,
+    /// The `acks` values of its writes, with -1 for all.
+    pub acks: BTreeSet<i16>,
+    /// Whether all of its writes were idempotent, if it writes.
+    pub idempotent: Option<bool>,
+    /// The transactional ids of its writes.
+    pub transactional_ids: BTreeSet<String>,
+    /// The topics that it reads.
+    pub consumes_from: BTreeSet<String>,
+    /// Whether all of its reads were `read_committed`, if it reads.
+    pub read_committed: Option<bool>,
+    /// The groups that it joins or commits for.
+    pub groups: BTreeSet<String>,
+    /// The traffic of the last ten seconds.
+    pub per_second: Rates,
+    /// The number of Produce requests.
+    pub produce_requests: u64,
+    /// The number of InitProducerId requests.
+    pub producers_started: u64,
+    /// The batches that failed with an error that clients do not retry, or with an injected one.
+    pub rejected_writes: u64,
+    /// The responses with an error, by the first error in each.
+    pub errors: Vec<ClientError>,
+}
+
+/// Amounts of traffic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rates {
+    /// Requests of any API.
+    pub requests: u64,
+    /// The bytes of those requests.
+    pub bytes_in: u64,
+    /// The bytes of their responses.
+    pub bytes_out: u64,
+}
+
+/// One kind of error response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientError {
+    /// Kafka's name of the API.
+    pub api: String,
+    /// Kafka's name of the error.
+    pub error: String,
+    /// The number of responses.
+    pub count: u64,
+    /// The time since the last one.
+    pub ms_ago: u64,
+}
+
+/// One client's rejected writes to one partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedWrites {
+    /// `client.id`.
+    pub client_id: String,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// Kafka's name of the error.
+    pub error: String,
+    /// The reason of the first failure.
+    pub why: String,
+    /// The number of batches.
+    pub count: u64,
+    /// The time since the last one.
+    pub ms_ago: u64,
+}
+
+impl fmt::Display for FailedWrites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let FailedWrites { client_id, topic, partition, error, why, count, ms_ago } = self;
+        let (writes, seconds) = (if *count == 1 { "write" } else { "writes" }, *ms_ago as f64 / 1000.0);
+        write!(
+            f,
+            "{count} {writes} of client {client_id:?} to {topic}-{partition} failed with {error}, the last \
+             {seconds:.1} s ago: {}.",
+            why.trim_end_matches('.')
+        )
+    }
+}
+
+/// The clients of one broker.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BrokerClients {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its clients.
+    pub clients: Vec<(ClientIdentity, ClientActivity)>,
+}
+
+/// The body of `/v1/clients`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ClientList {
+    /// The clients of all brokers, sorted by id.
+    pub clients: Vec<ListedClient>,
+    /// The brokers that did not respond.
+    pub silent_brokers: Vec<BrokerId>,
+}
+
+/// One client, over all brokers.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ListedClient {
+    /// Who it is.
+    #[serde(flatten)]
+    pub identity: ClientIdentity,
+    /// What it does.
+    #[serde(flatten)]
+    pub activity: ClientActivity,
+    /// What may go wrong.
+    pub warnings: Vec<ClientWarning>,
+}
+
+/// Risky behaviour of a client.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ClientWarning {
+    /// A stable name, such as `acks_1`.
+    pub code: String,
+    /// The risk and its remedy.
+    pub text: String,
+}
+
+/// Merges the reports of those `brokers` that responded.
+pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<BrokerClients>) -> ClientList {
+    let silent_brokers = brokers.filter(|id| reports.iter().all(|it| it.broker != *id)).collect();
+    let mut merged: BTreeMap<ClientIdentity, ClientActivity> = BTreeMap::new();
+    for (identity, activity) in reports.into_iter().flat_map(|it| it.clients) {
+        let idle_ms = activity.idle_ms;
+        merged
+            .entry(identity)
+            .or_insert_with(|| ClientActivity { idle_ms, ..Default::default() })
+            .add(activity);
+    }
+    let transactional = merged.values().filter(|it| !it.transactional_ids.is_empty());
+    let transactional: BTreeSet<String> = transactional.flat_map(|it| it.produces_to.clone()).collect();
+    let clients = merged.into_iter().map(|(identity, activity)| ListedClient {
+        warnings: activity.warnings(&transactional),
+        identity,
+        activity,
+    });
+    ClientList { clients: clients.collect(), silent_brokers }
+}
+
+impl ClientActivity {
+    fn add(&mut self, other: ClientActivity) {
+        let all = |one: Option<bool>, other: Option<bool>| one.into_iter().chain(other).min();
+        self.connections += other.connections;
+        self.idle_ms = self.idle_ms.min(other.idle_ms);
+        self.produces_to.extend(other.produces_to);
+        self.acks.extend(other.acks);
+        self.idempotent = all(self.idempotent, other.idempotent);
+        self.transactional_ids.extend(other.transactional_ids);
+        self.consumes_from.extend(other.consumes_from);
+        self.read_committed = all(self.read_committed, other.read_committed);
+        self.groups.extend(other.groups);
+        self.per_second.requests += other.per_second.requests;
+        self.per_second.bytes_in += other.per_second.bytes_in;
+        self.per_second.bytes_out += other.per_second.bytes_out;
+        self.produce_requests += other.produce_requests;
+        self.producers_started += other.producers_started;
+        self.rejected_writes += other.rejected_writes;
+        for error in other.errors {
+            match self.errors.iter_mut().find(|it| it.api == error.api && it.error == error.error) {
+                Some(it) => (it.count, it.ms_ago) = (it.count + error.count, it.ms_ago.min(error.ms_ago)),
+                None => self.errors.push(error),
+            }
+        }
+    }
+
+    /// `transactional` are the topics that any client writes to in transactions.
+    fn warnings(&self, transactional: &BTreeSet<String>) -> Vec<ClientWarning> {
+        let removals: u64 =
+            self.errors.iter().filter(|it| REMOVED.contains(&&*it.error)).map(|it| it.count).sum();
+        let uncommitted = self.consumes_from.intersection(transactional).next();
+        let (rejected, producers) = (self.rejected_writes, self.producers_started);
+        let warnings = [
+            (
+                self.acks.contains(&0),
+                "acks_0",
+                "writes with acks=0, so it never learns of a failed write: set acks=all".to_owned(),
+            ),
+            (
+                self.acks.contains(&1),
+                "acks_1",
+                "writes with acks=1, so a leader's crash loses acknowledged records: set acks=all".to_owned(),
+            ),
+            (
+                self.idempotent == Some(false) && self.acks.iter().any(|acks| *acks != 0),
+                "not_idempotent",
+                "is not idempotent, so retries can duplicate and reorder records: set enable.idempotence=true"
+                    .to_owned(),
+            ),
+            (
+                rejected > 0,
+                "writes_rejected",
+                format!("had {rejected} of its batches rejected: make sure that it checks delivery results"),
+            ),
+            (
+                uncommitted.is_some() && self.read_committed == Some(false),
+                "read_uncommitted",
+                format!(
+                    "reads aborted transactions in {:?}: set isolation.level=read_committed",
+                    uncommitted.map_or("", |it| it)
+                ),
+            ),
+            (
+                removals >= 3,
+                "removed_from_group",
+                format!(
+                    "had {removals} requests rejected because its group had moved on without it: poll more \
+                     often, or raise max.poll.interval.ms and session.timeout.ms"
+                ),
+            ),
+            (
+                producers >= MANY_PRODUCERS && self.produce_requests <= 2 * producers,
+                "many_producers",
+                format!("started {producers} producers that wrote little, and brokers remember each: reuse one"),
+            ),
+        ];
+        let applying = warnings.into_iter().filter(|(applies, ..)| *applies);
+        applying.map(|(_, code, text)| ClientWarning { code: code.to_owned(), text }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn codes(activities: Vec<(&str, ClientActivity)>) -> Vec<Vec<String>> {
+        let report = |(id, activity): (&str, _)| BrokerClients {
+            broker: BrokerId(1),
+            clients: vec![(ClientIdentity { client_id: id.to_owned(), ..Default::default() }, activity)],
+        };
+        let list = merge_clients(
+            [BrokerId(1), BrokerId(2)].into_iter(),
+            activities.into_iter().map(report).collect(),
+        );
+        assert_eq!(list.silent_brokers, [BrokerId(2)]);
+        list.clients.into_iter().map(|it| it.warnings.into_iter().map(|it| it.code).collect()).collect()
+    }
+
+    fn producer(acks: i16, idempotent: bool) -> ClientActivity {
+        let produces_to = ["orders".to_owned()].into();
+        ClientActivity {
+            acks: [acks].into(),
+            idempotent: Some(idempotent),
+            produces_to,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn one_risky_connection_marks_the_client() {
+        assert_eq!(codes(vec![("a", producer(-1, true))]), [[""; 0]]);
+        assert_eq!(codes(vec![("a", producer(0, false))]), [["acks_0"]]);
+        assert_eq!(
+            codes(vec![("a", producer(1, false)), ("a", producer(-1, true))]),
+            [["acks_1", "not_idempotent"]]
+        );
+    }
+
+    #[test]
+    fn read_uncommitted_is_a_risk_only_beside_transactions() {
+        let consumes_from = ["orders".to_owned()].into();
+        let consumer = ClientActivity { consumes_from, read_committed: Some(false), ..Default::default() };
+        assert!(codes(vec![("a", consumer.clone()), ("b", producer(-1, true))])[0].is_empty());
+        let transactional =
+            ClientActivity { transactional_ids: ["t".to_owned()].into(), ..producer(-1, true) };
+        assert_eq!(codes(vec![("a", consumer), ("b", transactional)])[0], ["read_uncommitted"]);
+    }
+
+    #[test]
+    fn counts_add_up_over_brokers_before_they_are_judged() {
+        let error = ClientError { api: "Heartbeat".into(), error: REMOVED[0].into(), count: 2, ms_ago: 0 };
+        let half = ClientActivity { errors: vec![error], producers_started: 10, ..Default::default() };
+        assert_eq!(codes(vec![("a", half.clone())]), [[""; 0]]);
+        assert_eq!(codes(vec![("a", half.clone()), ("a", half)]), [["removed_from_group", "many_producers"]]);
+    }
+}

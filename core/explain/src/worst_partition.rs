@@ -1,0 +1,84 @@
+//! Finds the worst partition of a topic without examining all of them.
+
+use std::collections::BTreeSet;
+
+use crate::explanation::{Cause, Explanation, Outcome};
+use crate::facts::{NodeReport, PartitionFacts};
+
+const MAX_REPRESENTATIVES: usize = 12;
+const MAX_TROUBLED: usize = 4;
+
+/// Picks at least one of a topic's partitions, which come in the order of their indexes.
+///
+/// Those without a leader and those with the smallest ISR come first. Most other faults belong to a broker or
+/// a link, so one partition stands for all that have the same leader and followers.
+pub fn representative_partitions(partitions: impl Iterator<Item = PartitionFacts>) -> Vec<i32> {
+    let mut partitions: Vec<(i32, PartitionFacts)> = (0..).zip(partitions).collect();
+    partitions.sort_by_key(|(_, it)| (it.leader.is_some(), it.isr.len() == it.replicas.len(), it.isr.len()));
+    // Leaders are covered before links, because a large cluster has more links than representatives.
+    let (mut chosen, mut leaders, mut links) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for by_link in [false, true] {
+        for (index, it) in partitions.iter().filter(|(_, it)| !by_link || it.leader.is_some()) {
+            let own = it.isr.iter().map(|follower| (it.leader, *follower));
+            let is_new =
+                leaders.insert(it.leader) || (by_link && own.clone().any(|link| !links.contains(&link)));
+            if is_new && chosen.len() < MAX_REPRESENTATIVES {
+                links.extend(own);
+                chosen.push(*index);
+            }
+        }
+    }
+    if chosen.is_empty() { vec![0] } else { chosen }
+}
+
+/// The partitions of the topic with a problem that only their brokers see.
+pub fn troubled_partitions(reports: &[NodeReport]) -> BTreeSet<i32> {
+    let brokers = || reports.iter().filter_map(|report| report.said.as_ref().ok()?.broker.as_ref());
+    let failing = brokers().flat_map(|it| &it.failed_writes).map(|it| it.partition);
+    let troubled = brokers().flat_map(|it| it.troubled_partitions.iter().copied());
+    troubled.take(MAX_TROUBLED).chain(failing.take(1)).collect()
+}
+
+/// Ranks an outcome. Higher is worse.
+pub fn severity(explanation: &Explanation) -> u8 {
+    match (explanation.outcome, explanation.cause) {
+        (Outcome::Accepted { .. }, Cause::Nothing) => 0,
+        (Outcome::Accepted { .. }, Cause::ClientWritesFail) => 2,
+        (Outcome::Accepted { .. }, _) => 1,
+        (Outcome::TimesOut, _) => 3,
+        (Outcome::Refused | Outcome::ConnectionClosed, _) => 4,
+        (Outcome::Unsent, Cause::NoLeader) => 6,
+        (Outcome::Unsent, _) => 5,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{BrokerId, LeaderEpoch, PartitionEpoch};
+
+    use super::*;
+
+    fn partition(isr: &[i32]) -> PartitionFacts {
+        let isr: Vec<_> = isr.iter().copied().map(BrokerId).collect();
+        PartitionFacts {
+            replicas: [1, 2, 3].map(BrokerId).to_vec(),
+            leader: isr.first().copied(),
+            isr,
+            elr: Vec::new(),
+            last_known_leader: None,
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            unclean_allowed: false,
+        }
+    }
+
+    #[test]
+    fn a_few_partitions_stand_for_thousands() {
+        let healthy =
+            || [[1, 2, 3], [2, 3, 1], [3, 1, 2]].into_iter().cycle().take(3000).map(|it| partition(&it));
+        assert_eq!(representative_partitions(healthy()), [0, 1, 2]);
+        let broken = healthy().chain([partition(&[2]), partition(&[])]);
+        assert_eq!(representative_partitions(broken), [3001, 3000, 0, 2, 1]);
+        assert_eq!(representative_partitions([].into_iter()), [0]);
+    }
+}

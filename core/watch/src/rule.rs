@@ -1,0 +1,244 @@
+//! A rule that injects a fault into client requests: which requests it selects, what it does, and how long.
+
+use minikafka_model::ErrorCode;
+use minikafka_wire::{APIS, ApiKey};
+use serde::{Deserialize, Serialize};
+
+/// The client id of the lab's own requests, which no rule selects.
+pub const LAB_CLIENT_ID: &str = "minikafka-lab";
+/// The most rules in a lab.
+pub const MAX_RULES: usize = 64;
+const DEFAULT_DURATION_MS: u64 = 300_000;
+const MAX_DURATION_MS: u64 = 3_600_000;
+
+/// The APIs whose requests name partitions. `broker/src/kafka/intercept/subject.rs` reads them.
+const BY_PARTITION: &[ApiKey] = &[
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::OffsetCommit,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::OffsetForLeaderEpoch,
+    ApiKey::AddPartitionsToTxn,
+];
+/// The APIs whose requests name topics without partitions.
+const BY_TOPIC: &[ApiKey] = &[ApiKey::Metadata, ApiKey::CreateTopics, ApiKey::DeleteTopics];
+const BY_GROUP: &[ApiKey] = &[
+    ApiKey::FindCoordinator,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::Heartbeat,
+    ApiKey::LeaveGroup,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+];
+const BY_TRANSACTIONAL_ID: &[ApiKey] = &[
+    ApiKey::Produce,
+    ApiKey::FindCoordinator,
+    ApiKey::InitProducerId,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::EndTxn,
+];
+
+/// Whether a rule can make requests of this API fail with an error code.
+pub fn can_fail(api: ApiKey) -> bool {
+    [BY_PARTITION, BY_TOPIC, BY_GROUP, BY_TRANSACTIONAL_ID].iter().any(|apis| apis.contains(&api))
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RuleAction {
+    /// Responds with an error, and does not execute the request.
+    #[default]
+    Error,
+    /// Executes the request, and closes the connection in place of the response.
+    LoseResponse,
+    /// Executes the request, and sends the response late.
+    Delay,
+    /// Executes the request only when the rule ends.
+    Hold,
+    /// Closes the connection, and does not execute the request.
+    Disconnect,
+}
+
+/// The body of `POST /v1/lab/rules`. A request must match all selectors that are set.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Rule {
+    pub api: Option<String>,
+    pub topic: Option<String>,
+    pub partition: Option<i32>,
+    pub group: Option<String>,
+    pub transactional_id: Option<String>,
+    pub client_id: Option<String>,
+    pub broker: Option<i32>,
+    pub action: RuleAction,
+    /// The name or number of a Kafka error.
+    pub error: Option<String>,
+    /// How much later the response is sent or lost.
+    pub delay_ms: Option<u64>,
+    /// The most hits, over all brokers.
+    pub count: Option<u64>,
+    pub for_ms: Option<u64>,
+    pub probability: Option<f64>,
+    pub seed: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum RuleError {
+    #[error("unknown API {0:?}; use Kafka's name, such as Produce, Fetch or OffsetCommit")]
+    UnknownApi(String),
+    #[error("unknown error {0:?}; use Kafka's name or number, such as NOT_ENOUGH_REPLICAS or 19")]
+    UnknownError(String),
+    #[error("{0} requests cannot fail with an error; lose, delay or hold them, or disconnect")]
+    CannotFail(ApiKey),
+    #[error("{0} requests name no {1}, so the rule would never apply; select by client id instead")]
+    CannotSelect(ApiKey, &'static str),
+    #[error("{0} must be between 1 and {MAX_DURATION_MS} ms")]
+    OutOfRange(&'static str),
+    #[error("there are {MAX_RULES} rules already; remove some with `minikafka lab clear`")]
+    TooMany,
+    #[error("{0}")]
+    Malformed(&'static str),
+}
+
+/// Compares names in any of the forms `OffsetCommit`, `offset-commit` and `OFFSET_COMMIT`.
+fn is_same_name(one: &str, other: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars().filter(|it| !matches!(it, '-' | '_')).map(|it| it.to_ascii_lowercase())
+    }
+    letters(one).eq(letters(other))
+}
+
+impl Rule {
+    pub fn new(api: ApiKey, action: RuleAction) -> Self {
+        Self { api: Some(api.name().to_owned()), action, ..Self::default() }
+    }
+
+    pub fn error(api: ApiKey, error: ErrorCode) -> Self {
+        Self { error: Some(error.name().to_owned()), ..Self::new(api, RuleAction::Error) }
+    }
+
+    pub fn api_key(&self) -> Option<ApiKey> {
+        let name = self.api.as_deref()?;
+        APIS.iter().find(|api| is_same_name(api.name, name)).map(|api| api.key)
+    }
+
+    pub fn error_code(&self) -> Option<ErrorCode> {
+        let name = self.error.as_deref()?;
+        ErrorCode::ALL
+            .iter()
+            .copied()
+            .find(|it| name.parse() == Ok(it.code()) || is_same_name(it.name(), name))
+    }
+
+    pub fn duration_ms(&self) -> u64 {
+        self.for_ms.unwrap_or(DEFAULT_DURATION_MS)
+    }
+
+    /// Returns the rule with Kafka's spelling of its API and error.
+    pub fn validated(self) -> Result<Self, RuleError> {
+        let (api, error) = (self.api_key(), self.error_code().filter(|code| *code != ErrorCode::None));
+        if let Some(name) = self.api.as_ref().filter(|_| api.is_none()) {
+            return Err(RuleError::UnknownApi(name.clone()));
+        }
+        if let Some(name) = self.error.as_ref().filter(|_| error.is_none()) {
+            return Err(RuleError::UnknownError(name.clone()));
+        }
+        for (name, ms) in [("the duration", self.for_ms), ("the delay", self.delay_ms)] {
+            if ms.is_some_and(|ms| !(1..=MAX_DURATION_MS).contains(&ms)) {
+                return Err(RuleError::OutOfRange(name));
+            }
+        }
+        self.validate_fields()?;
+        if let Some(api) = api {
+            self.validate_selectors(api)?;
+        }
+        let (api, error) = (api.map(|it| it.name().to_owned()), error.map(|it| it.name().to_owned()));
+        Ok(Self { api, error, ..self })
+    }
+
+    fn validate_fields(&self) -> Result<(), RuleError> {
+        use RuleAction::{Delay, Disconnect, Error, Hold};
+        let problems = [
+            (self.action == Error && self.error.is_none(), "the rule needs an error or another action"),
+            (self.action != Error && self.error.is_some(), "only the action `error` takes an error"),
+            (self.action == Error && self.api.is_none(), "an error needs an API"),
+            (self.action == Delay && self.delay_ms.is_none(), "the action `delay` needs delay_ms"),
+            (
+                matches!(self.action, Hold | Disconnect) && self.delay_ms.is_some(),
+                "a hold or a disconnect takes no delay",
+            ),
+            (self.partition.is_some() && self.topic.is_none(), "a partition needs a topic"),
+            (self.partition.is_some_and(|it| it < 0), "the partition must not be negative"),
+            (self.count == Some(0), "the count must be at least 1"),
+            (
+                self.probability.is_some_and(|it| !(it > 0.0 && it <= 1.0)),
+                "the probability must be above 0 and at most 1",
+            ),
+            (self.seed.is_some() && self.probability.is_none(), "a seed needs a probability"),
+        ];
+        problems.iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, it)| Err(RuleError::Malformed(it)))
+    }
+
+    fn validate_selectors(&self, api: ApiKey) -> Result<(), RuleError> {
+        if self.action == RuleAction::Error && !can_fail(api) {
+            return Err(RuleError::CannotFail(api));
+        }
+        let selectors = [
+            ("topic", self.topic.is_some(), BY_PARTITION.contains(&api) || BY_TOPIC.contains(&api)),
+            ("partition", self.partition.is_some(), BY_PARTITION.contains(&api)),
+            ("group", self.group.is_some(), BY_GROUP.contains(&api)),
+            ("transactional id", self.transactional_id.is_some(), BY_TRANSACTIONAL_ID.contains(&api)),
+        ];
+        let unusable = selectors.into_iter().find(|(_, is_set, is_named)| *is_set && !is_named);
+        unusable.map_or(Ok(()), |(name, ..)| Err(RuleError::CannotSelect(api, name)))
+    }
+
+    /// Whether the rule selects a topic, or one of its partitions.
+    pub fn selects(&self, topic: &str, partition: Option<i32>) -> bool {
+        self.topic.as_ref().is_none_or(|it| it == topic)
+            && self.partition.is_none_or(|it| Some(it) == partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn validated(json: &str) -> Result<Rule, String> {
+        serde_json::from_str::<Rule>(json).unwrap().validated().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn names_get_kafkas_spelling() {
+        let expected = Ok(Rule::error(ApiKey::OffsetCommit, ErrorCode::NotCoordinator));
+        assert_eq!(validated(r#"{"api": "offset-commit", "error": "not_coordinator"}"#), expected);
+        assert_eq!(validated(r#"{"api": "OFFSET_COMMIT", "error": "16"}"#), expected);
+    }
+
+    #[test]
+    fn a_rule_that_cannot_work_is_rejected() {
+        for (json, message) in [
+            (r#"{"api": "write", "error": "19"}"#, "unknown API"),
+            (r#"{"api": "produce", "error": "NONE"}"#, "unknown error"),
+            (r#"{"api": "produce"}"#, "needs an error"),
+            (r#"{"error": "19"}"#, "needs an API"),
+            (r#"{"api": "ApiVersions", "error": "19"}"#, "cannot fail"),
+            (r#"{"api": "fetch", "action": "hold", "group": "g"}"#, "name no group"),
+            (r#"{"api": "metadata", "action": "hold", "topic": "t", "partition": 0}"#, "name no partition"),
+            (r#"{"action": "delay"}"#, "needs delay_ms"),
+            (r#"{"action": "hold", "for_ms": 3600001}"#, "between 1 and"),
+            (r#"{"action": "hold", "probability": 1.5}"#, "probability"),
+            (r#"{"action": "hold", "count": 0}"#, "count"),
+        ] {
+            let error = validated(json).expect_err(json);
+            assert!(error.contains(message), "{json}: {error}");
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Why a scenario ends without a verdict on the application.
+
+use std::io;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// The scenario's trigger cannot occur in this application.
+    #[error("{0}")]
+    NotApplicable(&'static str),
+    /// The application or the fault did not do what the scenario needs.
+    #[error("{0}")]
+    Inconclusive(String),
+    #[error("cannot run {0:?}: {1}")]
+    Spawn(String, io::Error),
+    #[error("the cluster failed: {0}")]
+    Cluster(#[from] minikafka_cluster::Error),
+    #[error("the lab failed: {0}")]
+    Lab(#[from] minikafka_ui::Error),
+    #[error("a request of the check failed: {0}")]
+    Client(#[from] minikafka_client::Error),
+    #[error("cannot feed the input: {0}")]
+    Input(String),
+    #[error(transparent)]
+    Config(#[from] minikafka_client::ConfigError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl Error {
+    pub(crate) fn input(error: impl std::fmt::Display) -> Self {
+        Self::Input(error.to_string())
+    }
+}

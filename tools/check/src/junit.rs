@@ -1,0 +1,44 @@
+//! Writes a report as JUnit XML, which CI servers display.
+
+use crate::report::{Report, ScenarioReport, Status, seconds};
+
+/// Escapes text for an attribute or an element. XML has no form for most control characters.
+fn escape(text: &str) -> String {
+    let escaped = text.chars().map(|it| match it {
+        '<' | '>' | '&' | '"' | '\n' => format!("&#{};", u32::from(it)),
+        _ if it.is_control() || matches!(it, '\u{fffe}' | '\u{ffff}') => it.escape_default().to_string(),
+        _ => it.to_string(),
+    });
+    escaped.collect()
+}
+
+fn test_case(guarantee: &str, scenario: &ScenarioReport) -> String {
+    let details = scenario.details();
+    let (message, text) = (escape(details.first().map_or("", |it| it)), escape(&details.join("\n")));
+    let body = match scenario.status {
+        Status::Held => String::new(),
+        Status::NotApplicable => format!("<skipped message=\"{message}\"/>"),
+        Status::Inconclusive => format!("<error message=\"{message}\">{text}</error>"),
+        Status::Broken => format!("<failure message=\"{message}\">{text}</failure>"),
+    };
+    let (name, time) = (scenario.name, seconds(scenario.duration_ms));
+    format!(
+        "  <testcase classname=\"minikafka.{guarantee}\" name=\"{name}\" time=\"{time}\">{body}</testcase>\n"
+    )
+}
+
+impl Report {
+    /// One test case for each scenario. An inconclusive one is an error.
+    pub fn junit(&self) -> String {
+        let count = |status| self.scenarios.iter().filter(|it| it.status == status).count();
+        let [failures, errors, skipped] =
+            [Status::Broken, Status::Inconclusive, Status::NotApplicable].map(count);
+        let cases: String = self.scenarios.iter().map(|it| test_case(self.guarantee, it)).collect();
+        format!(
+            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"minikafka check\" tests=\"{}\" \
+             failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{}\">\n{cases}</testsuite>\n",
+            self.scenarios.len(),
+            seconds(self.duration_ms)
+        )
+    }
+}

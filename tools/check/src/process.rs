@@ -1,0 +1,78 @@
+//! A command of the user's, with all processes that it starts.
+//!
+//! They share a process group whose leader is a watchdog. It kills the group when its input closes, which also
+//! happens if this process is killed. On Linux, a variable in the environment also identifies those that leave
+//! the group.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{ExitStatus, Stdio};
+
+use minikafka_node::platform::processes_with_variable;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use tokio::process::{Child, Command};
+
+const WATCHDOG: &str = "trap '' HUP INT TERM; read _; kill -s KILL 0";
+const MARKER: &str = "MINIKAFKA_CHECK_PROCESS";
+
+/// Dropping it kills all of its processes.
+pub(crate) struct ProcessTree {
+    pub(crate) child: Child,
+    /// It is reaped last, so the id of the group cannot be reused before.
+    watchdog: std::process::Child,
+    marker: String,
+}
+
+impl ProcessTree {
+    /// Starts `command` with its output piped.
+    pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
+        let mut watchdog = std::process::Command::new("/bin/sh");
+        watchdog.args(["-c", WATCHDOG]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut watchdog = watchdog.process_group(0).spawn()?;
+        let marker = format!("{:032x}", rand::random::<u128>());
+        command.env(MARKER, &marker).process_group(watchdog.id().cast_signed());
+        match command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
+            Ok(child) => Ok(Self { child, watchdog, marker: format!("{MARKER}={marker}") }),
+            Err(error) => {
+                // Waiting closes its input.
+                watchdog.wait()?;
+                Err(error)
+            }
+        }
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        // A process may exit at any moment, so errors mean nothing.
+        let group = Pid::from_child(&self.watchdog);
+        let _ = kill_process_group(group, signal);
+        for pid in
+            self.marked().filter(|pid| rustix::process::getpgid(Some(*pid)).is_ok_and(|it| it != group))
+        {
+            let _ = kill_process(pid, signal);
+        }
+        if signal == Signal::STOP {
+            let _ = kill_process(group, Signal::CONT);
+        }
+    }
+
+    fn marked(&self) -> impl Iterator<Item = Pid> {
+        processes_with_variable(&self.marker).into_iter().filter_map(|pid| Pid::from_raw(pid.cast_signed()))
+    }
+
+    /// How the command itself exited, if it has.
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().ok()?
+    }
+
+    /// Whether everything has exited. A shell dies of SIGTERM at once, while its child is still closing.
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.status().is_some() && self.marked().next().is_none()
+    }
+}
+
+impl Drop for ProcessTree {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+        let _ = self.watchdog.wait();
+    }
+}

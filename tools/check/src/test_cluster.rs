@@ -1,0 +1,165 @@
+//! The cluster of one scenario, with its lab and its topics.
+//!
+//! Broker 1 leads the outputs. The input and the coordinators' topics are on brokers 2 and 3 only. A fault of
+//! the output therefore leaves the application able to read and commit, which is when it loses records.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use minikafka_client::{Admin, Client, ClientBuilder, NewTopic, TransactionFilter};
+use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, HOST, PortRange, Shape, Spec};
+use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_node::net;
+use minikafka_ui::{Lab, Launcher, Server};
+use minikafka_watch::LAB_CLIENT_ID;
+
+use crate::error::Error;
+use crate::options::Options;
+
+pub(crate) const OUTPUT_LEADER: i32 = 1;
+pub(crate) const FOLLOWERS: [i32; 2] = [2, 3];
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
+const SHAPE: Shape = Shape { brokers: 3, controllers: 1, combined: false };
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// On top of the fast timers.
+const SETTINGS: &[(&str, &str)] = &[
+    // Kafka's defaults, so that a busy machine adds no faults of its own. A kill is still detected at once.
+    ("broker.session.timeout.ms", "9000"),
+    ("replica.lag.time.max.ms", "30000"),
+    ("default.replication.factor", "3"),
+    ("minikafka.lab.faults.enable", "true"),
+    ("offsets.topic.replication.factor", "2"),
+    ("transaction.state.log.replication.factor", "2"),
+];
+
+pub(crate) struct TestCluster {
+    pub(crate) lab: Arc<Lab>,
+    pub(crate) client: Client,
+    pub(crate) admin: Admin,
+    server: Server,
+    cluster: Arc<Cluster>,
+    _ports: PortRange,
+}
+
+impl TestCluster {
+    pub(crate) async fn start(options: &Options, directory: &Path) -> Result<Self, Error> {
+        let ports = PortRange::reserve(SHAPE)?;
+        let settings =
+            FAST_TIMERS.iter().chain(SETTINGS).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        let spec = Spec {
+            program: options.program.clone(),
+            shape: SHAPE,
+            base_port: ports.base(),
+            data_dir: directory.join("cluster"),
+            fresh: true,
+            settings: settings.collect(),
+            environment: Environment::Isolated,
+        };
+        let cluster = Arc::new(Cluster::create(spec, drop)?);
+        let client = builder(&cluster)?.build()?;
+        let ui = minikafka_ui::Options {
+            lab: false,
+            secure: false,
+            client: Client::builder(),
+            launcher: Launcher::Up,
+            allowed_hosts: Vec::new(),
+            assets: None,
+        };
+        let server = Server::start(net::bind(&format!("{HOST}:0"))?.listen()?, ui);
+        let this = Self {
+            lab: Arc::clone(server.lab()),
+            admin: client.admin(),
+            client,
+            server,
+            cluster,
+            _ports: ports,
+        };
+        let cluster = &this.cluster;
+        cluster.nodes().iter().try_for_each(|node| cluster.start(node, &[]))?;
+        try_join_all(cluster.nodes().iter().map(|node| cluster.wait_until_ready(node, START_TIMEOUT)))
+            .await?;
+        this.server.add_cluster(cluster);
+        for (name, result) in this.admin.create_topics(&topics(options), false).await? {
+            result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
+        }
+        this.lab.wait_until_healthy().await?;
+        Ok(this)
+    }
+
+    pub(crate) fn bootstrap(&self) -> String {
+        self.cluster.bootstrap()
+    }
+
+    pub(crate) fn client_builder(&self) -> Result<ClientBuilder, Error> {
+        builder(&self.cluster)
+    }
+
+    /// Does at once what session timeouts would do. No instance of the application may be running.
+    pub(crate) async fn expire_members(&self) -> Result<(), Error> {
+        for group in self.admin.list_groups().await? {
+            let members = self.admin.describe_group(&group.id).await?.members;
+            if !members.is_empty() {
+                self.admin.remove_group_members(&group.id, &members, "its instance is gone").await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does at once what transaction timeouts would do. No instance of the application may be running.
+    ///
+    /// With `only_blocking`, a transaction stays open unless its offsets keep the next instance waiting.
+    pub(crate) async fn abort_transactions(&self, only_blocking: bool) -> Result<(), Error> {
+        let mut filter = TransactionFilter::default();
+        filter.states = vec!["Ongoing".to_owned()];
+        for open in self.admin.list_transactions(&filter).await? {
+            let partitions = self.admin.describe_transaction(&open.id).await?.partitions;
+            let blocks = partitions.iter().any(|(topic, _)| topic == OFFSETS_TOPIC);
+            if open.id != LAB_CLIENT_ID && (blocks || !only_blocking) {
+                self.admin.fence_producer(&open.id).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        self.server.abort();
+        self.cluster.kill_all();
+    }
+}
+
+fn builder(cluster: &Cluster) -> Result<ClientBuilder, Error> {
+    let builder = Client::builder().bootstrap(cluster.bootstrap()).client_id(LAB_CLIENT_ID);
+    Ok(builder
+        .set("isolation.level", "read_committed")?
+        .set("linger.ms", "1")?
+        .set("default.api.timeout.ms", "30000")?)
+}
+
+fn topics(options: &Options) -> Vec<NewTopic> {
+    let [two, three] = FOLLOWERS;
+    let topic = |name: &str, partitions: i32, leader: Option<i32>| {
+        (0..partitions).fold(NewTopic::new(name), |topic, index| {
+            let followers = if index % 2 == 0 { [two, three] } else { [three, two] };
+            topic.assign(index, leader.into_iter().chain(followers))
+        })
+    };
+    let internal = [OFFSETS_TOPIC, TRANSACTION_TOPIC]
+        .map(|name| topic(name, 1, None).config("cleanup.policy", "compact"));
+    let outputs = options
+        .outputs
+        .iter()
+        .map(|name| topic(name, options.partitions, Some(OUTPUT_LEADER)).config(MIN_ISR, "2"));
+    let others = options.dead_letters.iter().chain([&options.input]).map(|name| (name, options.partitions));
+    let others = others.chain(options.other_topics.iter().map(|(name, partitions)| (name, *partitions)));
+    internal
+        .into_iter()
+        .chain(outputs)
+        .chain(others.map(|(name, partitions)| topic(name, partitions, None)))
+        .collect()
+}

@@ -1,0 +1,17 @@
+//! Settings for clusters in tests.
+
+/// Short timers and small internal topics. None of them makes a healthy client fail.
+pub const FAST_TIMERS: &[(&str, &str)] = &[
+    ("broker.heartbeat.interval.ms", "200"),
+    ("broker.session.timeout.ms", "3000"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.heartbeat.interval.ms", "100"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.min.session.timeout.ms", "1000"),
+    ("minikafka.fast.failover.enable", "true"),
+    ("offsets.topic.num.partitions", "3"),
+    ("replica.fetch.backoff.ms", "100"),
+    ("replica.lag.time.max.ms", "5000"),
+    ("transaction.state.log.num.partitions", "3"),
+];

@@ -1,0 +1,98 @@
+//! Forces rebalances, expires members and moves coordinators.
+
+use std::sync::Arc;
+
+use minikafka_client::{BrokerId, ElectionType, ErrorCode, GroupMember, PartitionIndex};
+use minikafka_lab::{GroupAction, GroupOutcome, View};
+use minikafka_watch::{ClientFaults, partition_key};
+
+use super::recovery::wait_until;
+use super::topics::all_accepted;
+use crate::agent::POLL_TIMEOUT;
+use crate::error::Error;
+use crate::hub::Hub;
+
+pub(super) async fn perform(hub: &Arc<Hub>, action: GroupAction) -> Result<GroupOutcome, Error> {
+    use GroupAction::{Expire, MoveCoordinator, Rebalance};
+    let (Rebalance { group } | Expire { group, .. } | MoveCoordinator { group, .. }) = &action;
+    let missing = || Error::NotFound(format!("group {group:?}"));
+    hub.refresh(POLL_TIMEOUT).await;
+    let offsets = hub.lock().view.coordinator(group).map(|(_, partition)| partition.clone());
+    let admin = hub.admin()?;
+    let description = admin.describe_group(group).await.map_err(|error| match error.kafka_code() {
+        Some(ErrorCode::GroupIdNotFound) => missing(),
+        _ => error.into(),
+    })?;
+    let (mut coordinator, mut members) = (description.coordinator.id.0, description.members);
+    match &action {
+        MoveCoordinator { to, .. } => {
+            let offsets = offsets.ok_or_else(missing)?;
+            coordinator = move_leader(hub, &offsets.topic, offsets.partition, *to).await?;
+        }
+        _ if members.is_empty() => return Err(Error::Conflict(format!("group {group:?} has no members"))),
+        Rebalance { .. } => {
+            let link = hub.lock().links.get(&coordinator).cloned();
+            let link = link.ok_or_else(|| Error::NotFound(format!("node {coordinator}")))?;
+            let reply = link.client_faults(&ClientFaults::Rebalance(group.clone())).await;
+            reply.result.map_err(|reason| Error::Node(coordinator, reason))?;
+        }
+        Expire { member, .. } => {
+            if let Some(name) = member {
+                members.retain(|it| has_name(it, name));
+                if members.is_empty() {
+                    return Err(Error::NotFound(format!("member {name:?} of group {group:?}")));
+                }
+            }
+            admin.remove_group_members(group, &members, "expired by the lab").await?;
+        }
+    }
+    Ok(GroupOutcome { coordinator, members: members.into_iter().map(|it| it.id).collect() })
+}
+
+fn has_name(member: &GroupMember, name: &str) -> bool {
+    member.id == name || member.client_id == name || member.instance_id.as_deref() == Some(name)
+}
+
+/// Elects `to` by making it the preferred replica for a moment. Returns the new leader.
+pub(super) async fn move_leader(
+    hub: &Arc<Hub>,
+    topic: &str,
+    index: i32,
+    to: Option<i32>,
+) -> Result<i32, Error> {
+    hub.refresh(POLL_TIMEOUT).await;
+    let key = partition_key(topic, index);
+    let state = hub.lock().view.partitions.get(&key).map(|row| row.state.clone());
+    let state = state.ok_or_else(|| Error::NotFound(format!("partition {key}")))?;
+    let mut candidates = state.isr.iter().copied().filter(|id| Some(*id) != state.leader);
+    let to = candidates.find(|id| to.is_none_or(|to| to == *id)).ok_or_else(|| {
+        let leader = state.leader.map_or_else(|| "no broker".to_owned(), |id| format!("broker {id}"));
+        Error::Conflict(format!(
+            "{leader} leads {key}, and it can move only to another of its ISR {:?}",
+            state.isr
+        ))
+    })?;
+    let (admin, name) = (hub.admin()?, topic.to_owned());
+    // In its own task, it restores the order of the replicas even if the caller is cancelled.
+    let elected = tokio::spawn(async move {
+        let partition = (name.clone(), PartitionIndex(index));
+        if !admin.list_reassignments(Some(std::slice::from_ref(&partition))).await?.is_empty() {
+            return Err(Error::Conflict(format!(
+                "{name}-{index} is being reassigned; wait until that is done"
+            )));
+        }
+        let original: Vec<BrokerId> = state.replicas.into_iter().map(BrokerId).collect();
+        let mut reordered = original.clone();
+        reordered.sort_by_key(|id| id.0 != to);
+        all_accepted(admin.alter_reassignments(&[(partition.clone(), Some(reordered))]).await?)?;
+        let elected =
+            admin.elect_leaders(ElectionType::Preferred, Some(std::slice::from_ref(&partition))).await;
+        all_accepted(admin.alter_reassignments(&[(partition, Some(original))]).await?)?;
+        all_accepted(elected?)
+    });
+    elected.await.expect("the task is never aborted")?;
+    let leader = |view: &View| view.partitions.get(&key).and_then(|row| row.state.leader);
+    wait_until(hub, |view| (leader(view) != Some(to)).then(|| format!("broker {to} does not lead {key}")))
+        .await?;
+    Ok(to)
+}

@@ -1,0 +1,121 @@
+//! Waits for a healthy cluster, restarts nodes one by one, and restores the preferred leaders.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_client::ElectionType;
+use minikafka_lab::view::{Severity, State};
+use minikafka_lab::{ActionKind, View};
+use parking_lot::Mutex;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep};
+
+use super::actions::Actions;
+use crate::agent::POLL_TIMEOUT;
+use crate::error::Error;
+use crate::hub::Hub;
+
+/// How long the cluster may take to become healthy, after healing or after one restart.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs one recovery at a time. It goes on if its caller is cancelled, and ends at the next action.
+pub(super) struct Recovery {
+    hub: Arc<Hub>,
+    actions: Arc<Actions>,
+    task: Mutex<Option<AbortHandle>>,
+}
+
+impl Recovery {
+    pub(super) fn new(hub: Arc<Hub>, actions: Arc<Actions>) -> Self {
+        Self { hub, actions, task: Mutex::default() }
+    }
+
+    pub(super) fn cancel(&self) {
+        self.task.lock().take().iter().for_each(AbortHandle::abort);
+    }
+
+    /// Starts to restart `nodes`, and then to restore the leaders. The future only waits for the result.
+    pub(super) fn start(&self, nodes: Vec<i32>) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.cancel();
+        let (hub, actions) = (Arc::clone(&self.hub), Arc::clone(&self.actions));
+        let task = self.hub.spawn(async move {
+            restart(&hub, &actions, &nodes).await?;
+            restore_leaders(&hub).await
+        });
+        *self.task.lock() = Some(task.abort_handle());
+        let cancelled = || Err(Error::Conflict("another action of the lab came in between".to_owned()));
+        async move { task.await.ok().flatten().unwrap_or_else(cancelled) }
+    }
+}
+
+async fn restart(hub: &Hub, actions: &Arc<Actions>, nodes: &[i32]) -> Result<(), Error> {
+    for &id in nodes {
+        actions.predict(&ActionKind::Restart.on(id)).await?;
+    }
+    for &id in nodes {
+        wait_until(hub, problem).await?;
+        let old = hub.lock().view.nodes[&id].pid;
+        actions.perform(ActionKind::Restart.on(id)).await?;
+        wait_until(hub, |view| (view.nodes[&id].pid == old).then(|| format!("node {id} has not restarted")))
+            .await?;
+    }
+    Ok(())
+}
+
+async fn restore_leaders(hub: &Hub) -> Result<(), Error> {
+    let misplaced = |view: &View| {
+        let mut rows = view.partitions.iter();
+        let (key, _) = rows.find(|(_, it)| it.state.leader != it.state.replicas.first().copied())?;
+        Some(format!("{key} is not led by its preferred replica"))
+    };
+    wait_until(hub, problem).await?;
+    if misplaced(&hub.lock().view).is_none() {
+        return Ok(());
+    }
+    // They assume that the leaders stay where they are.
+    hub.lock().last_action.iter_mut().for_each(|action| action.supersede());
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        // One request elects a limited number of leaders, and a replica may leave its ISR in between.
+        let elected = hub.admin()?.elect_leaders(ElectionType::Preferred, None).await;
+        wait_until(hub, problem).await?;
+        match misplaced(&hub.lock().view) {
+            None => return Ok(()),
+            Some(problem) if Instant::now() > deadline => {
+                return Err(
+                    elected.map_or_else(Error::from, |_| Error::Unhealthy(TIMEOUT.as_secs(), problem))
+                );
+            }
+            Some(_) => {}
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns why the cluster is not healthy.
+fn problem(view: &View) -> Option<String> {
+    if let Some(node) = view.nodes.values().find(|it| it.state != State::Running || it.reason.is_some()) {
+        let reason = node.exit.as_ref().or(node.reason.as_ref());
+        return Some(format!("node {} is not ready ({})", node.id, reason.map_or("fenced", |it| it)));
+    }
+    if view.cluster.quorum.active.is_none() {
+        return Some("there is no active controller".to_owned());
+    }
+    let (key, row) = view.partitions.iter().find(|(_, it)| it.status != Severity::Healthy)?;
+    let (topic, partition) = (&row.state.topic, row.state.partition);
+    Some(format!("{key} is not fully in sync; see `minikafka explain {topic} -p {partition}`"))
+}
+
+/// Polls the nodes until `problem` finds none.
+pub(super) async fn wait_until(hub: &Hub, problem: impl Fn(&View) -> Option<String>) -> Result<(), Error> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        hub.refresh(POLL_TIMEOUT).await;
+        let Some(problem) = problem(&hub.lock().view) else { return Ok(()) };
+        if Instant::now() > deadline {
+            return Err(Error::Unhealthy(TIMEOUT.as_secs(), problem));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

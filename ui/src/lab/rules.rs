@@ -1,0 +1,279 @@
+//! Keeps the lab's request rules in force on all brokers, and counts their hits over the cluster.
+//!
+//! [`minikafka_watch::RuleSet`] describes the protocol. Each broker has its own task, so one that hangs delays
+//! no other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use minikafka_lab::RuleStatus;
+use minikafka_watch::{
+    ClientFaults, ClientFaultsReport, LogRequest, LoggedRequest, MAX_RULES, PlacedRule, RecordIds, Rule,
+    RuleError, RuleSet,
+};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use super::request_log::RequestLog;
+use crate::agent::POLL_TIMEOUT;
+use crate::error::Error;
+use crate::hub::{Hub, INTERVAL};
+use crate::link::Link;
+
+/// The interval between polls while requests may be waiting for a quota.
+const QUOTA_INTERVAL: Duration = Duration::from_millis(40);
+
+/// A broker's id and incarnation.
+type Process = (i32, u64);
+
+pub(super) struct Rules {
+    hub: Arc<Hub>,
+    owner: u64,
+    /// Locked before the hub.
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    last_id: u64,
+    entries: BTreeMap<u64, Entry>,
+    brokers: BTreeMap<i32, Arc<Broker>>,
+    log: RequestLog,
+}
+
+struct Broker {
+    id: i32,
+    link: Link,
+    /// Locked during an exchange, so that an older set of rules never overtakes a newer one.
+    cursor: tokio::sync::Mutex<Cursor>,
+}
+
+#[derive(Default)]
+struct Cursor {
+    incarnation: u64,
+    after: u64,
+    /// Whether the broker may have rules of this lab.
+    has_rules: bool,
+}
+
+struct Entry {
+    rule: Rule,
+    ends_at_ms: u64,
+    quotas: BTreeMap<Process, u64>,
+    hits: BTreeMap<Process, u64>,
+    disarmed: bool,
+    discard: bool,
+}
+
+impl Entry {
+    /// The part of the count that no broker has been given.
+    fn unassigned(&self) -> u64 {
+        self.rule
+            .count
+            .filter(|_| !self.disarmed)
+            .map_or(0, |count| count - self.quotas.values().sum::<u64>())
+    }
+
+    fn status(&self, id: u64, now: u64) -> RuleStatus {
+        let hits = self.hits.values().sum();
+        let active =
+            !self.disarmed && now < self.ends_at_ms && self.rule.count.is_none_or(|count| hits < count);
+        RuleStatus { id, rule: self.rule.clone(), hits, active, ends_at_ms: self.ends_at_ms }
+    }
+
+    fn placed(&self, id: u64, process: Process, now: u64) -> PlacedRule {
+        let quota = self.rule.count.map(|_| self.quotas.get(&process).copied().unwrap_or(0));
+        PlacedRule {
+            id,
+            rule: self.rule.clone(),
+            expires_in_ms: self.ends_at_ms.saturating_sub(now),
+            quota: if self.disarmed { Some(0) } else { quota },
+            may_grow: self.unassigned() > 0,
+            discard: self.discard,
+        }
+    }
+}
+
+impl State {
+    /// How often the brokers must be polled now, if at all.
+    fn interval(&self, now: u64) -> Option<Duration> {
+        let running = || self.entries.values().filter(|it| now < it.ends_at_ms);
+        if running().any(|it| it.unassigned() > 0) {
+            return Some(QUOTA_INTERVAL);
+        }
+        // A rule that has just ended may have hits that were not reported yet.
+        let recent = self.entries.values().any(|it| now < it.ends_at_ms + 4 * INTERVAL.as_millis() as u64);
+        (recent || self.log.ids.is_some()).then_some(INTERVAL)
+    }
+
+    /// Returns whether a quota was raised.
+    fn receive(&mut self, process: Process, report: &ClientFaultsReport) -> bool {
+        let mut raised = false;
+        for (id, counts) in &report.rules {
+            let Some(entry) = self.entries.get_mut(id) else { continue };
+            let hits = entry.hits.entry(process).or_default();
+            *hits = counts.hits.max(*hits);
+            let quota = entry.quotas.get(&process).copied().unwrap_or(0);
+            let more = (counts.hits + counts.waiting).saturating_sub(quota).min(entry.unassigned());
+            if more > 0 {
+                entry.quotas.insert(process, quota + more);
+                raised = true;
+            }
+        }
+        raised
+    }
+}
+
+impl Rules {
+    pub(super) fn new(hub: Arc<Hub>) -> Arc<Self> {
+        Arc::new(Self { hub, owner: rand::random::<u64>() >> 11, state: Mutex::default() })
+    }
+
+    pub(super) async fn add(self: &Arc<Self>, rule: Rule) -> Result<RuleStatus, Error> {
+        let rule = rule.validated()?;
+        self.find_brokers().await;
+        let id = {
+            let (state, now) = (&mut *self.state.lock(), self.hub.now());
+            if let Some(id) = rule.broker.filter(|id| !state.brokers.contains_key(id)) {
+                return Err(Error::NotFound(format!("broker {id}")));
+            }
+            if state.entries.len() == MAX_RULES {
+                let ended =
+                    state.entries.iter().find(|(id, it)| !it.status(**id, now).active).map(|(id, _)| *id);
+                state.entries.remove(&ended.ok_or(RuleError::TooMany)?);
+            }
+            state.last_id += 1;
+            let (ends_at_ms, quotas, hits) = (now + rule.duration_ms(), BTreeMap::new(), BTreeMap::new());
+            let entry = Entry { rule, ends_at_ms, quotas, hits, disarmed: false, discard: false };
+            state.entries.insert(state.last_id, entry);
+            state.last_id
+        };
+        // A broker that is down gets the rule when it returns, but one that runs must have accepted it.
+        let results = self.exchange_with_all().await;
+        let is_accepted = results.iter().any(Result::is_ok);
+        let mut errors = results.into_iter().filter_map(Result::err);
+        let responds = |id| self.hub.lock().view.responds(id);
+        if let Some(error) =
+            errors.find(|it| !is_accepted || matches!(it, Error::Node(id, _) if responds(*id)))
+        {
+            self.clear(Some(id)).await?;
+            return Err(error);
+        }
+        let status = self.state.lock().entries.get(&id).map(|it| it.status(id, self.hub.now()));
+        status.filter(|_| is_accepted).ok_or(Error::NoBroker)
+    }
+
+    pub(super) fn list(&self) -> Vec<RuleStatus> {
+        self.state.lock().entries.iter().map(|(id, it)| it.status(*id, self.hub.now())).collect()
+    }
+
+    pub(super) async fn disarm(&self, discard: bool) {
+        self.state.lock().entries.values_mut().for_each(|it| (it.disarmed, it.discard) = (true, discard));
+        self.exchange_with_all().await;
+    }
+
+    pub(super) async fn clear(&self, only: Option<u64>) -> Result<Vec<RuleStatus>, Error> {
+        let is_meant = |id: &u64| only.is_none_or(|only| only == *id);
+        let ids: Vec<u64> = self.state.lock().entries.keys().copied().filter(is_meant).collect();
+        if ids.is_empty() {
+            return only.map_or(Ok(Vec::new()), |id| Err(Error::NotFound(format!("rule {id}"))));
+        }
+        // The first exchange collects the final hits.
+        self.state
+            .lock()
+            .entries
+            .iter_mut()
+            .filter(|(id, _)| ids.contains(id))
+            .for_each(|(_, it)| it.disarmed = true);
+        self.exchange_with_all().await;
+        let removed = ids
+            .iter()
+            .filter_map(|id| Some(self.state.lock().entries.remove(id)?.status(*id, self.hub.now())));
+        let removed = removed.collect();
+        self.exchange_with_all().await;
+        Ok(removed)
+    }
+
+    pub(super) async fn start_log(self: &Arc<Self>, ids: RecordIds) {
+        self.state.lock().log.ids = Some(ids);
+        self.find_brokers().await;
+        self.exchange_with_all().await;
+    }
+
+    pub(super) fn read_log<T>(&self, read: impl FnOnce(&[LoggedRequest]) -> T) -> T {
+        read(&self.state.lock().log.requests)
+    }
+
+    pub(super) fn note(&self, text: &str) {
+        self.state.lock().log.note(&self.hub, text);
+    }
+
+    /// Starts a task for each broker that has none.
+    async fn find_brokers(self: &Arc<Self>) {
+        self.hub.refresh(POLL_TIMEOUT).await;
+        let (state, hub) = (&mut *self.state.lock(), self.hub.lock());
+        for id in hub.view.brokers().map(|node| node.id) {
+            if let Some(link) = hub.links.get(&id).filter(|_| !state.brokers.contains_key(&id)) {
+                let broker = Arc::new(Broker { id, link: link.clone(), cursor: Default::default() });
+                state.brokers.insert(id, Arc::clone(&broker));
+                self.hub.spawn(Arc::clone(self).poll(broker));
+            }
+        }
+    }
+
+    async fn poll(self: Arc<Self>, broker: Arc<Broker>) {
+        let mut polled_at = 0;
+        loop {
+            sleep(QUOTA_INTERVAL).await;
+            let (now, has_rules) = (self.hub.now(), broker.cursor.lock().await.has_rules);
+            // A broker that was paused or unreachable while its rules were removed must still learn of it.
+            let interval = self.state.lock().interval(now).or(has_rules.then_some(INTERVAL));
+            if interval.is_some_and(|it| it == QUOTA_INTERVAL || now >= polled_at + it.as_millis() as u64) {
+                polled_at = now;
+                // The next poll repeats everything.
+                let _ = self.exchange(&broker).await;
+            }
+        }
+    }
+
+    pub(super) async fn exchange_with_all(&self) -> Vec<Result<(), Error>> {
+        let brokers: Vec<_> = self.state.lock().brokers.values().cloned().collect();
+        join_all(brokers.iter().map(|broker| self.exchange(broker))).await
+    }
+
+    async fn exchange(&self, broker: &Broker) -> Result<(), Error> {
+        let cursor = &mut *broker.cursor.lock().await;
+        loop {
+            let set = self.rule_set(broker.id, cursor);
+            let has_rules = set.rules.iter().any(|it| it.expires_in_ms > 0);
+            cursor.has_rules |= has_rules;
+            let reply = broker.link.client_faults(&ClientFaults::Rules(set)).await;
+            let report = reply.result.map_err(|reason| Error::Node(broker.id, reason))?;
+            let restarted =
+                std::mem::replace(&mut cursor.incarnation, report.incarnation) != report.incarnation;
+            let after = report.requests.last().map(|it| it.seq).or(restarted.then_some(0));
+            (cursor.after, cursor.has_rules) = (after.unwrap_or(cursor.after), has_rules);
+            let mut state = self.state.lock();
+            let raised = state.receive((broker.id, report.incarnation), &report);
+            report.requests.into_iter().for_each(|request| state.log.add(&self.hub, request));
+            if state.log.ids.is_some() {
+                self.hub.demand();
+            }
+            if !raised {
+                return Ok(());
+            }
+        }
+    }
+
+    fn rule_set(&self, broker: i32, cursor: &Cursor) -> RuleSet {
+        let (state, now, incarnation) = (self.state.lock(), self.hub.now(), cursor.incarnation);
+        RuleSet {
+            owner: self.owner,
+            incarnation,
+            rules: state.entries.iter().map(|(id, it)| it.placed(*id, (broker, incarnation), now)).collect(),
+            log: state.log.ids.map(|ids| LogRequest { after: cursor.after, ids: Some(ids) }),
+        }
+    }
+}
