@@ -1,0 +1,292 @@
+"""A cluster of real processes on free ports. Each method runs one `minikafka` command."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from minikafka import command
+from minikafka.application import Application
+from minikafka.command import CommandError, flags
+
+if TYPE_CHECKING:
+    from typing import Self
+
+# Separates the key from the value in a line of `minikafka produce`.
+KEY_SEPARATOR = "\x1f"
+
+
+@dataclass(frozen=True)
+class Record:
+    """A record with its key and value as text. `encode(errors="surrogateescape")` returns binary data."""
+
+    partition: int
+    offset: int
+    key: str | None
+    value: str | None
+
+
+def _text(record: Mapping[str, Any], field: str) -> str | None:
+    if field in record:
+        return None if record[field] is None else str(record[field])
+    return base64.b64decode(record[f"{field}_base64"]).decode(errors="surrogateescape")
+
+
+class Rule:
+    """A fault on client requests. As a context manager it is cleared at the end of the block."""
+
+    def __init__(self, cluster: Cluster, rule_id: int) -> None:
+        self._cluster, self.id = cluster, rule_id
+        self._final_hits: int | None = None
+
+    @property
+    def hits(self) -> int:
+        """The number of requests that the rule has been applied to."""
+        if self._final_hits is not None:
+            return self._final_hits
+        return int(
+            next(it["hits"] for it in self._cluster._json("lab", "rules")["rules"] if it["id"] == self.id)
+        )
+
+    def wait(self, hits: int | None = None, timeout: float = 60) -> None:
+        """Waits for this many hits. The default is the rule's count, or 1."""
+        self._cluster._json("wait", "hits", self.id, count=hits, timeout=timeout)
+
+    def clear(self) -> None:
+        """Ends the rule, and releases the requests that it holds."""
+        if self._final_hits is None:
+            self._final_hits = self._cluster._json("lab", "clear", self.id)["rules"][0]["hits"]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.clear()
+
+
+class Cluster:
+    """Three brokers and a controller with short timers, by default. Times are in seconds."""
+
+    def __init__(
+        self,
+        topics: Mapping[str, int] | None = None,
+        *,
+        brokers: int = 3,
+        controllers: int = 1,
+        config: Mapping[str, object] | None = None,
+    ) -> None:
+        """`topics` maps names to numbers of partitions, and `config` has broker settings."""
+        self._directory = tempfile.TemporaryDirectory(prefix="minikafka-")
+        self.data_dir = Path(self._directory.name) / "cluster"
+        self._replicas = min(brokers, 3)
+        self._applications: list[Application] = []
+        self._rules: list[Rule] = []
+        words = ["up", "--lab", "--fast", "--json", "--until-eof", "--base-port=0"]
+        words += flags({"data_dir": self.data_dir, "brokers": brokers, "controllers": controllers})
+        words += [f"--topic={name}:{partitions}" for name, partitions in (topics or {}).items()]
+        words += [f"-X{key}={value}" for key, value in (config or {}).items()]
+        errors = Path(self._directory.name) / "errors"
+        with errors.open("w") as stderr:
+            self._process = subprocess.Popen(
+                [command.executable(), *words],
+                env=command.environment(),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=stderr,
+                text=True,
+                start_new_session=True,
+            )
+        assert self._process.stdout
+        # Later events are of no use here, and would fill the pipe.
+        with self._process.stdout as events:
+            ready = next((it for it in map(json.loads, events) if it["event"] == "ready"), None)
+        if not ready:
+            error = CommandError(words, self._process.wait(), errors.read_text())
+            self.close()
+            raise error
+        self.bootstrap_servers: str = ready["bootstrap"]
+        self.ui: str = ready["ui"]
+
+    def close(self) -> None:
+        """Kills the applications and the cluster, and deletes its data."""
+        for application in self._applications:
+            application.stop(timeout=0)
+        assert self._process.stdin
+        self._process.stdin.close()
+        self._process.wait()
+        self._directory.cleanup()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def run(self, *words: object, stdin: str = "") -> str:
+        """Runs any `minikafka` command against this cluster, and returns its output."""
+        variables = {"MINIKAFKA_BOOTSTRAP": self.bootstrap_servers, "MINIKAFKA_UI": self.ui}
+        return command.run([str(word) for word in words], variables, stdin)
+
+    def _json(self, *words: object, **options: object) -> Any:
+        return json.loads(self.run(*words, *flags(options), "--output=json"))
+
+    def create_topics(
+        self, *names: str, partitions: int = 3, config: Mapping[str, object] | None = None
+    ) -> None:
+        """Creates topics with up to three replicas. With three, `min.insync.replicas` is 2."""
+        settings = {**({"min.insync.replicas": 2} if self._replicas == 3 else {}), **(config or {})}
+        configs = [f"--config={key}={value}" for key, value in settings.items()]
+        for name in names:
+            self._json(
+                "topic", "create", name, *configs, partitions=partitions, replication_factor=self._replicas
+            )
+
+    def produce(
+        self, topic: str, values: Iterable[str], *, key: str | None = None, partition: int | None = None
+    ) -> None:
+        """Writes one record for each value. No rule applies to these writes."""
+        lines = [value if key is None else f"{key}{KEY_SEPARATOR}{value}" for value in values]
+        if isinstance(values, str) or any("\n" in line or line.endswith("\r") for line in lines):
+            raise ValueError(
+                "pass a list of values without line breaks; use a Kafka client for other records"
+            )
+        options = flags({"partition": partition, "key_separator": key is not None and KEY_SEPARATOR})
+        self.run(
+            "produce", topic, "-Xclient.id=minikafka-lab", *options, stdin="".join(f"{it}\n" for it in lines)
+        )
+
+    def consume(self, topic: str) -> list[Record]:
+        """Returns the committed records of a topic, by partition and offset."""
+        words = ["--from=beginning", "--exit-eof", "--isolation-level=read_committed", "--output=json"]
+        lines = self.run("consume", topic, "-Xclient.id=minikafka-lab", *words).split("\n")
+        records = [
+            Record(it["partition"], it["offset"], _text(it, "key"), _text(it, "value"))
+            for it in map(json.loads, filter(None, lines))
+        ]
+        return sorted(records, key=lambda it: (it.partition, it.offset))
+
+    def spawn(
+        self, words: Sequence[str | os.PathLike[str]], env: Mapping[str, str] | None = None
+    ) -> Application:
+        """Runs an application with `KAFKA_BOOTSTRAP_SERVERS` set and `{bootstrap}` replaced, and restarts it.
+
+        While it is the only one, a restart expires all group members, so that it need not wait for its session.
+        """
+        arguments = [os.fspath(word).replace("{bootstrap}", self.bootstrap_servers) for word in words]
+        variables = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": self.bootstrap_servers, **(env or {})}
+        self._applications.append(Application(arguments, variables, self._expire_orphans))
+        return self._applications[-1]
+
+    def _expire_orphans(self) -> None:
+        if len(self._applications) > 1:
+            return
+        # The cluster may be broken on purpose. The sessions then expire by themselves.
+        with contextlib.suppress(CommandError):
+            for group in self._json("group", "list", timeout=2)["groups"]:
+                with contextlib.suppress(CommandError):
+                    self.expire(group["group"])
+
+    def fail(
+        self,
+        api: str | None = None,
+        *,
+        topic: str | None = None,
+        partition: int | None = None,
+        group: str | None = None,
+        transactional_id: str | None = None,
+        client_id: str | None = None,
+        broker: int | None = None,
+        error: str | int | None = None,
+        lose_response: bool = False,
+        delay: float | None = None,
+        hold: bool = False,
+        disconnect: bool = False,
+        count: int | None = None,
+        duration: float | None = None,
+        probability: float | None = None,
+        seed: int | None = None,
+    ) -> Rule:
+        """Adds a rule, as `minikafka lab fail` does."""
+        selectors = {"topic": topic, "partition": partition, "group": group, "broker": broker}
+        selectors |= {"transactional_id": transactional_id, "client_id": client_id}
+        fault = {
+            "error": error,
+            "lose_response": lose_response,
+            "delay": delay,
+            "hold": hold,
+            "disconnect": disconnect,
+        }
+        limits = {"count": count, "for": duration, "probability": probability, "seed": seed}
+        status = self._json("lab", "fail", *filter(None, [api]), *flags({**selectors, **fault, **limits}))
+        self._rules.append(Rule(self, status["id"]))
+        return self._rules[-1]
+
+    def kill(
+        self,
+        *nodes: int,
+        leader_of: str | None = None,
+        coordinator_of: str | None = None,
+        duration: float | None = None,
+    ) -> None:
+        """Crashes nodes, the leader of `"topic:partition"` or a group's coordinator, for good or for a time."""
+        self._json(
+            "lab", "kill", *nodes, leader_of=leader_of, coordinator_of=coordinator_of, **{"for": duration}
+        )
+
+    def pause(
+        self,
+        *nodes: int,
+        leader_of: str | None = None,
+        coordinator_of: str | None = None,
+        duration: float | None = None,
+    ) -> None:
+        """Like `kill`, but freezes the processes with their connections open."""
+        self._json(
+            "lab", "pause", *nodes, leader_of=leader_of, coordinator_of=coordinator_of, **{"for": duration}
+        )
+
+    def rolling_restart(self) -> None:
+        """Restarts all nodes one by one."""
+        self._json("lab", "restart", all=True)
+
+    def rebalance(self, group: str) -> None:
+        """Makes all members of a group rebalance."""
+        self._json("lab", "rebalance", group)
+
+    def expire(self, group: str, member: str | None = None) -> None:
+        """Removes one member, by its member, instance or client id, or all members."""
+        self._json("lab", "expire", group, *filter(None, [member]))
+
+    def move_coordinator(self, group: str) -> int:
+        """Moves a group's coordinator, and returns the id of the new one."""
+        return int(self._json("lab", "move-coordinator", group)["coordinator"])
+
+    def heal(self) -> None:
+        """Ends all faults and rules, and returns when the cluster is healthy."""
+        while self._rules:
+            self._rules.pop().clear()
+        self._json("lab", "heal", wait=True)
+
+    def clients(self) -> list[dict[str, Any]]:
+        """The clients that the brokers have seen, as `minikafka clients -o json` lists them."""
+        return list(self._json("clients")["clients"])
+
+    def wait_healthy(self, timeout: float = 60) -> None:
+        """Waits until all nodes respond and every replica is in sync."""
+        self._json("wait", "healthy", timeout=timeout)
+
+    def wait_stable(self, group: str, members: int | None = None, timeout: float = 60) -> None:
+        """Waits until a group has members, or exactly that many, and each has its assignment."""
+        self._json("wait", "stable", group, members=members, timeout=timeout)
+
+    def wait_no_lag(self, group: str, topic: str | None = None, timeout: float = 60) -> None:
+        """Waits until a group has committed every record of its topics, or of this one."""
+        self._json("wait", "lag", group, topic=topic, timeout=timeout)

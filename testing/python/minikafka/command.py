@@ -1,0 +1,73 @@
+"""Finds and runs the `minikafka` executable."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sysconfig
+from collections.abc import Mapping, Sequence
+
+
+class CommandError(Exception):
+    """A `minikafka` command failed. `code` is its exit code, which is 5 after a timeout."""
+
+    def __init__(self, words: Sequence[str], code: int, stderr: str) -> None:
+        super().__init__(f"`minikafka {' '.join(words)}` failed: {_message(stderr)}")
+        self.code = code
+
+
+def _message(stderr: str) -> str:
+    try:
+        error = json.loads(stderr.splitlines()[-1])["error"]
+        return "; ".join(filter(None, [error["message"], error["hint"], error["explanation"]]))
+    except (ValueError, LookupError, TypeError):
+        return stderr.strip()
+
+
+def executable() -> str:
+    """Returns `MINIKAFKA_BIN`, or the executable that was installed with this package, or one on the path."""
+    scripts = sysconfig.get_path("scripts")
+    found = (
+        os.environ.get("MINIKAFKA_BIN")
+        or shutil.which("minikafka", path=scripts)
+        or shutil.which("minikafka")
+    )
+    if not found:
+        raise FileNotFoundError("minikafka is not on the path; install its wheel, or set MINIKAFKA_BIN")
+    return found
+
+
+def environment() -> dict[str, str]:
+    """The environment without the variables that would point a command at another cluster."""
+    names = ("MINIKAFKA_BOOTSTRAP", "MINIKAFKA_COMMAND_CONFIG", "MINIKAFKA_UI", "MINIKAFKA_UI_FILE")
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if name not in names and not name.startswith("KAFKA_")
+    }
+
+
+def flags(options: Mapping[str, object]) -> list[str]:
+    """Turns `client_id="a"` into `--client-id=a` and `hold=True` into `--hold`. None and False are left out."""
+    given = {
+        name.replace("_", "-"): value
+        for name, value in options.items()
+        if value is not None and value is not False
+    }
+    return [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
+
+
+def run(words: Sequence[str], variables: Mapping[str, str], stdin: str = "") -> str:
+    """Returns the standard output of a command."""
+    result = subprocess.run(
+        [executable(), *words],
+        input=stdin.encode(),
+        env={**environment(), **variables},
+        capture_output=True,
+        check=False,
+    )
+    if result.returncode:
+        raise CommandError(words, result.returncode, result.stderr.decode(errors="replace"))
+    return result.stdout.decode(errors="replace")
