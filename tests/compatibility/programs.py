@@ -31,15 +31,21 @@ def run(*command, cwd=None):
 
 
 @cache
-def java_classpath():
-    pom, jars, classes = HERE / "java/pom.xml", TARGET / "jars", TARGET / "classes"
+def java_jars():
+    pom, jars = HERE / "java/pom.xml", TARGET / "jars"
     installed = jars / pom.name
     if not installed.exists() or installed.read_text() != pom.read_text():
         shutil.rmtree(jars, ignore_errors=True)
         run("mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={jars}")
         shutil.copy(pom, installed)
-    run("javac", *(f"-J{flag}" for flag in JVM), "-cp", f"{jars}/*", "-d", classes, *HERE.glob("java/*.java"))
-    return f"{classes}:{jars}/*"
+    return f"{jars}/*"
+
+
+@cache
+def java_classpath():
+    jars, classes = java_jars(), TARGET / "classes"
+    run("javac", *(f"-J{flag}" for flag in JVM), "-cp", jars, "-d", classes, *HERE.glob("java/*.java"))
+    return f"{classes}:{jars}"
 
 
 def java(*arguments):

@@ -70,6 +70,17 @@ def test_the_web_ui_stops_and_starts_a_node(c):
     c.healthy()
 
 
+def test_the_lab_fails_a_client_request(c):
+    c.inside("lab", "minikafka", "health", "--wait", "60s")
+    c.inside("kafka1", "minikafka", "topic", "create", "ruled", "--partitions", "1", "-b", INSIDE)
+    c.inside("lab", "minikafka", "lab", "fail", "produce", "--topic", "ruled", "--error", "INVALID_RECORD", "--count", "1")
+    [(_, error, _)] = clients.produce_all(OUTSIDE, "ruled", [b"rejected"], acks="all")
+    assert "INVALID_RECORD" in str(error)
+    write("ruled", [b"accepted"])
+    c.inside("lab", "minikafka", "lab", "heal", "--wait")
+    assert [value for _, value in clients.read_all(OUTSIDE, "ruled")] == [b"accepted"]
+
+
 def test_an_emptied_broker_takes_nothing_along(c):
     """The leader crashes and comes back with an empty disk, sooner than anybody has missed it: it must follow, not lead with nothing."""
     values = [b"kept %d" % n for n in range(100)]

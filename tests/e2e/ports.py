@@ -20,20 +20,27 @@ def free_base():
     LOCKS.mkdir(exist_ok=True)
     for base in random.sample(BASES, len(BASES)):
         lock = os.open(LOCKS / str(base), os.O_CREAT | os.O_RDWR, 0o600)
+        guard = socket.socket()
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            # The commands that choose their own ports reserve them in this way.
+            guard.bind(("127.0.0.1", base - 1))
+            guard.listen()
             for offset in OFFSETS:
                 with socket.socket() as probe:
                     probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                     probe.bind(("127.0.0.1", base + offset))
         except OSError:
+            guard.close()
             os.close(lock)
         else:
-            claimed[base] = lock
+            claimed[base] = lock, guard
             return base
     raise AssertionError(f"all {len(BASES)} port ranges are in use")
 
 
 def release(base):
     if base in claimed:
-        os.close(claimed.pop(base))
+        lock, guard = claimed.pop(base)
+        guard.close()
+        os.close(lock)

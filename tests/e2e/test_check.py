@@ -1,0 +1,193 @@
+"""`minikafka check` on the example applications, its reports, and the applications that it cannot judge."""
+
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+import xml.etree.ElementTree as ET
+
+import pytest
+import web
+from check_apps import CORRECT, EXAMPLES, MISTAKES, SINK, TOPICS, check, command, judge
+from cluster import BINARY, ROOT, eventually
+from playwright.sync_api import expect
+
+APP = EXAMPLES / "python" / "app.py"
+LOSSY = EXAMPLES / "python" / "mistakes" / "ignores_errors.py"
+
+
+def variant(directory, old, new):
+    """The command for the correct Python application with one change."""
+    assert old in APP.read_text()
+    (directory / "app.py").write_text(APP.read_text().replace(old, new))
+    return [sys.executable, directory / "app.py"]
+
+
+def processes_with(word):
+    def has_word(path):
+        try:
+            return word.encode() in path.read_bytes()
+        except OSError:
+            return False
+
+    return [path for path in pathlib.Path("/proc").glob("[0-9]*/environ") if has_word(path)]
+
+
+@pytest.mark.parametrize("app", MISTAKES, ids=str)
+def test_a_mistake_is_caught_and_named(tmp_path, app):
+    judge(tmp_path, app, app.scenario)
+
+
+def test_the_correct_python_application_passes_every_scenario(tmp_path):
+    report = judge(tmp_path, CORRECT[0])
+    assert len(report["scenarios"]) == 14 and not list(tmp_path.iterdir())
+    killed = next(it for it in report["scenarios"] if it["name"] == "kill-before-commit")
+    assert killed["duplicated"] and killed["restarts"], "duplicates do not break at-least-once"
+
+
+@pytest.mark.parametrize("app", CORRECT[1:], ids=str)
+def test_a_correct_application_passes(tmp_path, app):
+    """check_campaign.py runs them through all scenarios."""
+    judge(tmp_path, app, "write-rejected,kill-before-commit")
+
+
+def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path):
+    words = [
+        BINARY,
+        "check",
+        *TOPICS,
+        "--only",
+        "write-rejected",
+        "--junit",
+        "out.xml",
+        "--",
+        sys.executable,
+        LOSSY,
+    ]
+    result = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+    evidence = r"group billing committed offset \d+ after the write of record \d+ .* was rejected with INVALID_RECORD"
+    assert result.returncode == 1 and re.search(evidence, result.stdout), result
+    assert "[2/2] write-rejected: BROKEN" in result.stderr
+    suite = ET.parse(tmp_path / "out.xml").getroot()
+    assert (suite.get("tests"), suite.get("failures")) == ("2", "1")
+    assert re.match(evidence, suite.find("testcase[@name='write-rejected']/failure").get("message"))
+
+    replay = [
+        BINARY,
+        *re.search(r"replay: minikafka (.*)", result.stdout)[1].split(),
+        "--listen",
+        "127.0.0.1:0",
+    ]
+    with subprocess.Popen(replay, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as ui:
+        try:
+            with web.chromium() as browser, web.visit(browser, ui.stdout.readline().split()[-1]) as page:
+                expect(page.locator("#requests")).to_contain_text(re.compile(evidence))
+                expect(page.locator("#writes")).to_contain_text("INVALID_RECORD")
+                expect(page.locator('#timeline .marker[title*="Produce · INVALID_RECORD"]')).to_be_visible()
+                web.assert_accessible(page)
+        finally:
+            ui.terminate()
+
+
+def test_a_template_a_dead_letter_topic_and_an_id_in_a_header(tmp_path):
+    (tmp_path / "app.py").write_text(
+        APP.read_text()
+        .replace("on_delivery(error: KafkaError | None, _: Message)", "on_delivery(error, record)")
+        .replace('raise SystemExit(f"a write failed: {error}")', 'producer.produce("dead", record.value())')
+        .replace("record.value(), record.key(),", 'record.value()[6:], b"", headers=record.headers(),')
+    )
+    flags = [
+        "--dead-letter",
+        "dead",
+        "--template",
+        "order={id}",
+        "-H",
+        "trace=<{id}>",
+        "--only",
+        "write-rejected",
+    ]
+    code, report = check(
+        tmp_path, *TOPICS, *flags, "--guarantee", "exactly-once", "--", sys.executable, "app.py"
+    )
+    assert (code, report["scenarios"][1]["restarts"]) == (0, 0), report
+
+
+def test_the_scenarios_of_writes_do_not_apply_to_a_sink(tmp_path):
+    sink = next(app for app in MISTAKES if app.flags == SINK)
+    code, report = check(tmp_path, *SINK, "--only", "write-rejected,commit-failed", "--", *command(sink))
+    assert (code, [it["status"] for it in report["scenarios"]]) == (0, ["held", "not_applicable", "held"])
+
+
+def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
+    script = "print('no \\x1b[2J<config> at', __import__('sys').argv[1]); exit(7)"
+    code, report = check(
+        tmp_path, *TOPICS, "--junit", "out.xml", "--", sys.executable, "-c", script, "{bootstrap}"
+    )
+    (baseline,) = report["scenarios"]
+    assert (code, baseline["crashes"]) == (3, 3)
+    assert re.fullmatch(r"no \x1b\[2J<config> at 127\.0\.0\.1:\d+,.*", baseline["output_tail"][-2])
+    assert "<config>" in ET.parse(tmp_path / "out.xml").find("testcase/error").text
+    code, report = check(tmp_path, *TOPICS, "--", "./missing")
+    assert code == 3 and 'cannot run "./missing"' in report["scenarios"][0]["reason"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "reason"),
+    [
+        ("consumer.commit(asynchronous=False)", "pass", "were not committed"),
+        ("record.value(), record.key(),", 'b"constant",', "contains no input id"),
+        (
+            "if not record.error()",
+            "if not record.error() and record.offset() % 4 != 3",
+            "even without a fault",
+        ),
+    ],
+    ids=["no commit", "no id", "filter"],
+)
+def test_an_application_that_cannot_be_judged_is_not_called_broken(tmp_path, old, new, reason):
+    code, report = check(tmp_path, *TOPICS, "--timeout", "8s", "--", *variant(tmp_path, old, new))
+    assert (code, len(report["scenarios"])) == (3, 1) and reason in report["scenarios"][0]["reason"], report
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_no_process_outlives_the_check(tmp_path, number):
+    detached = "setsid sleep 600 &" if number == signal.SIGINT else ""
+    script = f"trap '' TERM; {detached} sleep 600 & touch started; wait"
+    environment = {"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path), "CHECK_TEST": str(tmp_path)}
+    with subprocess.Popen(
+        [BINARY, "check", *TOPICS, "--", "sh", "-c", script], cwd=tmp_path, env=environment
+    ) as run:
+        eventually("the application runs", (tmp_path / "started").exists, 60)
+        assert len(processes_with(f"CHECK_TEST={tmp_path}")) >= 7
+        run.send_signal(number)
+    eventually("all processes are gone", lambda: not processes_with(f"CHECK_TEST={tmp_path}"), 90)
+    if number == signal.SIGINT:
+        assert (run.returncode, [it.name for it in tmp_path.iterdir()]) == (130, ["started"])
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        (["--input", "a", "--output", "a"], "named twice"),
+        (["--input", "a b", "--output", "c"], "not a valid topic name"),
+        ([*TOPICS, "--template", "x"], "would carry no id"),
+        ([*TOPICS, "--only", "earthquake"], "write-rejected"),
+        ([*TOPICS, "--junit", "missing/out.xml"], "--junit"),
+        (["--input", "a"], "--results"),
+    ],
+)
+def test_wrong_usage(tmp_path, flags, message):
+    result = subprocess.run(
+        [BINARY, "check", *flags, "--", "true"], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert result.returncode == 2 and message in result.stderr, result
+
+
+def test_the_guide_shows_the_examples_as_they_are():
+    guide = (ROOT / "docs" / "testing-applications.md").read_text()
+    blocks = re.findall(r"\]\(\.\./(examples/check/\S+?)\)[^`]*?:\n\n```\w+\n(.*?)```", guide, re.DOTALL)
+    assert len(blocks) >= 5
+    for path, code in blocks:
+        source = [line.strip() for line in (ROOT / path).read_text().splitlines()]
+        assert [line for line in code.splitlines() if line.strip() not in source] == [], path

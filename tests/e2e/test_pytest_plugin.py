@@ -1,0 +1,80 @@
+"""The Python package of the wheel: its cluster, its supervisor and its pytest fixture."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+from cluster import BINARY, ROOT, eventually
+from minikafka import Cluster, CommandError
+
+EXAMPLES = ROOT / "examples" / "check" / "python"
+
+
+@pytest.fixture(autouse=True)
+def binary(monkeypatch):
+    monkeypatch.setenv("MINIKAFKA_BIN", str(BINARY))
+    monkeypatch.setenv("PYTHONPATH", str(ROOT / "testing" / "python"))
+
+
+def test_the_example_passes_under_xdist_and_fails_with_the_lossy_application(tmp_path):
+    for name, app in [("correct", "app.py"), ("lossy", "mistakes/ignores_errors.py")]:
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "app.py").write_text((EXAMPLES / app).read_text())
+        (tmp_path / name / f"test_{name}.py").write_text((EXAMPLES / "test_app.py").read_text())
+    words = [sys.executable, "-m", "pytest", "-p", "minikafka.pytest_plugin", "-n", "2", "-q", "-rA"]
+    output = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert (
+        "PASSED correct/" in output and "FAILED lossy/" in output and "Extra items in the right set" in output
+    ), output
+    assert len((EXAMPLES / "test_app.py").read_text().splitlines()) <= 15
+
+
+@pytest.mark.minikafka(topics={"orders": 2}, config={"auto.create.topics.enable": "false"})
+def test_the_fixture_breaks_and_heals_its_cluster(kafka_cluster):
+    cluster = kafka_cluster
+    assert "min.insync.replicas=2" in cluster.run("topic", "describe", "orders")
+    cluster.produce("orders", ["é", "", "a b"], key="k", partition=1)
+    with cluster.fail("fetch", topic="orders", hold=True) as rule:
+        assert [(it.partition, it.key, it.value) for it in cluster.consume("orders")] == [
+            (1, "k", it) for it in ("é", "", "a b")
+        ]
+    assert rule.hits == 0, "the fixture's own requests are exempt"
+    cluster.kill(leader_of="orders:1")
+    with pytest.raises(CommandError, match="timed out") as timeout:
+        cluster.wait_healthy(timeout=1)
+    assert timeout.value.code == 5
+    cluster.heal()
+    application = cluster.spawn(
+        [BINARY, "consume", "orders", "-g", "g", "--from=beginning", "-b", "{bootstrap}", "-Xclient.id=app"]
+    )
+    cluster.wait_stable("g", members=1)
+    application.kill()
+    eventually("a restart", lambda: application.restarts == 1, 60)
+    cluster.wait_no_lag("g")
+    assert [(it["client_id"], it["groups"], it["consumes_from"]) for it in cluster.clients()] == [
+        ("app", ["g"], ["orders"])
+    ]
+
+
+def test_a_cluster_that_cannot_start_says_why():
+    with pytest.raises(CommandError, match="num.partitions"):
+        Cluster(config={"num.partitions": "many"})
+
+
+def test_nothing_outlives_a_killed_test_process(tmp_path):
+    script = """
+import json, os, minikafka
+cluster = minikafka.Cluster(brokers=1)
+application = cluster.spawn(["sleep", "600"])
+nodes = json.loads(cluster.run("lab", "status", "-o", "json"))["nodes"]
+print(application._process.pid, *(node["pid"] for node in nodes), flush=True)
+os.kill(os.getpid(), 9)
+"""
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    result = subprocess.run(
+        [sys.executable, "-c", script], env=environment, capture_output=True, text=True, check=False
+    )
+    pids = result.stdout.split()
+    assert len(pids) == 3, result
+    eventually("all have exited", lambda: not any(os.path.exists(f"/proc/{pid}/cwd") for pid in pids), 60)
