@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use minikafka_watch::{
-    ClientFaultsReport, LoggedRequest, MAX_RULES, PlacedRule, RecordIds, Rule, RuleCounts, RuleError, RuleSet,
+use minikafka_request_rules::{
+    ClientFaultsReport, LoggedRequest, MAX_RULES, PlacedRule, RecordIds, Rule, RuleAction, RuleCounts,
+    RuleError, RuleSet,
 };
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
@@ -24,6 +25,8 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_LOGGED: usize = 4096;
 /// The limit for all labs together.
 const MAX_ENTRIES: usize = 4 * MAX_RULES;
+/// A held request keeps its socket even if its client has gone, so further ones are disconnected.
+const MAX_HELD_PER_RULE: usize = 256;
 const NO_EXPIRY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The rules of one broker, or of all brokers of an embedded cluster.
@@ -87,13 +90,15 @@ pub(crate) struct Hit {
     pub(crate) rule: Arc<Rule>,
     until: Instant,
     discard: watch::Receiver<bool>,
+    is_over_limit: bool,
 }
 
 impl Hit {
     /// Waits until the rule ends, or at most for `limit`. Returns whether the request may go on.
     pub(crate) async fn wait(&mut self, limit: Option<Duration>) -> bool {
         let deadline = self.until.min(Instant::now() + limit.unwrap_or(NO_EXPIRY).min(NO_EXPIRY));
-        !matches!(timeout_at(deadline, self.discard.wait_for(|discard| *discard)).await, Ok(Ok(_)))
+        !self.is_over_limit
+            && !matches!(timeout_at(deadline, self.discard.wait_for(|discard| *discard)).await, Ok(Ok(_)))
     }
 }
 
@@ -244,7 +249,14 @@ impl RequestFaults {
                 waiting = (entry.hits.get() >= entry.quota).then(|| Arc::clone(&entry.waiting));
                 Some(waiting.is_none().then(|| {
                     entry.hits.0.fetch_add(1, Ordering::SeqCst);
-                    Hit { rule: Arc::clone(rule), until: entry.until, discard: entry.discard.subscribe() }
+                    let is_over_limit = rule.action == RuleAction::Hold
+                        && entry.discard.receiver_count() >= MAX_HELD_PER_RULE;
+                    Hit {
+                        rule: Arc::clone(rule),
+                        until: entry.until,
+                        discard: entry.discard.subscribe(),
+                        is_over_limit,
+                    }
                 }))
             })?;
             if claimed.is_some() {
@@ -272,7 +284,6 @@ impl RequestFaults {
 #[cfg(test)]
 mod tests {
     use futures::{FutureExt, poll};
-    use minikafka_watch::RuleAction;
 
     use super::*;
 
@@ -354,6 +365,18 @@ mod tests {
             faults.clear();
             assert_eq!(held.await, !discard);
         }
+    }
+
+    #[tokio::test]
+    async fn a_rule_holds_a_bounded_number_of_requests() {
+        let faults = RequestFaults::default();
+        faults.add(rule(RuleAction::Hold), None);
+        let mut hits = Vec::new();
+        for _ in 0..=MAX_HELD_PER_RULE {
+            hits.push(faults.decide(1, ApiKey::Produce, |_| true).await.expect("a hit"));
+        }
+        assert_eq!(hits[MAX_HELD_PER_RULE - 1].wait(None).now_or_never(), None);
+        assert_eq!(hits[MAX_HELD_PER_RULE].wait(None).now_or_never(), Some(false));
     }
 
     #[test]

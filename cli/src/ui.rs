@@ -80,7 +80,11 @@ fn read_recording(path: &Path) -> Outcome<String> {
     if fs::metadata(path).is_ok_and(|it| it.len() > MAX_RECORDING_BYTES) {
         return Err(unreadable(format!("it is larger than {} MiB", MAX_RECORDING_BYTES >> 20)));
     }
-    fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))
+    let text = fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
+    if !text.trim_start_matches('\u{feff}').trim_start().starts_with('{') {
+        return Err(unreadable("it is not a recording; name a .jsonl file".to_owned()));
+    }
+    Ok(text)
 }
 
 fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {

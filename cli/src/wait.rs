@@ -10,7 +10,7 @@ use minikafka_cluster::{bootstrap_file, supervisor_pid};
 use minikafka_command::{
     BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, connect, print_line, printable, read_text,
 };
-use minikafka_watch::LAB_CLIENT_ID;
+use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -113,7 +113,7 @@ fn connection(args: &Brokers) -> Outcome<Connection> {
         return Ok(flags);
     }
     let directory = args.data_dir.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIR));
-    match read_text(&bootstrap_file(directory)) {
+    match read_text(bootstrap_file(directory)) {
         Ok(servers) if args.data_dir.is_some() || supervisor_pid(directory)?.is_some() => {
             flags.bootstrap = servers.trim().to_owned();
             flags.command_config =

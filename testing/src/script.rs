@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minikafka_broker::{RequestFaults, RuleHits};
 use minikafka_model::ErrorCode;
-use minikafka_watch::{Rule, RuleAction, can_fail};
+use minikafka_request_rules::{Rule, RuleAction, can_fail};
 use minikafka_wire::ApiKey;
 
 /// The fault to apply to a request.

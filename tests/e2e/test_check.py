@@ -15,6 +15,11 @@ from playwright.sync_api import expect
 
 APP = EXAMPLES / "python" / "app.py"
 LOSSY = EXAMPLES / "python" / "mistakes" / "ignores_errors.py"
+AUDIT = """\
+    producer.flush()
+    for record in records:
+        producer.produce("audit", record.value())
+    producer.flush()"""
 
 
 def variant(directory, old, new):
@@ -113,6 +118,31 @@ def test_a_template_a_dead_letter_topic_and_an_id_in_a_header(tmp_path):
     assert (code, report["scenarios"][1]["restarts"]) == (0, 0), report
 
 
+def test_a_record_that_reaches_only_one_of_two_outputs_is_lost(tmp_path):
+    app = variant(tmp_path, "    producer.flush()", AUDIT)
+    code, report = check(tmp_path, *TOPICS, "--output", "audit", "--only", "write-rejected", "--", *app)
+    assert code == 1 and "for audit was rejected" in report["scenarios"][1]["findings"][0]["evidence"], report
+
+
+@pytest.mark.parametrize(("redelivers", "code"), [(True, 0), (False, 3)])
+def test_a_record_in_a_retry_topic_is_not_lost(tmp_path, redelivers, code):
+    retry = 'producer.produce("retry", _.value(), _.key())'
+    app = variant(tmp_path, 'raise SystemExit(f"a write failed: {error}")', retry)
+    later = f'"{BINARY}" consume retry --from beginning -b {{bootstrap}} | while read -r it; do sleep 3; '
+    later += f'echo "$it" | "{BINARY}" produce out -b {{bootstrap}}; done &'
+    command = ["sh", "-c", f'{later if redelivers else ""} exec "$0" "$1"', *app]
+    flags = ["--topic", "retry", "--only", "write-rejected", "--timeout", "90s" if redelivers else "15s"]
+    found, report = check(tmp_path, *TOPICS, *flags, "--", *command)
+    assert (found, report["scenarios"][1]["lost"]) == (code, 0), report
+    assert redelivers or "went to topic retry" in report["scenarios"][1]["reason"], report
+
+
+def test_a_check_without_an_applicable_scenario_is_inconclusive(tmp_path):
+    sink = next(app for app in MISTAKES if app.flags == SINK)
+    code, report = check(tmp_path, *SINK, "--output", "out", "--only", "write-rejected", "--", *command(sink))
+    assert code == 3 and "nothing was written to out" in report["scenarios"][0]["reason"], report
+
+
 def test_the_scenarios_of_writes_do_not_apply_to_a_sink(tmp_path):
     sink = next(app for app in MISTAKES if app.flags == SINK)
     code, report = check(tmp_path, *SINK, "--only", "write-rejected,commit-failed", "--", *command(sink))
@@ -148,12 +178,13 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
 def test_an_application_that_cannot_be_judged_is_not_called_broken(tmp_path, old, new, reason):
     code, report = check(tmp_path, *TOPICS, "--timeout", "8s", "--", *variant(tmp_path, old, new))
     assert (code, len(report["scenarios"])) == (3, 1) and reason in report["scenarios"][0]["reason"], report
+    assert "join group billing; write to out" in report["scenarios"][0]["activity"]
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_no_process_outlives_the_check(tmp_path, number):
     detached = "setsid sleep 600 &" if number == signal.SIGINT else ""
-    script = f"trap '' TERM; {detached} sleep 600 & touch started; wait"
+    script = f"trap '' TERM; {detached} sleep 600 & touch started; exec timeout 600 sleep 600"
     environment = {"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path), "CHECK_TEST": str(tmp_path)}
     with subprocess.Popen(
         [BINARY, "check", *TOPICS, "--", "sh", "-c", script], cwd=tmp_path, env=environment

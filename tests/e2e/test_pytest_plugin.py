@@ -78,3 +78,22 @@ os.kill(os.getpid(), 9)
     pids = result.stdout.split()
     assert len(pids) == 3, result
     eventually("all have exited", lambda: not any(os.path.exists(f"/proc/{pid}/cwd") for pid in pids), 60)
+
+
+def test_kill_and_close_work_with_a_new_process_group_and_a_forked_child():
+    script = """
+import os, time, minikafka
+cluster = minikafka.Cluster(brokers=1)
+application = cluster.spawn(["timeout", "600", "sleep", "600"])
+while os.getpgid(application._process.pid) != application._process.pid:
+    time.sleep(0.05)
+until_exit, held = os.pipe()
+if not os.fork():
+    os.close(held)
+    os._exit(len(os.read(until_exit, 1)))
+application.kill()
+while not application.restarts:
+    time.sleep(0.05)
+cluster.close()
+"""
+    subprocess.run([sys.executable, "-c", script], check=True, timeout=120)

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use minikafka_cluster::{Cluster, Http, HttpError, Node, Signal};
 use minikafka_lab::{Action, ActionKind, Process};
-use minikafka_watch::{ClientFaults, ClientFaultsReport, Report, WatchRequest};
+use minikafka_request_rules::{ClientFaults, ClientFaultsReport};
+use minikafka_watch::{Report, WatchRequest};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use minikafka_client::{BrokerError, ConfigError};
 use minikafka_lab::ActionError;
-use minikafka_watch::RuleError;
+use minikafka_request_rules::RuleError;
 use serde::Serialize;
 
 /// Why an operation of the lab failed.

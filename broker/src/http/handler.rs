@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use minikafka_group::{Body, Caller};
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
-use minikafka_watch::{BrokerReport, ClientFaults, ClientFaultsReport, Roles};
+use minikafka_request_rules::{ClientFaults, ClientFaultsReport};
+use minikafka_watch::{BrokerReport, Roles};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::watch;

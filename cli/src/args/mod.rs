@@ -179,7 +179,7 @@ pub(crate) struct Up {
     /// Shorten the cluster's timers, for tests
     #[arg(long)]
     pub(crate) fast: bool,
-    /// Kill the cluster when standard input closes, so that it cannot outlive a test fixture
+    /// Kill the cluster when standard input closes or has a line, so that it cannot outlive a test fixture
     #[arg(long, hide = true, conflicts_with = "detach")]
     pub(crate) until_eof: bool,
     /// Return when the cluster is ready, and keep it running until `minikafka down`

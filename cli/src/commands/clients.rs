@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use comfy_table::{Table, presets};
 use minikafka_command::{Failure, Outcome, Output, errln, print_line, printable};
 use minikafka_explain::{ClientList, ListedClient};
-use minikafka_watch::LAB_CLIENT_ID;
+use minikafka_request_rules::LAB_CLIENT_ID;
 
 use super::diagnostics;
 use crate::args::Clients;

@@ -3,7 +3,7 @@
 use comfy_table::{Table, presets};
 use minikafka_command::{Failure, Outcome, Output, print_line, printable};
 use minikafka_lab::RuleStatus;
-use minikafka_watch::{Rule, RuleAction};
+use minikafka_request_rules::{Rule, RuleAction};
 
 use super::server::{LabServer, Rules};
 use crate::args::Fail;

@@ -49,9 +49,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> 
 async fn end_of_input() {
     let (sender, closed) = tokio::sync::oneshot::channel();
     // The runtime would wait for a blocking task when it shuts down.
-    std::thread::spawn(move || {
-        sender.send(std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).is_ok())
-    });
+    std::thread::spawn(move || sender.send(std::io::stdin().read_line(&mut String::new()).is_ok()));
     let _ = closed.await;
 }
 

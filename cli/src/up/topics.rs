@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use minikafka_client::{Client, ClientBuilder, ErrorCode, NewTopic};
 use minikafka_cluster::Cluster;
 use minikafka_command::{Failure, Outcome};
-use minikafka_watch::LAB_CLIENT_ID;
+use minikafka_request_rules::LAB_CLIENT_ID;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

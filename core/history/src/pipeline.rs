@@ -25,6 +25,7 @@ struct Input {
     aborted: bool,
     copies: u32,
     dead_letters: u32,
+    destinations: BTreeSet<String>,
 }
 
 /// What a [`PipelineHistory`] is checked against.
@@ -36,6 +37,8 @@ pub struct Expectation<'a> {
     pub committed: &'a GroupOffsets,
     /// How many output records the application makes of one input.
     pub copies: u32,
+    /// The destinations that the application writes every record to.
+    pub destinations: &'a BTreeSet<String>,
     /// Whether a key that is spread over the partitions of one output counts as reordered.
     pub keys_stay_together: bool,
 }
@@ -43,7 +46,7 @@ pub struct Expectation<'a> {
 /// The numbers of the records with each problem, in ascending order.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct PipelineReport {
-    /// Its offset is committed, and it is in no output.
+    /// Its offset is committed, and it is not [delivered](PipelineHistory::is_delivered).
     pub lost: Vec<u32>,
     /// Its offset is not committed, so the application may still process it.
     pub uncommitted: Vec<u32>,
@@ -87,10 +90,30 @@ impl PipelineHistory {
         self.inputs.get(number as usize).is_some_and(|input| input.copies > 0 || input.dead_letters > 0)
     }
 
+    /// The destinations that have all of these records.
+    pub fn common_destinations(&self, numbers: Range<u32>) -> BTreeSet<String> {
+        let each = numbers.filter_map(|number| Some(self.inputs.get(number as usize)?.destinations.clone()));
+        each.reduce(|common, next| &common & &next).unwrap_or_default()
+    }
+
+    /// Whether a destination has a record.
+    pub fn is_in(&self, number: u32, destination: &str) -> bool {
+        self.inputs.get(number as usize).is_some_and(|input| input.destinations.contains(destination))
+    }
+
+    /// Whether a record is in all `usual` destinations, or the application has sent it elsewhere instead.
+    pub fn is_delivered(&self, number: u32, usual: &BTreeSet<String>) -> bool {
+        self.inputs.get(number as usize).is_some_and(|input| {
+            let is_incomplete = input.destinations.is_subset(usual) && input.destinations.len() < usual.len();
+            input.dead_letters > 0 || (input.copies > 0 && !is_incomplete)
+        })
+    }
+
     /// Records the next output of one partition of a destination. A number that was never sent is ignored.
     pub fn output(&mut self, number: u32, destination: &str, partition: i32) {
         let Some(input) = self.inputs.get_mut(number as usize) else { return };
         input.copies = input.copies.saturating_add(1);
+        input.destinations.insert(destination.to_owned());
         if input.copies <= MAX_ORDERED_COPIES && !input.aborted {
             self.outputs
                 .entry((input.key, destination.to_owned()))
@@ -125,7 +148,7 @@ impl PipelineHistory {
             };
             if expected.committed.get(&partition).is_none_or(|committed| *committed <= offset) {
                 report.uncommitted.push(number);
-            } else if !self.is_output(number) {
+            } else if !self.is_delivered(number, expected.destinations) {
                 report.lost.push(number);
             }
         }
@@ -184,6 +207,7 @@ mod tests {
             records: 0..history.next_number(),
             committed,
             copies: 1,
+            destinations: &BTreeSet::new(),
             keys_stay_together: true,
         })
     }
@@ -203,6 +227,20 @@ mod tests {
         assert_eq!(check(&history, 9), PipelineReport::default());
         history.dead_letter(4);
         assert_eq!(check(&history, 9).duplicated, [4]);
+    }
+
+    #[test]
+    fn a_record_must_reach_each_usual_destination_or_another_one() {
+        let mut history = history(&[0, 1, 2, 3, 4]);
+        [0, 1].into_iter().for_each(|number| history.output(number, "audit", 0));
+        history.output(2, "errors", 0);
+        history.dead_letter(3);
+        let usual = history.common_destinations(0..2);
+        assert_eq!(usual.len(), 2);
+        assert_eq!(
+            [0, 2, 3, 4].map(|number| history.is_delivered(number, &usual)),
+            [true, true, true, false]
+        );
     }
 
     #[test]

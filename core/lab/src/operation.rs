@@ -1,7 +1,7 @@
 //! The requests and responses of the lab that concern more than one node: healing, rolling restarts, consumer
 //! groups and request rules.
 
-use minikafka_watch::Rule;
+use minikafka_request_rules::Rule;
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /v1/lab/heal`.
@@ -54,7 +54,7 @@ pub struct RuleStatus {
     pub rule: Rule,
     /// Over all brokers.
     pub hits: u64,
-    /// Whether it may hit more requests.
+    /// Whether it may hit more requests, or still holds some.
     pub active: bool,
     pub ends_at_ms: u64,
 }

@@ -1,14 +1,9 @@
-//! The messages between the UI server and a node: `POST /v1/watch` polls the node, and `POST /v1/faults/clients`
-//! injects faults into client requests.
+//! The request and response of `POST /v1/watch`, with which the UI server polls a node.
 //!
 //! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
 //! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
 
 #![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
-
-mod client_faults;
-mod request_log;
-mod rule;
 
 use std::collections::BTreeMap;
 
@@ -17,10 +12,6 @@ use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-
-pub use client_faults::{ClientFaults, ClientFaultsReport, LogRequest, PlacedRule, RuleCounts, RuleSet};
-pub use request_log::{Commit, LoggedRequest, RecordIds};
-pub use rule::{LAB_CLIENT_ID, MAX_RULES, Rule, RuleAction, RuleError, can_fail};
 
 /// The maximum number of partitions that are watched in detail.
 pub const MAX_WATCHED: usize = 16;

@@ -13,7 +13,8 @@ from typing import Any
 
 RESTART_DELAY = 0.2
 # It kills its process group when its input closes, which also happens if the test's process is killed.
-WATCHDOG = ["/bin/sh", "-c", "trap '' HUP INT TERM; read _; kill -s KILL 0"]
+# It reads the application's process id, because a command such as `timeout` makes a group of its own.
+WATCHDOG = "trap '' HUP INT TERM; read id && { read _; kill -s KILL -- -$id 2>/dev/null; }; kill -s KILL 0"
 
 
 def _in_group(leader: int) -> dict[str, Any]:
@@ -37,22 +38,31 @@ class Application:
         self._supervisor.start()
 
     def _start(self) -> None:
-        self._watchdog = subprocess.Popen(WATCHDOG, stdin=subprocess.PIPE, **_in_group(0))
+        self._watchdog = subprocess.Popen(["/bin/sh", "-c", WATCHDOG], stdin=subprocess.PIPE, **_in_group(0))
         try:
             self._process = subprocess.Popen(
                 self._command, env=self._env, stdin=subprocess.DEVNULL, **_in_group(self._watchdog.pid)
             )
         except BaseException:
+            self._watchdog.kill()
             self._watchdog.communicate()
             raise
+        assert self._watchdog.stdin
+        os.write(self._watchdog.stdin.fileno(), b"%d\n" % self._process.pid)
+
+    def _reap(self) -> None:
+        # A forked child of the test may keep the watchdog's input open.
+        self._signal(signal.SIGKILL)
+        with self._lock:
+            if self._watchdog.returncode is None:
+                self._watchdog.communicate()
 
     def _supervise(self) -> None:
         while True:
             self._process.wait()
             if self._stopped.wait(RESTART_DELAY):
                 return
-            with self._lock:
-                self._watchdog.communicate()
+            self._reap()
             self._before_restart()
             with self._lock:
                 if self._stopped.is_set():
@@ -62,9 +72,10 @@ class Application:
 
     def _signal(self, number: int) -> None:
         # Until the watchdog is reaped, the id of its group cannot be reused.
-        with self._lock, contextlib.suppress(ProcessLookupError, PermissionError):
-            if self._watchdog.returncode is None:
-                os.killpg(self._watchdog.pid, number)
+        with self._lock:
+            for group in (self._process.pid, self._watchdog.pid) if self._watchdog.returncode is None else ():
+                with contextlib.suppress(ProcessLookupError, PermissionError):
+                    os.killpg(group, number)
 
     def kill(self) -> None:
         """Crashes the application with SIGKILL. It is started again."""
@@ -78,5 +89,4 @@ class Application:
             self._process.wait(timeout)
         self._signal(signal.SIGKILL)
         self._supervisor.join()
-        if self._watchdog.returncode is None:
-            self._watchdog.communicate()
+        self._reap()

@@ -120,7 +120,9 @@ class Cluster:
         for application in self._applications:
             application.stop(timeout=0)
         assert self._process.stdin
-        self._process.stdin.close()
+        # Closing is not enough, because a forked child of the test may keep the pipe open.
+        with contextlib.suppress(BrokenPipeError, ValueError), self._process.stdin as stdin:
+            stdin.write("\n")
         self._process.wait()
         self._directory.cleanup()
 

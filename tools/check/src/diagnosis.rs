@@ -1,6 +1,6 @@
 //! Names the mistake behind lost, duplicated and reordered records, from the brokers' request logs.
 
-use minikafka_watch::{LoggedRequest, RuleAction};
+use minikafka_request_rules::{LoggedRequest, RuleAction};
 
 use crate::options::Options;
 use crate::profile::{Profile, is_commit};
@@ -73,8 +73,14 @@ impl Evidence<'_> {
     pub(crate) fn lost(&self, number: u32) -> Option<Finding> {
         let (record, (commit, committed_ms), writes) =
             (self.record(number), self.commit(number), self.writes(number));
-        let writes: Vec<_> =
-            writes.into_iter().filter(|it| it.topics.iter().any(|topic| self.is_sink(topic))).collect();
+        let (history, usual) = (&self.judgement.history, &self.profile().destinations);
+        let lacks_it = |topic: &String| self.is_sink(topic) && !history.is_in(number, topic);
+        let writes: Vec<_> = writes.into_iter().filter(|it| it.topics.iter().any(lacks_it)).collect();
+        let record = match usual.iter().find(|it| history.is_output(number) && !history.is_in(number, it)) {
+            Some(name) if name.is_empty() => format!("{record} for the results"),
+            Some(topic) => format!("{record} for {topic}"),
+            None => record,
+        };
         let Some(last) = writes.last() else {
             let evidence = format!("{commit}, but {record} was never written");
             return Some(finding("commit-before-write", evidence, COMMIT_AFTER_WRITE));
@@ -135,7 +141,7 @@ impl Evidence<'_> {
         );
         let lost_response = writes.iter().any(|it| it.fault == Some(RuleAction::LoseResponse));
         if profile.written.is_empty() {
-            let remedy = "make the write idempotent, for example with an upsert by id, or store offsets with the results";
+            let remedy = "make the write idempotent, for example with an upsert by id";
             finding(
                 "results-not-idempotent",
                 format!("{twice}: it was read again before its offset was committed"),

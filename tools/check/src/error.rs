@@ -10,7 +10,7 @@ pub(crate) enum Error {
     /// The application or the fault did not do what the scenario needs.
     #[error("{0}")]
     Inconclusive(String),
-    #[error("cannot run {0:?}: {1}")]
+    #[error("cannot run {0:?}: {1}{hint}", hint = if .0.contains(' ') { "; do not quote the program together with its arguments" } else { "" })]
     Spawn(String, io::Error),
     #[error("the cluster failed: {0}")]
     Cluster(#[from] minikafka_cluster::Error),

@@ -4,7 +4,7 @@
 //! happens if this process is killed. On Linux, a variable in the environment also identifies those that leave
 //! the group.
 
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{ExitStatus, Stdio};
 
@@ -12,7 +12,8 @@ use minikafka_node::platform::processes_with_variable;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
 
-const WATCHDOG: &str = "trap '' HUP INT TERM; read _; kill -s KILL 0";
+/// It reads the command's process id, because a command such as `timeout` makes a group of its own.
+const WATCHDOG: &str = "trap '' HUP INT TERM; read id && { read _; kill -s KILL -- -$id; }; kill -s KILL 0";
 const MARKER: &str = "MINIKAFKA_CHECK_PROCESS";
 
 /// Dropping it kills all of its processes.
@@ -32,7 +33,13 @@ impl ProcessTree {
         let marker = format!("{:032x}", rand::random::<u128>());
         command.env(MARKER, &marker).process_group(watchdog.id().cast_signed());
         match command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
-            Ok(child) => Ok(Self { child, watchdog, marker: format!("{MARKER}={marker}") }),
+            Ok(child) => {
+                let mut tree = Self { child, watchdog, marker: format!("{MARKER}={marker}") };
+                if let (Some(input), Some(id)) = (&mut tree.watchdog.stdin, tree.child.id()) {
+                    writeln!(input, "{id}")?;
+                }
+                Ok(tree)
+            }
             Err(error) => {
                 // Waiting closes its input.
                 watchdog.wait()?;

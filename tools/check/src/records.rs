@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use minikafka_client::{ConsumerRecord, Delivery, Record, Start};
 use minikafka_history::{GroupOffsets, PipelineHistory};
-use minikafka_watch::{LAB_CLIENT_ID, RecordIds};
+use minikafka_request_rules::{LAB_CLIENT_ID, RecordIds};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};

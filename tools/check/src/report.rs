@@ -51,7 +51,7 @@ pub struct ScenarioReport {
     pub summary: &'static str,
     /// The result.
     pub status: Status,
-    /// Why it is inconclusive or not applicable.
+    /// Why it is inconclusive or not applicable, or a warning of a baseline that held.
     pub reason: Option<String>,
     /// The input records that had to be in the output.
     pub records: u32,
@@ -75,6 +75,8 @@ pub struct ScenarioReport {
     pub duration_ms: u64,
     /// The mistakes that broke the guarantee.
     pub findings: Vec<Finding>,
+    /// For an inconclusive scenario: what the brokers saw of the application.
+    pub activity: Option<String>,
     /// For an inconclusive scenario: the end of the application's output.
     pub output_tail: Vec<String>,
     /// The file that the web UI replays.
@@ -115,7 +117,15 @@ impl ScenarioReport {
         let replay =
             self.recording.iter().map(|path| format!("replay: minikafka ui --replay {}", path.display()));
         let log = self.log.iter().map(|path| format!("output: {}", path.display()));
-        self.reason.iter().cloned().chain(findings).chain(tail).chain(replay).chain(log).collect()
+        self.reason
+            .iter()
+            .chain(&self.activity)
+            .cloned()
+            .chain(findings)
+            .chain(tail)
+            .chain(replay)
+            .chain(log)
+            .collect()
     }
 }
 
@@ -139,7 +149,7 @@ impl fmt::Display for Report {
                 "{status:<14}{records:>9}{lost:>6}{duplicated:>12}{reordered:>11}{stall:>6.1} s{restarts:>10}"
             )?;
         }
-        for it in self.scenarios.iter().filter(|it| it.status > Status::Held) {
+        for it in self.scenarios.iter().filter(|it| it.status >= Status::Held && !it.details().is_empty()) {
             writeln!(f, "\n{}: {}", it.name, it.summary)?;
             it.details().iter().try_for_each(|line| writeln!(f, "  {line}"))?;
         }
@@ -149,6 +159,7 @@ impl fmt::Display for Report {
         let of_all = format!("of {applicable} {}", if applicable == 1 { "scenario" } else { "scenarios" });
         match self.verdict {
             _ if self.scenarios[0].status != Status::Held => write!(f, "\nINCONCLUSIVE: the baseline failed"),
+            _ if applicable == 0 => write!(f, "\nINCONCLUSIVE: no scenario was applicable"),
             Status::Broken => write!(f, "\n{guarantee} was BROKEN in {} {of_all}", count(Status::Broken)),
             Status::Inconclusive => {
                 write!(f, "\nINCONCLUSIVE: {} {of_all} had no verdict", count(Status::Inconclusive))

@@ -9,7 +9,7 @@ use crate::application::{Launcher, Log};
 use crate::diagnosis::Evidence;
 use crate::error::Error;
 use crate::options::Options;
-use crate::profile::Profile;
+use crate::profile::{Profile, describe_requests, intermediate_topic};
 use crate::report::{Report, ScenarioReport, Status};
 use crate::scenario::Scenario;
 use crate::script::check_applicable;
@@ -36,9 +36,10 @@ pub async fn run(options: &Options, mut on_progress: impl FnMut(&ScenarioReport)
         scenarios = reports.inspect(&mut on_progress).collect().await;
         scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
     }
+    let verdict = scenarios.iter().map(|it| it.status).max().filter(|it| *it != Status::NotApplicable);
     scenarios.insert(0, baseline);
     Report {
-        verdict: scenarios.iter().map(|it| it.status).max().unwrap_or_default(),
+        verdict: verdict.unwrap_or(Status::Inconclusive),
         guarantee: if options.exactly_once { "exactly-once" } else { "at-least-once" },
         ordered: options.ordered,
         seed: options.seed,
@@ -59,7 +60,7 @@ async fn run_scenario(
     let started = Instant::now();
     let mut report = ScenarioReport {
         name: scenario.map_or(BASELINE, Scenario::name),
-        summary: scenario.map_or("No fault", Scenario::summary),
+        summary: scenario.map_or("The application runs without faults", Scenario::summary),
         ..ScenarioReport::default()
     };
     let observed =
@@ -103,7 +104,10 @@ async fn run_trial(
         Err(error) => report.end_with(error),
     }
     if report.status > Status::Held && has_started {
-        report.output_tail = if report.status == Status::Inconclusive { log.tail() } else { Vec::new() };
+        if report.status == Status::Inconclusive {
+            report.activity = Some(cluster.lab.requests(describe_requests));
+            report.output_tail = log.tail();
+        }
         report.findings.iter().for_each(|it| cluster.lab.note(&it.evidence));
         report.save(options, cluster.lab.recording(), log.text());
     }
@@ -127,7 +131,10 @@ impl ScenarioReport {
             [&found.lost, &found.duplicated, &found.reordered, &found.aborted, &found.uncommitted]
                 .map(Vec::len);
         let first = |numbers: &[u32], is_required: bool| numbers.first().copied().filter(|_| is_required);
-        let lost: Vec<_> = found.lost.iter().map(|number| evidence.lost(*number)).collect();
+        let topic_of = |number: &u32| intermediate_topic(evidence.requests, options, *number);
+        let lost = found.lost.iter().filter(|number| topic_of(number).is_none());
+        let lost: Vec<_> = lost.map(|number| evidence.lost(*number)).collect();
+        self.lost = lost.len();
         self.findings.extend(lost.iter().flatten().next().cloned());
         self.findings
             .extend(first(&found.duplicated, options.exactly_once).map(|it| evidence.duplicated(it)));
@@ -145,12 +152,23 @@ impl ScenarioReport {
         } else if !lost.is_empty() {
             "a write that succeeded with acks=all is missing from the output; this is a bug in minikafka"
                 .to_owned()
+        } else if let Some(topic) = found.lost.iter().find_map(topic_of) {
+            format!(
+                "records went to topic {topic}, and not from there to the output within {limit:?} (--timeout); \
+                 name it with --dead-letter if they may stay there"
+            )
         } else if uncommitted > 0 {
             format!(
                 "the offsets of {uncommitted} input records were not committed within {limit:?} (--timeout)"
             )
         } else {
             self.status = Status::Held;
+            let mut unused =
+                options.outputs.iter().filter(|it| !evidence.judgement.profile.written.contains(*it));
+            self.reason = unused
+                .next()
+                .filter(|_| evidence.scenario.is_none())
+                .map(|topic| format!("nothing was written to {topic}, so no fault is aimed at it"));
             return;
         };
         self.end_with(&Error::Inconclusive(reason));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use minikafka_client::{ConfigChange, ConfigResource, ErrorCode};
 use minikafka_lab::{Action, ActionKind, GroupAction, RollingRestart};
 use minikafka_model::group::OFFSETS_TOPIC;
-use minikafka_watch::{LoggedRequest, Rule, RuleAction};
+use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
 use minikafka_wire::ApiKey;
 use rustix::process::Signal;
 use tokio::time::sleep;
@@ -57,13 +57,7 @@ impl Trial<'_> {
         self.idle().await;
         self.note(scenario.summary());
         match scenario {
-            Scenario::WriteRejected => {
-                self.hit(
-                    "a write",
-                    self.on_writes(&once(Rule::error(ApiKey::Produce, ErrorCode::InvalidRecord))),
-                )
-                .await
-            }
+            Scenario::WriteRejected => self.write_rejected().await,
             Scenario::WriteRetried => self.write_retried().await,
             Scenario::ResponseLost => self.response_lost().await,
             Scenario::TooFewReplicas => self.too_few_replicas().await,
@@ -104,6 +98,15 @@ impl Trial<'_> {
         self.cluster
             .lab
             .requests(|requests| requests.iter().any(|it| it.time_ms + it.took_ms >= since_ms && matches(it)))
+    }
+
+    async fn write_rejected(&self) -> Result<(), Error> {
+        let rule = once(Rule::error(ApiKey::Produce, ErrorCode::InvalidRecord));
+        self.hit("a write", self.on_writes(&rule)).await?;
+        let is_due = |rule: &Rule| self.profile.destinations.iter().any(|it| rule.topic.as_ref() == Some(it));
+        let have_hit =
+            async || self.cluster.lab.known_rules().iter().all(|it| it.hits > 0 || !is_due(&it.rule));
+        self.wait_for("the fault hits a write to each output", have_hit).await
     }
 
     async fn write_retried(&self) -> Result<(), Error> {

@@ -12,8 +12,8 @@ use minikafka_client::{Admin, Client, ClientBuilder, NewTopic, TransactionFilter
 use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, HOST, PortRange, Shape, Spec};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_node::net;
+use minikafka_request_rules::LAB_CLIENT_ID;
 use minikafka_ui::{Lab, Launcher, Server};
-use minikafka_watch::LAB_CLIENT_ID;
 
 use crate::error::Error;
 use crate::options::Options;

@@ -15,7 +15,7 @@ use crate::application::{self, Launcher};
 use crate::error::Error;
 use crate::options::Options;
 use crate::process::ProcessTree;
-use crate::profile::{Profile, is_commit};
+use crate::profile::{Profile, intermediate_topic, is_commit};
 use crate::records::Records;
 use crate::test_cluster::TestCluster;
 
@@ -150,10 +150,15 @@ impl<'a> Trial<'a> {
         let (history, committed) = self.finish(first..end).await?;
         let observed = (first..end).map(|number| history.copies(number)).filter(|copies| *copies > 0).min();
         profile.copies = if is_baseline { observed.unwrap_or(1) } else { self.profile.copies };
+        profile.destinations = match is_baseline {
+            true => history.common_destinations(first..end),
+            false => self.profile.destinations.clone(),
+        };
         let expectation = Expectation {
             records: first..end,
             committed: &committed,
             copies: profile.copies,
+            destinations: &profile.destinations,
             keys_stay_together: self.options.ordered,
         };
         Ok(Judgement {
@@ -174,7 +179,10 @@ impl<'a> Trial<'a> {
         }
         let (input, limit) = (&self.options.input, self.options.timeout);
         let problem = if fails() {
-            format!("the application exited {MAX_FAILED_STARTS} times without any output")
+            format!(
+                "the application exited {MAX_FAILED_STARTS} times before it had processed a record; its input is {} (--template)",
+                self.options.template.value
+            )
         } else if self.records.has_any_output() {
             format!(
                 "some input keys had no output within {limit:?}; shape the input with --template and --key"
@@ -184,6 +192,8 @@ impl<'a> Trial<'a> {
                 .to_owned()
         } else if let Some(error) = self.results_error.take() {
             error.to_string()
+        } else if !self.profile.groups.is_empty() {
+            format!("no output within {limit:?} of the start, before any fault")
         } else {
             format!(
                 "no output within {limit:?}; the application must connect to KAFKA_BOOTSTRAP_SERVERS, read topic {input} and write the records' ids"
@@ -200,16 +210,26 @@ impl<'a> Trial<'a> {
     /// Stops the application gracefully, and reads all that it wrote and committed.
     async fn finish(&self, judged: std::ops::Range<u32>) -> Result<(PipelineHistory, GroupOffsets), Error> {
         let records = &self.records;
-        let is_complete = || records.has_all_output(judged.clone());
-        self.wait_within(SETTLE_TIMEOUT, async || is_complete() || records.has_output_from(judged.end)).await;
-        self.wait_within(RETRY_GRACE, async || is_complete()).await;
+        let missing = async || {
+            let history = records.final_history(&self.launcher).await.unwrap_or_default();
+            let numbers = judged.clone().filter(|it| !history.is_delivered(*it, &self.profile.destinations));
+            numbers.collect::<Vec<_>>()
+        };
+        let is_complete = async || missing().await.is_empty();
+        self.wait_within(SETTLE_TIMEOUT, async || records.has_output_from(judged.end) || is_complete().await)
+            .await;
+        self.wait_within(RETRY_GRACE, &is_complete).await;
+        let is_on_its_way =
+            |number| self.cluster.lab.requests(|it| intermediate_topic(it, self.options, number).is_some());
+        self.wait_within(self.options.timeout, async || !missing().await.into_iter().any(is_on_its_way))
+            .await;
         records.pause().await;
         records.measure_stall();
         let stall = records.longest_stall.get();
         let mut supervised = self.supervised.lock().await;
         if let Some(process) = supervised.process.take() {
             self.note("stopping the application with SIGTERM");
-            let grace = if is_complete() { SHORT_STOP } else { LONG_STOP };
+            let grace = if is_complete().await { SHORT_STOP } else { LONG_STOP };
             if !application::stop(process, grace).await {
                 self.note(&format!("killed the application after {grace:?}"));
             }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use minikafka_client::{BrokerId, ElectionType, ErrorCode, GroupMember, PartitionIndex};
 use minikafka_lab::{GroupAction, GroupOutcome, View};
-use minikafka_watch::{ClientFaults, partition_key};
+use minikafka_request_rules::ClientFaults;
+use minikafka_watch::partition_key;
 
 use super::recovery::wait_until;
 use super::topics::all_accepted;

@@ -14,7 +14,7 @@ mod topics;
 use std::sync::Arc;
 
 use minikafka_lab::{Action, ActionRecord, GroupAction, GroupOutcome, RollingRestart, RuleStatus, View};
-use minikafka_watch::{LoggedRequest, RecordIds, Rule};
+use minikafka_request_rules::{LoggedRequest, RecordIds, Rule};
 
 use crate::agent::POLL_TIMEOUT;
 use crate::error::Error;

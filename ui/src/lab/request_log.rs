@@ -1,6 +1,6 @@
 //! Collects the brokers' logs of client requests, and puts them into the recording.
 
-use minikafka_watch::{LoggedRequest, RecordIds, RuleAction};
+use minikafka_request_rules::{LoggedRequest, RecordIds, RuleAction};
 use serde::Serialize;
 
 use crate::hub::Hub;

@@ -1,6 +1,6 @@
 //! Keeps the lab's request rules in force on all brokers, and counts their hits over the cluster.
 //!
-//! [`minikafka_watch::RuleSet`] describes the protocol. Each broker has its own task, so one that hangs delays
+//! [`minikafka_request_rules::RuleSet`] describes the protocol. Each broker has its own task, so one that hangs delays
 //! no other.
 
 use std::collections::BTreeMap;
@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use minikafka_lab::RuleStatus;
-use minikafka_watch::{
+use minikafka_request_rules::{
     ClientFaults, ClientFaultsReport, LogRequest, LoggedRequest, MAX_RULES, PlacedRule, RecordIds, Rule,
-    RuleError, RuleSet,
+    RuleAction, RuleError, RuleSet,
 };
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -78,8 +78,9 @@ impl Entry {
 
     fn status(&self, id: u64, now: u64) -> RuleStatus {
         let hits = self.hits.values().sum();
-        let active =
-            !self.disarmed && now < self.ends_at_ms && self.rule.count.is_none_or(|count| hits < count);
+        let is_used_up =
+            self.rule.action != RuleAction::Hold && self.rule.count.is_some_and(|count| hits >= count);
+        let active = !self.disarmed && now < self.ends_at_ms && !is_used_up;
         RuleStatus { id, rule: self.rule.clone(), hits, active, ends_at_ms: self.ends_at_ms }
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
 use minikafka_node::Clock;
-use minikafka_watch::{LAB_CLIENT_ID, LoggedRequest, RuleAction};
+use minikafka_request_rules::{LAB_CLIENT_ID, LoggedRequest, RuleAction};
 use minikafka_wire::{ApiKey, Frame, RequestFrame};
 
 use super::client::Client;

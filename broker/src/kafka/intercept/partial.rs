@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use minikafka_model::{ErrorCode, Uuid};
-use minikafka_watch::Rule;
+use minikafka_request_rules::Rule;
 use minikafka_wire::fetch::{self, FetchRequest};
 use minikafka_wire::list_offsets::ListOffsetsRequest;
 use minikafka_wire::metadata::MetadataRequest;

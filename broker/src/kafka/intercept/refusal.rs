@@ -13,7 +13,7 @@ use super::subject::decode;
 /// Builds a response that fails every item of the request.
 ///
 /// # Panics
-/// If [`minikafka_watch::can_fail`] is false for the API. Such a rule is never installed.
+/// If [`minikafka_request_rules::can_fail`] is false for the API. Such a rule is never installed.
 pub(super) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Frame, WireError> {
     let code = error.code();
     macro_rules! top_level {
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn every_api_that_a_rule_may_fail_has_a_response() {
-        let failing: Vec<_> = APIS.iter().filter(|api| minikafka_watch::can_fail(api.key)).collect();
+        let failing: Vec<_> = APIS.iter().filter(|api| minikafka_request_rules::can_fail(api.key)).collect();
         assert_eq!(failing.len(), 20);
         for api in failing {
             // A header without a client id, then a body of zeros.

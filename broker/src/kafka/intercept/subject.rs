@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use minikafka_model::Uuid;
 use minikafka_model::batch::{BatchHeader, Records};
-use minikafka_watch::{Commit, LoggedRequest, RecordIds, Rule};
+use minikafka_request_rules::{Commit, LoggedRequest, RecordIds, Rule};
 use minikafka_wire::{self as wire, ApiKey, Request, RequestFrame, WireError};
 
 use crate::kafka::cluster_view::{ClusterView, TopicKey};

@@ -174,6 +174,10 @@ impl Rule {
                 matches!(self.action, Hold | Disconnect) && self.delay_ms.is_some(),
                 "a hold or a disconnect takes no delay",
             ),
+            (
+                self.delay_ms > Some(self.duration_ms()),
+                "a delay ends with its rule, so the rule must last at least as long",
+            ),
             (self.partition.is_some() && self.topic.is_none(), "a partition needs a topic"),
             (self.partition.is_some_and(|it| it < 0), "the partition must not be negative"),
             (self.count == Some(0), "the count must be at least 1"),
