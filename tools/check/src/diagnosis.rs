@@ -81,7 +81,16 @@ impl Evidence<'_> {
             Some(topic) => format!("{record} for {topic}"),
             None => record,
         };
+        let unacknowledged = |evidence| {
+            finding("acks-0", evidence, "set acks=all, and check delivery results before committing")
+        };
         let Some(last) = writes.last() else {
+            // A broker does not read the writes that follow a failed one on its connection.
+            if self.profile().acks.contains(&0) {
+                return Some(unacknowledged(format!(
+                    "{commit}, but {record} never reached a broker, which a producer with acks=0 cannot notice"
+                )));
+            }
             let evidence = format!("{commit}, but {record} was never written");
             return Some(finding("commit-before-write", evidence, COMMIT_AFTER_WRITE));
         };
@@ -89,7 +98,7 @@ impl Evidence<'_> {
         Some(match (&last.error, last.acks) {
             (_, Some(0)) => {
                 let evidence = format!("{record} was sent with acks=0 and not stored, and {commit}");
-                finding("acks-0", evidence, "set acks=all, and check delivery results before committing")
+                unacknowledged(evidence)
             }
             _ if last.transactional_id.is_some() && self.profile().plain_commits => finding(
                 "offsets-outside-transaction",
