@@ -131,7 +131,7 @@ def test_a_connection_is_closed_after_or_before_the_write(c, mk, topic, fault, s
     assert write(c.brokers[1], topic) == [0]
 
 
-@pytest.mark.parametrize(("fault", "stored"), [(["--hold"], 0), (["--delay", "10m"], 1)])
+@pytest.mark.parametrize(("fault", "stored"), [(["--hold"], 0), (["--delay", "5m"], 1)])
 def test_a_request_waits_until_its_rule_ends(c, mk, topic, fault, stored):
     c.create(topic, [[1]])
     rule = mk("lab", "fail", "produce", *fault, "-o", "json")["id"]
