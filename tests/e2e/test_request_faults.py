@@ -142,6 +142,9 @@ def test_a_request_waits_until_its_rule_ends(c, mk, topic, fault, stored):
         assert not pending.done()
         mk("lab", "clear", rule)
         assert (pending.result(), end(c, topic)) == ([0], 1)
+    if "--delay" in fault:
+        assert "ends with its rule" in mk("lab", "fail", "produce", *fault, "--for", "300ms", code=2)
+        fault = ["--delay", "300ms"]
     mk("lab", "fail", "produce", *fault, "--for", "300ms")
     assert write(c.brokers[1], topic) == [0]
 
