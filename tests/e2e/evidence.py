@@ -117,6 +117,10 @@ def one_to_seven(lab):
 def three(lab, way, hears, status=()):
     """Two of three gone: `hears` is what a writer hears at last. `status` are more words for the tool that asks for the quorum."""
     lab.whole("orders-03")
+    # These connect to the leader first. A new client looks for metadata at a random broker, and can spend a minute on paused ones.
+    connected = [client(lab.outside, "orders-03", 0, 8, 55, retries=0, acks=1) for client in CLIENTS] if hears == "7" else []
+    for writer in connected:
+        assert writer(b"x") == "ok"
     lab.take(way, 3, 2)
     gone = time.monotonic()
     if hears == "19":
@@ -134,7 +138,9 @@ def three(lab, way, hears, status=()):
         leader, isr = lab.partitions("orders-03")[0]
         assert leader == 1 and 2 in isr, "the dead stay in the ISR (the first to go may have been struck off while the second still lived)"
         # acks=1 asks nobody else.
-        lab.both_hear("ok", "orders-03", acks=1)
+        for writer in connected:
+            assert writer(b"x") == "ok", type(writer).__name__
+            writer.close()
         if way == "kill":
             said = lab.run("kafka-metadata-quorum.sh", "--bootstrap-server", lab.inside, *status, "describe", "--status", check=False)
             assert "TimeoutException" in said, said
