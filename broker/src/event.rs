@@ -133,9 +133,7 @@ pub enum NodeEvent {
     },
     /// Writes to a partition failed. NOT_ENOUGH_REPLICAS and timeouts are reported as replica events instead.
     WriteRefused {
-        /// The topic.
         topic: String,
-        /// The partition.
         partition: i32,
         /// The Kafka error code.
         code: i16,

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    AutoCreation, BrokerFacts, CoordinatedTransaction, CoordinatorFacts, Facts, Fetching, FollowerFacts,
-    IsrChange, Limits, LoggedTransaction, Node, PartitionFacts, Query, Question, Recent, ReplicaFacts, Role,
-    StableOffsetFacts, TransactionFacts,
+    AutoCreation, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics, Fetching,
+    FollowerDiagnostics, IsrChange, Limits, LoggedTransaction, Node, NodeDiagnostics, PartitionDiagnostics,
+    PartitionQuery, Query, Recent, ReplicaDiagnostics, Role, StableOffsetDiagnostics, TransactionDiagnostics,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
+use minikafka_model::config::keys;
 use minikafka_model::{
     BrokerId, ErrorCode, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition,
     TraceId,
@@ -19,8 +20,8 @@ use minikafka_node::{Clock, DiagnosticQuery};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_clients, collect_trace, facts_answer, is_clients_question, partition_facts,
-    read_group, read_question, read_trace, read_transaction_question, steps_answer,
+    Peer, check_caller, collect_clients, collect_trace, diagnostics_response, is_clients_query,
+    partition_diagnostics, read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
 use minikafka_replication::{ReplicaStatus, RoleName};
 use minikafka_storage::ProducerVerdict;
@@ -114,18 +115,18 @@ impl Explainer {
         brokers.chain(controllers).collect()
     }
 
-    pub(crate) fn facts(&self, question: &Question) -> BrokerFacts {
+    pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> BrokerDiagnostics {
         let now = self.clock.mono();
         let image = self.metadata.load();
-        let hosted = find(&image, question).and_then(|at| self.partitions.get(at));
+        let hosted = find(&image, query).and_then(|at| self.partitions.get(at));
         let settings = hosted.as_ref().map(|hosted| hosted.settings());
         let bytes = |bytes: Option<usize>| bytes.map_or(u64::MAX, |bytes| bytes as u64);
-        let partition = partition_facts(&image, question);
+        let partition = partition_diagnostics(&image, query);
         let replica = hosted.as_ref().and_then(|hosted| {
-            self.replica(hosted, question, now)
+            self.replica(hosted, query, now)
                 .or_else(|| Some(self.locked_replica(hosted, partition.as_ref()?)))
         });
-        BrokerFacts {
+        BrokerDiagnostics {
             id: self.id,
             fenced: image.broker(self.id).is_none_or(|own| own.fenced),
             controller_silence_ms: self.diagnostics.metrics.controller_silence(now).map(ms),
@@ -140,28 +141,28 @@ impl Explainer {
             recent: hosted
                 .iter()
                 .filter_map(|it| self.repair(it, now))
-                .chain(self.recent(question))
+                .chain(self.recent(query))
                 .chain(self.injected_faults())
                 .collect(),
             shortage: self.logs.describe_shortage(),
             blocked_repairs: (self.logs.blocked_repairs().into_iter().take(MAX_BLOCKED_REPAIRS))
                 .filter_map(|at| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
                 .collect(),
-            failed_writes: self.diagnostics.clients.failed_writes(Some(&question.topic)),
-            auto_creation: self.auto_creation(&image, question),
-            troubled_partitions: self.troubled_partitions(&image, &question.topic, now),
+            failed_writes: self.diagnostics.clients.failed_writes(Some(&query.topic)),
+            auto_creation: self.auto_creation(&image, query),
+            troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
         }
     }
 
     /// Describes the topic that a write would create.
-    fn auto_creation(&self, image: &Image, question: &Question) -> Option<AutoCreation> {
+    fn auto_creation(&self, image: &Image, query: &PartitionQuery) -> Option<AutoCreation> {
         let config = &self.settings.config;
-        let partitions = config.size("num.partitions");
-        let replication_factor = config.size("default.replication.factor");
+        let partitions = config.get(keys::NUM_PARTITIONS).unsigned_abs() as usize;
+        let replication_factor = config.get(keys::DEFAULT_REPLICATION_FACTOR).unsigned_abs() as usize;
         let creates = self.settings.auto_create_topics
-            && image.topic_by_name(&question.topic).is_none()
-            && check_topic_name(&question.topic).is_ok()
-            && usize::try_from(question.partition).is_ok_and(|index| index < partitions)
+            && image.topic_by_name(&query.topic).is_none()
+            && check_topic_name(&query.topic).is_ok()
+            && usize::try_from(query.partition).is_ok_and(|index| index < partitions)
             && image.brokers().values().filter(|broker| !broker.fenced).count() >= replication_factor;
         creates.then_some(AutoCreation { partitions, replication_factor })
     }
@@ -177,18 +178,18 @@ impl Explainer {
         topic.partitions.keys().copied().filter(is_troubled).map(|it| it.0).take(MAX_TROUBLED).collect()
     }
 
-    fn coordinator(&self, group: &str) -> CoordinatorFacts {
-        CoordinatorFacts {
+    fn coordinator(&self, group: &str) -> CoordinatorDiagnostics {
+        CoordinatorDiagnostics {
             broker: self.id,
             status: self.groups.status(group),
             now: self.clock.wall(),
-            write_timeout_ms: ms(self.settings.config.millis("offsets.commit.timeout.ms")),
+            write_timeout_ms: ms(self.settings.config.get(keys::OFFSETS_COMMIT_TIMEOUT_MS)),
         }
     }
 
-    pub(crate) fn transaction_facts(&self, question: &Question) -> TransactionFacts {
+    pub(crate) fn transaction_diagnostics(&self, query: &PartitionQuery) -> TransactionDiagnostics {
         let (image, now) = (self.metadata.load(), self.clock.wall());
-        let partition = (question.topic.as_str().into(), PartitionIndex(question.partition));
+        let partition = (query.topic.as_str().into(), PartitionIndex(query.partition));
         let (mut oldest, mut complete) = (BTreeMap::new(), true);
         let shards = self.transactions.read_all(|shard| {
             for (id, it) in shard.list().filter(|(_, it)| it.partitions.contains(&partition)) {
@@ -205,16 +206,16 @@ impl Explainer {
                 }
             }
         });
-        TransactionFacts {
+        TransactionDiagnostics {
             broker: self.id,
-            leader: find(&image, question).and_then(|at| self.stable_offset(at)),
+            leader: find(&image, query).and_then(|at| self.stable_offset(at)),
             coordinated: oldest.into_values().collect(),
             listed_shards: shards.iter().filter(|code| complete && **code == ErrorCode::None).count(),
             total_shards: image.topic_by_name(TRANSACTION_TOPIC).map_or(0, |it| it.partitions.len()),
         }
     }
 
-    fn stable_offset(&self, at: TopicPartition) -> Option<StableOffsetFacts> {
+    fn stable_offset(&self, at: TopicPartition) -> Option<StableOffsetDiagnostics> {
         let hosted = self.partitions.get(at)?;
         let replica = &hosted.try_lock_for(LOCK_TIMEOUT)?.replica;
         let (_, leader_epoch) = replica.leader().filter(|(id, _)| *id == self.id)?;
@@ -230,15 +231,15 @@ impl Explainer {
         });
         let last_stable_offset = replica.last_stable_offset()?;
         let oldest = oldest.filter(|_| last_stable_offset < high_watermark);
-        Some(StableOffsetFacts { leader_epoch, high_watermark, last_stable_offset, oldest })
+        Some(StableOffsetDiagnostics { leader_epoch, high_watermark, last_stable_offset, oldest })
     }
 
     /// Returns `None` if the replica stays locked.
-    fn replica(&self, hosted: &Partition, question: &Question, now: Mono) -> Option<ReplicaFacts> {
+    fn replica(&self, hosted: &Partition, query: &PartitionQuery, now: Mono) -> Option<ReplicaDiagnostics> {
         let config = hosted.settings().replica.clone();
         let (status, producer_refused) = {
             let core = hosted.try_lock_for(LOCK_TIMEOUT)?;
-            (core.replica.status(), core.replica.log().and_then(|log| refusal(log.producers(), question)))
+            (core.replica.status(), core.replica.log().and_then(|log| refusal(log.producers(), query)))
         };
         let failed_write =
             status.no_room.clone().filter(|_| !status.takes_writes || self.logs.shortage().is_some());
@@ -246,7 +247,7 @@ impl Explainer {
             .isr_change
             .as_ref()
             .map(|(wanted, since)| IsrChange { wanted: wanted.clone(), waits_ms: ms(now.since(*since)) });
-        Some(ReplicaFacts {
+        Some(ReplicaDiagnostics {
             role: match status.role {
                 _ if status.offline_reason.is_some() => Role::Offline,
                 RoleName::Leader => Role::Leader,
@@ -273,9 +274,9 @@ impl Explainer {
     }
 
     /// Describes a replica without its lock, from the metadata and the append timings.
-    fn locked_replica(&self, hosted: &Partition, partition: &PartitionFacts) -> ReplicaFacts {
+    fn locked_replica(&self, hosted: &Partition, partition: &PartitionDiagnostics) -> ReplicaDiagnostics {
         let (config, leads) = (&hosted.settings().replica, partition.leader == Some(self.id));
-        ReplicaFacts {
+        ReplicaDiagnostics {
             role: if leads { Role::Leader } else { Role::Follower },
             leader_epoch: Some(partition.leader_epoch),
             log_end: None,
@@ -309,8 +310,8 @@ impl Explainer {
         })
     }
 
-    fn followers(&self, status: &ReplicaStatus, now: Mono) -> Vec<FollowerFacts> {
-        let follower = |(id, progress): &(_, minikafka_replication::Progress)| FollowerFacts {
+    fn followers(&self, status: &ReplicaStatus, now: Mono) -> Vec<FollowerDiagnostics> {
+        let follower = |(id, progress): &(_, minikafka_replication::Progress)| FollowerDiagnostics {
             id: *id,
             log_end: progress.acknowledged,
             caught_up_ms_ago: progress.caught_up.map(|at| ms(now.since(at))),
@@ -329,10 +330,10 @@ impl Explainer {
         Some(Recent { ms_ago: ms(now.since(repair.since)), text })
     }
 
-    fn recent(&self, question: &Question) -> Vec<Recent> {
+    fn recent(&self, query: &PartitionQuery) -> Vec<Recent> {
         let now = self.clock.wall();
         let about = |event: &Event| match event {
-            Event::Broker(event) => event.is_failed_write_to(&question.topic, question.partition),
+            Event::Broker(event) => event.is_failed_write_to(&query.topic, query.partition),
             Event::Log(_) => false,
         };
         let recorded = self.diagnostics.events.newest(RECENT, about);
@@ -358,14 +359,14 @@ pub(crate) fn late_followers(status: &ReplicaStatus, now: Mono) -> Vec<i32> {
     late.map(|(id, _)| id.0).collect()
 }
 
-fn find(image: &Image, question: &Question) -> Option<TopicPartition> {
-    let topic = image.topic_id(&question.topic)?;
-    Some(TopicPartition { topic, partition: PartitionIndex(question.partition) })
+fn find(image: &Image, query: &PartitionQuery) -> Option<TopicPartition> {
+    let topic = image.topic_id(&query.topic)?;
+    Some(TopicPartition { topic, partition: PartitionIndex(query.partition) })
 }
 
 /// Returns the error that the producer's next batch would get from the idempotence checks.
-fn refusal(producers: &minikafka_storage::ProducerStates, question: &Question) -> Option<(i16, String)> {
-    let producer = question.producer;
+fn refusal(producers: &minikafka_storage::ProducerStates, query: &PartitionQuery) -> Option<(i16, String)> {
+    let producer = query.producer;
     let header = BatchHeader {
         producer_id: Some(ProducerId(producer.producer_id?)),
         producer_epoch: ProducerEpoch(producer.producer_epoch.unwrap_or(0)),
@@ -392,36 +393,37 @@ impl Witness for Explainer {
         let it = request.get_ref();
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let explainer = self.clone();
-        if is_clients_question(it) {
+        if is_clients_query(it) {
             let clients = self.diagnostics.clients.list(self.id);
             return Ok(Response::new(FactsResponse {
                 facts: serde_json::to_string(&clients).unwrap_or_default(),
             }));
         }
         if let Some(group) = read_group(it) {
-            let facts = self.diagnostics.disk.isolate(async move { explainer.coordinator(&group) }).await;
+            let diagnostics =
+                self.diagnostics.disk.isolate(async move { explainer.coordinator(&group) }).await;
             return Ok(Response::new(FactsResponse {
-                facts: serde_json::to_string(&facts).unwrap_or_default(),
+                facts: serde_json::to_string(&diagnostics).unwrap_or_default(),
             }));
         }
-        if let Some(question) = read_transaction_question(it) {
-            let facts =
-                self.diagnostics.disk.isolate(async move { explainer.transaction_facts(&question) }).await;
+        if let Some(query) = read_transaction_query(it) {
+            let diagnostics =
+                self.diagnostics.disk.isolate(async move { explainer.transaction_diagnostics(&query) }).await;
             return Ok(Response::new(FactsResponse {
-                facts: serde_json::to_string(&facts).unwrap_or_default(),
+                facts: serde_json::to_string(&diagnostics).unwrap_or_default(),
             }));
         }
-        let question = read_question(it)?;
+        let query = read_query(it)?;
         let broker =
-            self.diagnostics.disk.isolate(async move { Explainer::facts(&explainer, &question) }).await;
-        let facts = Facts { broker: Some(broker), controller: None };
-        Ok(Response::new(facts_answer(&facts)))
+            self.diagnostics.disk.isolate(async move { Explainer::diagnostics(&explainer, &query) }).await;
+        let diagnostics = NodeDiagnostics { broker: Some(broker), controller: None };
+        Ok(Response::new(diagnostics_response(&diagnostics)))
     }
 
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {
         let it = request.get_ref();
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let steps = read_trace(it).map(|trace| self.diagnostics.tracer.steps(trace)).unwrap_or_default();
-        Ok(Response::new(steps_answer(&steps)))
+        Ok(Response::new(steps_response(&steps)))
     }
 }

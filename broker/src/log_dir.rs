@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use minikafka_log_manager::{LogManager, LogManagerConfig};
+use minikafka_model::config::keys;
 use minikafka_model::{ClusterId, DirectoryId, Mono, Uuid};
 use minikafka_node::{DescriptorCache, DirLock, DirLockError, OsDisk, platform};
 use minikafka_replication::ReplicaConfig;
@@ -87,8 +88,8 @@ fn config(settings: &BrokerSettings) -> LogManagerConfig {
         producer_id_expiration: settings.producer_id_expiration,
         producer_id_expiration_interval: settings.producer_id_expiration_interval,
         recovery_threads: settings.recovery_threads,
-        scrub_interval: settings.config.millis("minikafka.log.scrub.interval.ms"),
-        scrub_bytes_per_second: settings.config.size("minikafka.log.scrub.bytes.per.second") as u64,
+        scrub_interval: settings.config.get(keys::MINIKAFKA_LOG_SCRUB_INTERVAL_MS),
+        scrub_bytes_per_second: settings.config.get(keys::MINIKAFKA_LOG_SCRUB_BYTES_PER_SECOND) as u64,
         spare_descriptors: SPARE_DESCRIPTORS,
         reserve_bytes: RESERVE_BYTES,
         seeded: None,

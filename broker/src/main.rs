@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use minikafka_model::config::keys;
 use minikafka_node::{
     LogFormat, environment, exit_on_panic, init_telemetry, load_config, print_version_or_help,
     raise_malloc_thresholds,
@@ -53,7 +54,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let json = loaded.resolved.text("minikafka.log.format") == Some("json");
+    let json = loaded.resolved.get(keys::MINIKAFKA_LOG_FORMAT) == Some("json");
     init_telemetry("info", if json { LogFormat::Json } else { LogFormat::Text });
     loaded.notes.iter().for_each(|note| tracing::warn!("{note}"));
     loaded.resolved.lines().iter().for_each(|line| tracing::info!("{line}"));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use minikafka_log_manager::{MetadataWentBack, RegisteredImage, Runtime};
 use minikafka_metadata::{ConfigResource, Delta, Image};
 use minikafka_model::Mono;
-use minikafka_model::config::Dynamic;
+use minikafka_model::config::{Dynamic, Key, keys};
 use tokio::sync::Notify;
 
 use crate::metadata_cache::MetadataCache;
@@ -53,15 +53,16 @@ impl MetadataPublisher {
         let changed =
             delta.map_or(dynamic.broker.or(dynamic.all).is_some(), |it| it.configs.iter().any(broker_level));
         if changed {
-            let threads = self.settings.config.int_now("num.replica.fetchers", dynamic);
+            let threads = self.settings.config.int_now(keys::NUM_REPLICA_FETCHERS.name(), dynamic);
             self.replicas.fetcher_updates.put_threads(usize::try_from(threads).unwrap_or(1).max(1));
         }
         if delta.is_none_or(|it| !it.configs.is_empty()) {
             let ReplicaManager { leader_throttle, follower_throttle, .. } = &*self.replicas;
-            let (now, rate) = (self.replicas.now().mono, |key| self.settings.config.int_now(key, dynamic));
-            let sent = rate("leader.replication.throttled.rate");
+            let (now, rate) =
+                (self.replicas.now().mono, |key: Key<i64>| self.settings.config.int_now(key.name(), dynamic));
+            let sent = rate(keys::LEADER_REPLICATION_THROTTLED_RATE);
             leader_throttle.configure(now, sent, &image, "leader.replication.throttled.replicas");
-            let fetched = rate("follower.replication.throttled.rate");
+            let fetched = rate(keys::FOLLOWER_REPLICATION_THROTTLED_RATE);
             follower_throttle.configure(now, fetched, &image, "follower.replication.throttled.replicas");
         }
         self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Resolved, keys};
 use minikafka_model::{BrokerId, ControllerId};
 use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
@@ -48,7 +48,6 @@ pub enum Spread {
     Kafka,
 }
 
-/// The settings of one broker.
 #[derive(Debug, Clone)]
 pub struct BrokerSettings {
     /// `node.id`.
@@ -57,11 +56,9 @@ pub struct BrokerSettings {
     pub cluster_id: Option<String>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The listeners.
     pub listeners: Vec<ListenerSettings>,
     /// `inter.broker.listener.name`.
     pub inter_broker_listener: String,
-    /// The controllers.
     pub controllers: Vec<ControllerAddress>,
     /// The data directory (`log.dirs`).
     pub log_dir: PathBuf,
@@ -167,8 +164,8 @@ impl BrokerSettings {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(BrokerSettings {
             id: BrokerId(id),
-            cluster_id: config.text("minikafka.cluster.id").map(str::to_owned),
-            rack: config.text("broker.rack").map(str::to_owned),
+            cluster_id: config.get(keys::MINIKAFKA_CLUSTER_ID).map(str::to_owned),
+            rack: config.get(keys::BROKER_RACK).map(str::to_owned),
             listeners: listeners(&config)?,
             inter_broker_listener: config.inter_broker_listener(),
             controllers: controllers(&config)?,
@@ -177,43 +174,43 @@ impl BrokerSettings {
             event_order: EventOrder::default(),
             fault_table: Arc::default(),
             request_faults: Arc::default(),
-            http: config.text("minikafka.http.listen").map(str::to_owned),
-            faults: config.flag("minikafka.lab.faults.enable"),
-            ready_file: config.text("minikafka.ready.file").map(PathBuf::from),
+            http: config.get(keys::MINIKAFKA_HTTP_LISTEN).map(str::to_owned),
+            faults: config.get(keys::MINIKAFKA_LAB_FAULTS_ENABLE),
+            ready_file: config.get(keys::MINIKAFKA_READY_FILE).map(PathBuf::from),
             front_threads: network_threads(&config, cores),
-            request_max_bytes: config.size("socket.request.max.bytes"),
-            connection_idle: idle(config.int("connections.max.idle.ms")),
-            max_connections: config.size("max.connections"),
-            fetch_max_bytes: config.size("fetch.max.bytes"),
-            fetch_session_slots: config.size("max.incremental.fetch.session.cache.slots"),
-            auto_create_topics: config.flag("auto.create.topics.enable"),
-            replica_fetchers: config.size("num.replica.fetchers"),
-            fetcher_spread: match config.text("minikafka.replica.fetcher.spread") {
+            request_max_bytes: config.get(keys::SOCKET_REQUEST_MAX_BYTES),
+            connection_idle: idle(config.get(keys::CONNECTIONS_MAX_IDLE_MS)),
+            max_connections: config.get(keys::MAX_CONNECTIONS),
+            fetch_max_bytes: config.get(keys::FETCH_MAX_BYTES),
+            fetch_session_slots: config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            auto_create_topics: config.get(keys::AUTO_CREATE_TOPICS_ENABLE),
+            replica_fetchers: config.get(keys::NUM_REPLICA_FETCHERS),
+            fetcher_spread: match config.get(keys::MINIKAFKA_REPLICA_FETCHER_SPREAD) {
                 Some("kafka") => Spread::Kafka,
                 _ => Spread::Even,
             },
-            replica_fetch_wait: config.millis("replica.fetch.wait.max.ms"),
+            replica_fetch_wait: config.get(keys::REPLICA_FETCH_WAIT_MAX_MS),
             // A limit of 0 still returns one batch (KIP-74), but a leader reads nothing for a request of 0.
-            replica_fetch_response_max_bytes: config.size("replica.fetch.response.max.bytes").max(1),
-            replica_fetch_max_bytes: config.size("replica.fetch.max.bytes").max(1),
-            replica_fetch_outstanding: config.size("minikafka.replica.fetch.max.outstanding"),
-            replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
+            replica_fetch_response_max_bytes: config.get(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES).max(1),
+            replica_fetch_max_bytes: config.get(keys::REPLICA_FETCH_MAX_BYTES).max(1),
+            replica_fetch_outstanding: config.get(keys::MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING),
+            replica_fetch_backoff: config.get(keys::REPLICA_FETCH_BACKOFF_MS),
             recent: BatchCacheBudget::default(),
-            replica_lag_time_max: config.millis("replica.lag.time.max.ms"),
-            heartbeat_interval: config.millis("broker.heartbeat.interval.ms"),
-            session_timeout: config.millis("broker.session.timeout.ms"),
-            registration_timeout: config.millis("initial.broker.registration.timeout.ms"),
-            controlled_shutdown: config.flag("controlled.shutdown.enable"),
+            replica_lag_time_max: config.get(keys::REPLICA_LAG_TIME_MAX_MS),
+            heartbeat_interval: config.get(keys::BROKER_HEARTBEAT_INTERVAL_MS),
+            session_timeout: config.get(keys::BROKER_SESSION_TIMEOUT_MS),
+            registration_timeout: config.get(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
+            controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
             shutdown_timeout: SHUTDOWN_TIMEOUT,
-            request_timeout: config.millis("request.timeout.ms"),
+            request_timeout: config.get(keys::REQUEST_TIMEOUT_MS),
             high_watermark_checkpoint_interval: config
-                .millis("replica.high.watermark.checkpoint.interval.ms"),
-            recovery_point_checkpoint_interval: config.millis("log.flush.offset.checkpoint.interval.ms"),
+                .get(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
+            recovery_point_checkpoint_interval: config.get(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
             flush_interval: flush_interval(&config),
-            retention_check_interval: config.millis("log.retention.check.interval.ms"),
+            retention_check_interval: config.get(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
             retention_first: first_retention_check(&config),
-            producer_id_expiration: config.millis("producer.id.expiration.ms"),
-            producer_id_expiration_interval: config.millis("producer.id.expiration.check.interval.ms"),
+            producer_id_expiration: config.get(keys::PRODUCER_ID_EXPIRATION_MS),
+            producer_id_expiration_interval: config.get(keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS),
             recovery_threads: recovery_threads(&config, cores),
             config,
         })
@@ -222,27 +219,30 @@ impl BrokerSettings {
 
 /// The default leaves half of the cores to the fetchers and the kernel.
 fn network_threads(config: &Resolved, cores: usize) -> usize {
-    const KEY: &str = "minikafka.front.threads";
-    if config.is_given(KEY) { config.size(KEY) } else { (cores / 2).clamp(1, 8) }
+    let key = keys::MINIKAFKA_FRONT_THREADS;
+    if config.is_given(key.name()) { config.get(key) } else { (cores / 2).clamp(1, 8) }
 }
 
 fn recovery_threads(config: &Resolved, cores: usize) -> usize {
-    const KEY: &str = "num.recovery.threads.per.data.dir";
-    if config.is_given(KEY) { config.size(KEY).min(MAX_RECOVERY_THREADS) } else { cores.clamp(2, 16) }
+    let key = keys::NUM_RECOVERY_THREADS_PER_DATA_DIR;
+    if config.is_given(key.name()) { config.get(key).min(MAX_RECOVERY_THREADS) } else { cores.clamp(2, 16) }
 }
 
 /// Kafka never checks `flush.ms` unless the scheduler's interval is set too. Here it works on its own.
 fn flush_interval(config: &Resolved) -> Duration {
-    const KEY: &str = "log.flush.scheduler.interval.ms";
-    if config.is_given(KEY) { config.millis(KEY).min(UNLIMITED) } else { Duration::from_secs(1) }
+    let key = keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS;
+    if config.is_given(key.name()) { config.get(key).min(UNLIMITED) } else { Duration::from_secs(1) }
 }
 
 /// A short check interval shortens the default delay, but not one that was set explicitly.
 fn first_retention_check(config: &Resolved) -> Duration {
-    const KEY: &str = "log.initial.task.delay.ms";
-    let limit =
-        if config.is_given(KEY) { UNLIMITED } else { config.millis("log.retention.check.interval.ms") };
-    config.millis(KEY).min(limit)
+    let key = keys::LOG_INITIAL_TASK_DELAY_MS;
+    let limit = if config.is_given(key.name()) {
+        UNLIMITED
+    } else {
+        config.get(keys::LOG_RETENTION_CHECK_INTERVAL_MS)
+    };
+    config.get(key).min(limit)
 }
 
 fn idle(ms: i64) -> Duration {
@@ -256,7 +256,7 @@ fn listeners(config: &Resolved) -> Result<Vec<ListenerSettings>, SettingsError> 
     let advertised = config.advertised_listeners().map_err(SettingsError)?;
     let advertised_for = |name: &str| {
         let found = advertised.iter().find(|it| it.name == name)?;
-        config.text("advertised.listeners").map(|_| (found.host.clone(), found.port))
+        config.text(keys::ADVERTISED_LISTENERS.name()).map(|_| (found.host.clone(), found.port))
     };
     let bound: Vec<ListenerSettings> = config
         .listeners()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use minikafka_command::{Failure, Outcome};
 use minikafka_explain::{quorum_risk, setting_risk};
-use minikafka_model::config::{Resolved, Roles};
+use minikafka_model::config::{Resolved, Roles, keys};
 use minikafka_node::{LogFormat, load_config};
 
 use crate::args::Role;
@@ -41,11 +41,11 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
         return Err(Failure::usage(format!(
             "{}: process.roles={} is run by `minikafka {}`",
             args.config.display(),
-            config.text("process.roles").unwrap_or_default(),
+            config.text(keys::PROCESS_ROLES.name()).unwrap_or_default(),
             command_for(config.roles())
         )));
     }
-    let format = match config.text("minikafka.log.format") {
+    let format = match config.get(keys::MINIKAFKA_LOG_FORMAT) {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,
     };
@@ -59,10 +59,10 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
 
 /// Lists the risks of a node's static configuration.
 fn risks(config: &Resolved) -> Vec<String> {
-    const REPLICAS: &str = "default.replication.factor";
-    let replicas = config.is_given(REPLICAS).then(|| usize::try_from(config.int(REPLICAS)).ok()).flatten();
+    let key = keys::DEFAULT_REPLICATION_FACTOR;
+    let replicas = config.is_given(key.name()).then(|| usize::try_from(config.get(key)).ok()).flatten();
     let settings = config.given().into_iter().filter_map(|(key, value)| setting_risk(&key, &value, replicas));
-    settings.chain(quorum_risk(config.list("controller.quorum.voters").len())).collect()
+    settings.chain(quorum_risk(config.get(keys::CONTROLLER_QUORUM_VOTERS).len())).collect()
 }
 
 const fn command_for(roles: Roles) -> &'static str {

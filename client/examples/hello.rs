@@ -10,8 +10,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let servers = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:9092".to_owned());
     let client = Client::builder().bootstrap(servers).build()?;
     match client.admin().create_topics(&[NewTopic::new("hello").partitions(1)], false).await {
-        Ok(answers) => {
-            for (name, made) in answers {
+        Ok(responses) => {
+            for (name, made) in responses {
                 match made {
                     Ok(_) => println!("made topic {name}"),
                     Err(error) => println!("topic {name}: {error}"),

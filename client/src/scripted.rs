@@ -355,8 +355,8 @@ impl Model {
             partitions: partitions.collect(),
             ..Default::default()
         };
-        let asked = request.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
-        let others = asked.filter(|name| *name != TOPIC).map(|name| MetadataTopic {
+        let requested = request.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
+        let others = requested.filter(|name| *name != TOPIC).map(|name| MetadataTopic {
             name: Some(name.to_owned()),
             error_code: if name.contains(' ') { 17 } else { 3 },
             ..Default::default()

@@ -140,7 +140,7 @@ async fn variables_of_kubernetes_and_images_are_skipped() {
 }
 
 #[tokio::test]
-async fn a_broker_with_stale_metadata_is_not_the_only_one_asked() {
+async fn a_broker_with_stale_metadata_is_not_the_only_one_queried() {
     let brokers = two_brokers().await;
     // Broker 2 appears only after the client has connected to broker 1.
     let both = brokers[0].model().brokers.take();

@@ -17,49 +17,49 @@ use crate::cluster_codec::{Bad, id_bytes, uuid};
 
 /// The command for the controller event queue, or `None` if the request does not need the queue.
 pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Result<Option<Command>, Bad> {
-    use admin_request::Command as Asked;
+    use admin_request::Command as Request;
     let command = match it {
-        Asked::CreateTopics(it) => match request_id {
+        Request::CreateTopics(it) => match request_id {
             Some(request_id) => Command::CreateTopicsOnce { request_id, command: create_topics(it) },
             None => Command::CreateTopics(create_topics(it)),
         },
-        Asked::DeleteTopics(it) => Command::DeleteTopics(delete_topics(it)?),
-        Asked::CreatePartitions(it) => Command::CreatePartitions(create_partitions(it)),
-        Asked::ElectLeaders(it) => Command::ElectLeaders(ElectLeaders {
+        Request::DeleteTopics(it) => Command::DeleteTopics(delete_topics(it)?),
+        Request::CreatePartitions(it) => Command::CreatePartitions(create_partitions(it)),
+        Request::ElectLeaders(it) => Command::ElectLeaders(ElectLeaders {
             kind: if it.unclean { ElectionKind::Unclean } else { ElectionKind::Preferred },
             partitions: named(it.partitions, it.all),
         }),
-        Asked::ReassignPartitions(it) => Command::ReassignPartitions(reassign_partitions(it)?),
-        Asked::ListReassignments(it) => Command::ListReassignments(named(it.partitions, it.all)),
-        Asked::IncrementalAlterConfigs(it) => Command::IncrementalAlterConfigs(change_configs(it)?),
-        Asked::AlterConfigs(it) => Command::AlterConfigs(replace_configs(it)?),
-        Asked::UnregisterBroker(it) => Command::UnregisterBroker(BrokerId(it.broker_id)),
-        Asked::UpdateFeatures(it) => Command::UpdateFeatures(update_features(it)?),
-        Asked::CreateAcls(it) => Command::CreateAcls(it.acls.into_iter().map(RawAcl::from).collect()),
-        Asked::DeleteAcls(it) => Command::DeleteAcls(it.filters.into_iter().map(RawAcl::from).collect()),
-        Asked::AlterScramCredentials(it) => {
+        Request::ReassignPartitions(it) => Command::ReassignPartitions(reassign_partitions(it)?),
+        Request::ListReassignments(it) => Command::ListReassignments(named(it.partitions, it.all)),
+        Request::IncrementalAlterConfigs(it) => Command::IncrementalAlterConfigs(change_configs(it)?),
+        Request::AlterConfigs(it) => Command::AlterConfigs(replace_configs(it)?),
+        Request::UnregisterBroker(it) => Command::UnregisterBroker(BrokerId(it.broker_id)),
+        Request::UpdateFeatures(it) => Command::UpdateFeatures(update_features(it)?),
+        Request::CreateAcls(it) => Command::CreateAcls(it.acls.into_iter().map(RawAcl::from).collect()),
+        Request::DeleteAcls(it) => Command::DeleteAcls(it.filters.into_iter().map(RawAcl::from).collect()),
+        Request::AlterScramCredentials(it) => {
             Command::AlterScramCredentials(it.changes.into_iter().map(scram_change).collect())
         }
-        Asked::DescribeQuorum(_) => return Ok(None),
+        Request::DescribeQuorum(_) => return Ok(None),
     };
     Ok(Some(command))
 }
 
 /// Wraps an admin response in its envelope. Any other response is returned unchanged.
-pub(crate) fn answer(it: Response) -> Result<admin_response::Answer, Response> {
-    use admin_response::Answer as Told;
-    let outcomes = |outcomes: Vec<wire::Outcome>| Told::Outcomes(wire::Outcomes { outcomes });
+pub(crate) fn response(it: Response) -> Result<admin_response::Answer, Response> {
+    use admin_response::Answer as Reply;
+    let outcomes = |outcomes: Vec<wire::Outcome>| Reply::Outcomes(wire::Outcomes { outcomes });
     Ok(match it {
         Response::CreatedTopics(topics) => {
-            Told::CreatedTopics(wire::CreatedTopics { topics: topics.into_iter().map(created).collect() })
+            Reply::CreatedTopics(wire::CreatedTopics { topics: topics.into_iter().map(created).collect() })
         }
         Response::DeletedTopics(topics) => {
-            Told::DeletedTopics(wire::DeletedTopics { topics: topics.into_iter().map(deleted).collect() })
+            Reply::DeletedTopics(wire::DeletedTopics { topics: topics.into_iter().map(deleted).collect() })
         }
         Response::CreatedPartitions(topics) => {
-            Told::TopicOutcomes(wire::TopicOutcomes { topics: topics.into_iter().map(grown).collect() })
+            Reply::TopicOutcomes(wire::TopicOutcomes { topics: topics.into_iter().map(grown).collect() })
         }
-        Response::Elected(partitions) => Told::PartitionOutcomes(wire::PartitionOutcomes {
+        Response::Elected(partitions) => Reply::PartitionOutcomes(wire::PartitionOutcomes {
             partitions: partitions.into_iter().map(elected).collect(),
         }),
         Response::Reassigned(partitions) => {
@@ -67,7 +67,7 @@ pub(crate) fn answer(it: Response) -> Result<admin_response::Answer, Response> {
         }
         Response::Reassignments(partitions) => {
             let partitions = partitions.into_iter().map(ongoing).collect();
-            Told::Reassignments(wire::Reassignments { partitions })
+            Reply::Reassignments(wire::Reassignments { partitions })
         }
         Response::AlteredConfigs(resources) => {
             outcomes(resources.into_iter().map(|it| outcome(it.outcome)).collect())
@@ -77,7 +77,7 @@ pub(crate) fn answer(it: Response) -> Result<admin_response::Answer, Response> {
             outcomes(results.into_iter().map(outcome).collect())
         }
         Response::DeletedAcls(filters) => {
-            Told::DeletedAcls(wire::DeletedAcls { filters: filters.into_iter().map(deleted_acls).collect() })
+            Reply::DeletedAcls(wire::DeletedAcls { filters: filters.into_iter().map(deleted_acls).collect() })
         }
         other @ (Response::Refused(_)
         | Response::Registered(_)
@@ -138,14 +138,14 @@ fn create_topics(it: wire::CreateTopics) -> CreateTopics {
 
 fn created(it: CreatedTopic) -> wire::CreatedTopic {
     match it.outcome {
-        Ok(facts) => wire::CreatedTopic {
+        Ok(metadata) => wire::CreatedTopic {
             name: it.name,
-            topic_id: id_bytes(facts.id.0),
+            topic_id: id_bytes(metadata.id.0),
             error_code: ErrorCode::None.code().into(),
             message: None,
-            partitions: facts.partitions,
-            replication_factor: facts.replication_factor,
-            configs: facts.configs.into_iter().map(config_entry).collect(),
+            partitions: metadata.partitions,
+            replication_factor: metadata.replication_factor,
+            configs: metadata.configs.into_iter().map(config_entry).collect(),
         },
         Err(refusal) => wire::CreatedTopic {
             name: it.name,

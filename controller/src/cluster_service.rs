@@ -104,17 +104,17 @@ impl ClusterService {
     /// Sends a command to the engine and waits for its response.
     async fn ask(&self, command: Command, wait: Duration) -> Result<ControlResponse, Refused> {
         let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
-        let (reply, answered) = oneshot::channel();
+        let (reply, responded) = oneshot::channel();
         let work = Work::Command(minikafka_quorum::Request { command, deadline, reply });
         if !self.queue.put(work) {
             let text = "the controller is overloaded or shutting down; nothing was done";
             return Err(self.status(ErrorCode::RequestTimedOut, text));
         }
-        match answered.await {
+        match responded.await {
             Ok(Ok(ControlResponse::Refused(refusal))) => {
                 Err(self.status(refusal.code, refusal.message.unwrap_or_default()))
             }
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(CommandError { code, message })) => Err(self.status(code, message)),
             Err(_) => Err(self
                 .status(ErrorCode::NotController, "the controller is shutting down; the outcome is unknown")),
@@ -143,8 +143,8 @@ impl ClusterService {
         );
     }
 
-    fn unexpected(&self, answer: &ControlResponse) -> wire::Status {
-        tracing::error!("the engine's response does not match the request type: {answer:?}");
+    fn unexpected(&self, response: &ControlResponse) -> wire::Status {
+        tracing::error!("the engine's response does not match the request type: {response:?}");
         self.status(ErrorCode::UnknownServerError, "the controller produced a response of the wrong type")
     }
 
@@ -211,10 +211,10 @@ impl ClusterService {
         let Some(command) = admin_codec::command(command, request_id).map_err(|bad| self.bad(&bad))? else {
             return self.quorum().map(admin_response::Answer::QuorumState);
         };
-        let answer = self.ask(command, wait_of(it.timeout_ms)).await?;
+        let response = self.ask(command, wait_of(it.timeout_ms)).await?;
         // A client that has created a topic may query any broker for it next.
         self.shared.known_everywhere(KNOWN_WITHIN).await;
-        admin_codec::answer(answer).map_err(|other| self.unexpected(&other))
+        admin_codec::response(response).map_err(|other| self.unexpected(&other))
     }
 
     fn quorum(&self) -> Result<wire::QuorumState, Refused> {
@@ -275,12 +275,12 @@ impl Cluster for ClusterService {
         let it = request.into_inner();
         let broker = BrokerId(it.caller.as_ref().map_or(-1, |caller| caller.node_id));
         self.pass(FaultKind::Heartbeats, broker, Direction::In).await?;
-        let answer = match self.register(it).await {
+        let response = match self.register(it).await {
             Ok(broker_epoch) => wire::RegisterBrokerResponse { status: self.fine(), broker_epoch },
             Err(refused) => wire::RegisterBrokerResponse { status: Some(refused), broker_epoch: -1 },
         };
         self.pass(FaultKind::Heartbeats, broker, Direction::Out).await?;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn heartbeat(
@@ -295,12 +295,12 @@ impl Cluster for ClusterService {
             let applied = (it.metadata_offset >= 0).then_some(MetadataOffset(it.metadata_offset));
             self.note(caller, it.broker_epoch, applied);
         }
-        let answer = self.beat(caller, &it).await.unwrap_or_else(|refused| wire::HeartbeatResponse {
+        let response = self.beat(caller, &it).await.unwrap_or_else(|refused| wire::HeartbeatResponse {
             status: Some(refused),
             ..wire::HeartbeatResponse::default()
         });
         self.pass(FaultKind::Heartbeats, broker, Direction::Out).await?;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn alter_partition(
@@ -310,12 +310,12 @@ impl Cluster for ClusterService {
         let it = request.into_inner();
         let broker = BrokerId(it.caller.as_ref().map_or(-1, |caller| caller.node_id));
         self.pass(FaultKind::Isr, broker, Direction::In).await?;
-        let answer = match self.alter(self.welcome(it.caller.as_ref()), it).await {
+        let response = match self.alter(self.welcome(it.caller.as_ref()), it).await {
             Ok(results) => wire::AlterPartitionResponse { status: self.fine(), results },
             Err(refused) => wire::AlterPartitionResponse { status: Some(refused), results: Vec::new() },
         };
         self.pass(FaultKind::Isr, broker, Direction::Out).await?;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn allocate_producer_ids(
@@ -338,7 +338,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::AdminResponse>, Status> {
         let request_id = header(&request, REQUEST_ID_HEADER);
         Ok(Response::new(match self.carry_out(request.into_inner(), request_id).await {
-            Ok(answer) => wire::AdminResponse { status: self.fine(), answer: Some(answer) },
+            Ok(response) => wire::AdminResponse { status: self.fine(), answer: Some(response) },
             Err(refused) => wire::AdminResponse { status: Some(refused), answer: None },
         }))
     }

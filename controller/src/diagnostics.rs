@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use minikafka_explain::{BrokerLiveness, ControllerFacts, Facts, Node, Query, Question, Step, StepKind};
+use minikafka_explain::{
+    BrokerLiveness, ControllerDiagnostics, Node, NodeDiagnostics, PartitionQuery, Query, Step, StepKind,
+};
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::TraceId;
 use minikafka_node::net::host_port;
@@ -10,7 +12,8 @@ use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_caller, collect_trace, facts_answer, partition_facts, read_question, steps_answer,
+    Peer, check_caller, collect_trace, diagnostics_response, partition_diagnostics, read_query,
+    steps_response,
 };
 use minikafka_quorum::ControllerEvent;
 use serde_json::Value;
@@ -23,14 +26,14 @@ const DECISIONS: usize = 100;
 
 /// Serves diagnostic queries about this controller.
 #[derive(Debug, Clone)]
-pub(crate) struct ControllerDiagnostics {
+pub(crate) struct DiagnosticsService {
     pub(crate) shared: Arc<Shared>,
     /// The brokers' gRPC listener (`inter.broker.listener.name`), if it is configured on the controllers.
     pub(crate) broker_listener: String,
     pub(crate) security: NodeSecurity,
 }
 
-impl ControllerDiagnostics {
+impl DiagnosticsService {
     /// Queries every node, including this one, and returns the explanation.
     pub(crate) async fn explain(self, query: Query) -> Value {
         let picture = self.shared.picture.load_full();
@@ -66,31 +69,31 @@ impl ControllerDiagnostics {
     /// The controller's changes to these partitions within the requested time range.
     fn decisions(&self, partitions: &[TracedPartition]) -> Vec<Step> {
         let about = |it: &TracedPartition| {
-            let told = self.shared.events.newest(DECISIONS, |event| match event {
+            let events = self.shared.events.newest(DECISIONS, |event| match event {
                 ControllerEvent::Control(event) => event
                     .partition()
                     .is_some_and(|(topic, index)| **topic == *it.topic && index.0 == it.partition),
                 ControllerEvent::Quorum(_) => false,
             });
             let meant =
-                |told: &RecordedEvent<ControllerEvent>| (it.from_ms..=it.to_ms).contains(&told.time_ms);
-            let step = |told: RecordedEvent<ControllerEvent>| Step {
-                time_us: told.time_ms * 1000,
+                |events: &RecordedEvent<ControllerEvent>| (it.from_ms..=it.to_ms).contains(&events.time_ms);
+            let step = |events: RecordedEvent<ControllerEvent>| Step {
+                time_us: events.time_ms * 1000,
                 node: format!("controller {}", self.shared.id),
                 topic: it.topic.clone(),
                 partition: it.partition,
-                what: StepKind::Decided { text: told.text },
+                what: StepKind::Decided { text: events.text },
             };
-            told.into_iter().filter(meant).map(step).collect::<Vec<_>>()
+            events.into_iter().filter(meant).map(step).collect::<Vec<_>>()
         };
         partitions.iter().flat_map(about).collect()
     }
 
-    pub(crate) fn facts(&self, question: &Question) -> ControllerFacts {
+    pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> ControllerDiagnostics {
         let (picture, now) = (self.shared.picture.load(), self.shared.clock.mono());
         let contacts = self.shared.contacts.lock();
         let ms = |span: std::time::Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        let life = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
+        let incarnation = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
             id: broker.id,
             fenced: broker.fenced,
             heard_ms_ago: contacts
@@ -99,32 +102,33 @@ impl ControllerDiagnostics {
                 .map(|contact| ms(now.since(contact.at))),
             session_left_ms: picture.sessions.get(&broker.id).copied().flatten().map(ms),
         };
-        ControllerFacts {
+        ControllerDiagnostics {
             id: self.shared.id,
             active: picture.active,
             term: picture.quorum.term,
             voters: self.shared.endpoints.len(),
             metadata_offset: picture.image.offset(),
-            partition: partition_facts(&picture.image, question),
-            brokers: picture.image.brokers().values().map(life).collect(),
+            partition: partition_diagnostics(&picture.image, query),
+            brokers: picture.image.brokers().values().map(incarnation).collect(),
             shortage: picture.shortage.clone(),
         }
     }
 }
 
 #[tonic::async_trait]
-impl Witness for ControllerDiagnostics {
+impl Witness for DiagnosticsService {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
         check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
-        let question = read_question(it)?;
-        let facts = Facts { broker: None, controller: Some(ControllerDiagnostics::facts(self, &question)) };
-        Ok(Response::new(facts_answer(&facts)))
+        let query = read_query(it)?;
+        let diagnostics =
+            NodeDiagnostics { broker: None, controller: Some(DiagnosticsService::diagnostics(self, &query)) };
+        Ok(Response::new(diagnostics_response(&diagnostics)))
     }
 
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {
         let it = request.get_ref();
         check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
-        Ok(Response::new(steps_answer(&self.decisions(&it.partitions))))
+        Ok(Response::new(steps_response(&self.decisions(&it.partitions))))
     }
 }

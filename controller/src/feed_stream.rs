@@ -43,7 +43,7 @@ struct Stream {
 impl Stream {
     /// None ends the stream.
     async fn one_round(&mut self) -> Option<()> {
-        let mut news = self.shared.feed_end.subscribe();
+        let mut update = self.shared.feed_end.subscribe();
         let mut turns = self.shared.turns.subscribe();
         match self.shared.feed.next(&mut self.cursor, ENTRIES, ENTRY_BYTES) {
             Next::Entries(entries) => {
@@ -77,7 +77,7 @@ impl Stream {
         }
         self.look_for_a_leader().await?;
         tokio::select! {
-            changed = news.changed() => changed.ok(),
+            changed = update.changed() => changed.ok(),
             changed = turns.changed() => changed.ok(),
             () = tokio::time::sleep(PROGRESS) => Some(()),
             () = self.chunks.closed() => None,

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{Facts, Query};
+use minikafka_explain::{NodeDiagnostics, Query};
 use minikafka_model::TraceId;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use minikafka_raft::VoterStatus;
 use minikafka_watch::{ControllerReport, Metadata, Raft, Roles, WatchRequest};
 use serde_json::{Value, json};
 
-use crate::diagnostics::ControllerDiagnostics;
+use crate::diagnostics::DiagnosticsService;
 use crate::settings::ControllerSettings;
 use crate::shared::{Picture, Shared};
 
@@ -19,7 +19,7 @@ use crate::shared::{Picture, Shared};
 #[derive(Debug)]
 pub(crate) struct ControllerHttpHandler {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) diagnostics: ControllerDiagnostics,
+    pub(crate) diagnostics: DiagnosticsService,
     pub(crate) settings: ControllerSettings,
 }
 
@@ -62,8 +62,8 @@ impl HttpHandler for ControllerHttpHandler {
     }
 
     fn events(&self, after: u64, most: usize) -> Vec<Value> {
-        let told = self.shared.events.after(after, most);
-        told.iter().filter_map(|event| serde_json::to_value(event).ok()).collect()
+        let events = self.shared.events.after(after, most);
+        events.iter().filter_map(|event| serde_json::to_value(event).ok()).collect()
     }
 
     fn config(&self) -> Value {
@@ -101,8 +101,9 @@ impl HttpHandler for ControllerHttpHandler {
             fast_failover: self.settings.fast_failover(),
             sessions_ms: sessions.iter().filter_map(|(id, left)| Some((id.0, ms((*left)?)))).collect(),
             metadata: Metadata::newer_than(request.metadata_offset, image, configured),
-            facts: request
-                .answers(|it| Some(Facts { broker: None, controller: Some(self.diagnostics.facts(it)) })),
+            facts: request.evaluate(|it| {
+                Some(NodeDiagnostics { broker: None, controller: Some(self.diagnostics.diagnostics(it)) })
+            }),
         };
         serde_json::to_value(Roles { broker: None, controller: Some(report) })
     }
@@ -146,14 +147,14 @@ impl ControllerHttpHandler {
         let (image, now) = (&picture.image, self.shared.clock.mono());
         let contacts = self.shared.contacts.lock();
         let broker = |it: &minikafka_metadata::BrokerRegistration| {
-            let heard = contacts.get(&it.id).filter(|contact| contact.epoch == it.epoch);
+            let last_contact = contacts.get(&it.id).filter(|contact| contact.epoch == it.epoch);
             json!({
                 "id": it.id.0,
                 "broker_epoch": it.epoch.0,
                 "fenced": it.fenced,
                 "in_controlled_shutdown": it.in_controlled_shutdown,
-                "heard_ms_ago": heard.map(|contact| ms(now.since(contact.at))),
-                "metadata_offset": heard.and_then(|contact| contact.applied).map(|at| at.0),
+                "heard_ms_ago": last_contact.map(|contact| ms(now.since(contact.at))),
+                "metadata_offset": last_contact.and_then(|contact| contact.applied).map(|at| at.0),
                 "session_left_ms": picture.sessions.get(&it.id).copied().flatten().map(ms),
             })
         };

@@ -7,6 +7,7 @@
 mod admin_codec;
 mod cluster_codec;
 mod cluster_service;
+mod counters;
 mod crash_detector;
 mod diagnostics;
 mod directory;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use minikafka_model::config::keys;
 use minikafka_node::{
     LogFormat, environment, exit_on_panic, init_telemetry, load_config, print_version_or_help,
     raise_malloc_thresholds,
@@ -32,7 +33,7 @@ fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
 fn run() -> Result<(), (u8, String)> {
     let (file, set) = arguments().map_err(|text| (2, text))?;
     let loaded = load_config(Some(&file), environment(), &set).map_err(|e| (2, e.to_string()))?;
-    let format = match loaded.resolved.text("minikafka.log.format") {
+    let format = match loaded.resolved.get(keys::MINIKAFKA_LOG_FORMAT) {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,
     };

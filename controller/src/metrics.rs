@@ -1,31 +1,10 @@
 //! The controller's metrics for `/metrics`.
 
-use minikafka_metadata::{Delta, Image, Recovery};
+use minikafka_metadata::Image;
 use minikafka_model::metric::controller as list;
-use minikafka_node::{Count, Scrape};
+use minikafka_node::Scrape;
 
 use crate::shared::{Picture, Shared};
-
-/// The counters of one controller.
-#[derive(Debug, Default)]
-pub(crate) struct ControllerMetrics {
-    unclean_elections: Count,
-    elr_elections: Count,
-}
-
-impl ControllerMetrics {
-    /// An entry was committed that this process had seen being appended.
-    pub(crate) fn committed(&self, delta: &Delta) {
-        for change in delta.partitions.values() {
-            let (Some(before), after) = (&change.before, &change.after) else { continue };
-            if before.recovery == Recovery::Recovered && after.recovery == Recovery::Recovering {
-                self.unclean_elections.one();
-            } else if after.leader.is_some_and(|leader| before.elr.contains(&leader)) {
-                self.elr_elections.one();
-            }
-        }
-    }
-}
 
 /// Adds all of this controller's metrics to a scrape.
 pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {

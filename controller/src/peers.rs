@@ -114,19 +114,19 @@ struct Link {
 
 impl Link {
     async fn run(mut self) {
-        let mut told = String::new();
+        let mut events = String::new();
         loop {
             match self.serve_one_connection().await {
-                Ok(()) => told.clear(),
+                Ok(()) => events.clear(),
                 Err(why) => {
                     // Once per reason: a peer that is down would fill the log otherwise.
-                    if why != told {
+                    if why != events {
                         tracing::info!(
                             "[RaftManager id={}] no connection to controller {}: {why}",
                             self.identity.id,
                             self.peer
                         );
-                        told = why;
+                        events = why;
                     }
                 }
             }
@@ -158,9 +158,9 @@ impl Link {
         };
         let hello = Envelope { trace_parent: String::new(), body: Some(Body::Hello(hello)) };
         sender.try_send(hello).map_err(|_| "the stream did not open".to_owned())?;
-        let answer =
+        let response =
             client.exchange(ReceiverStream::new(receiver)).await.map_err(|e| e.message().to_owned())?;
-        let mut refusals = answer.into_inner();
+        let mut refusals = response.into_inner();
         (self.inbox)(FromPeers::Opened(self.peer));
         let ended = loop {
             tokio::select! {

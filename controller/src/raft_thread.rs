@@ -89,7 +89,7 @@ impl RaftThread {
                 Output::Send { to, message } => self.peers.send(to, &message),
                 // The caller may have stopped waiting.
                 Output::Reply { to, outcome } => drop(to.send(outcome)),
-                Output::Event(event) => self.shared.tell(event),
+                Output::Event(event) => self.shared.emit(event),
                 Output::Applied { delta: Some(delta), .. } => self.shared.metrics.committed(&delta),
                 Output::Applied { delta: None, .. } => {}
             }

@@ -29,11 +29,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::cluster_service::ClusterService;
+use crate::counters::ControllerMetrics;
 use crate::crash_detector::CrashDetector;
-use crate::diagnostics::ControllerDiagnostics;
+use crate::diagnostics::DiagnosticsService;
 use crate::directory::{self, DirectoryProblem};
 use crate::http::ControllerHttpHandler;
-use crate::metrics::ControllerMetrics;
 use crate::peers::{FRAME, Identity, Inbox, Peers, RaftService, WINDOW};
 use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
@@ -51,7 +51,6 @@ const HAND_OVER_MARGIN: Duration = Duration::from_secs(1);
 /// Why a controller does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its directory.
     #[error(transparent)]
     Directory(#[from] DirectoryProblem),
     /// Its log or vote.
@@ -121,7 +120,7 @@ impl Controller {
         let (sender, queue) = sync_channel(QUEUE);
         let (stop_network, stop_rest) = (Shutdown::new(), Shutdown::new());
         let work = WorkQueue(sender);
-        let diagnostics = ControllerDiagnostics {
+        let diagnostics = DiagnosticsService {
             shared: Arc::clone(&shared),
             broker_listener: settings.broker_listener.clone(),
             security,
@@ -241,7 +240,7 @@ impl Controller {
             Ok(()) => "transferred leadership",
             Err(_) => "leadership transfer timed out",
         };
-        self.shared.tell(ControllerEvent::Quorum(QuorumEvent {
+        self.shared.emit(ControllerEvent::Quorum(QuorumEvent {
             kind: "shutdown",
             reason: "hand-over",
             controller: self.shared.id,
@@ -351,7 +350,7 @@ struct NetworkThread {
 /// Starts the network thread, which runs the gRPC services and the Raft transport.
 fn start_network(
     settings: &ControllerSettings,
-    diagnostics: &ControllerDiagnostics,
+    diagnostics: &DiagnosticsService,
     queue: &WorkQueue,
     stop: &Shutdown,
 ) -> Result<NetworkThread, StartError> {
@@ -361,7 +360,7 @@ fn start_network(
         id: shared.id,
         directory: shared.picture.load().directory,
     };
-    let (bound, told) = sync_channel(1);
+    let (bound, events) = sync_channel(1);
     let (listen, voters, stop) = (settings.listen.clone(), settings.voters.clone(), stop.clone());
     let (queue, message_limit) = (queue.clone(), settings.message_limit());
     let detector = settings.fast_failover().then(|| CrashDetector {
@@ -381,9 +380,9 @@ fn start_network(
         };
         let address = listener.address();
         let to_engine = queue.clone();
-        let inbox: Inbox = Arc::new(move |news| {
+        let inbox: Inbox = Arc::new(move |update| {
             // A message is dropped if the queue is full. Raft retransmits it.
-            let _lost = to_engine.put(Work::Peer(news));
+            let _lost = to_engine.put(Work::Peer(update));
         });
         let peers = Peers::start(&identity, &voters, &diagnostics.security.controllers, &inbox, &stop);
         let raft = RaftService::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
@@ -394,7 +393,7 @@ fn start_network(
         let cluster = ClusterService::new(shared, queue, stop.clone());
         serve(listener, message_limit, raft, cluster, diagnostics, &stop).await;
     })?;
-    match told.recv() {
+    match events.recv() {
         Ok(Ok((address, peers))) => Ok(NetworkThread { address, peers, thread }),
         Ok(Err(text)) => Err(StartError::Bind(text)),
         Err(_) => Err(StartError::Bind("the network thread exited".to_owned())),
@@ -406,7 +405,7 @@ async fn serve(
     message_limit: usize,
     raft: RaftService,
     cluster: ClusterService,
-    diagnostics: ControllerDiagnostics,
+    diagnostics: DiagnosticsService,
     stop: &Shutdown,
 ) {
     let raft = RaftServer::new(raft).max_decoding_message_size(message_limit);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use minikafka_control::{ControlConfig, KeyRules};
 use minikafka_model::ControllerId;
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Key, Resolved, keys};
 use minikafka_node::net::host_port;
 use minikafka_node::{EventOrder, Faults};
 use minikafka_quorum::EngineConfig;
@@ -21,7 +21,6 @@ const RESERVE_BYTES: u64 = 256 << 10;
 /// The default of `socket.request.max.bytes`.
 const DEFAULT_REQUEST_BYTES: usize = 100 << 20;
 
-/// The settings of one controller.
 #[derive(Debug, Clone)]
 pub struct ControllerSettings {
     /// `node.id`.
@@ -92,7 +91,7 @@ impl ControllerSettings {
         let rules = Arc::new(KeyRules::new(Arc::clone(config)).with_initial_records(credentials));
         Ok(ControllerSettings {
             id,
-            cluster_id: config.text("minikafka.cluster.id").map(str::to_owned),
+            cluster_id: config.get(keys::MINIKAFKA_CLUSTER_ID).map(str::to_owned),
             voters,
             listen: host_port(&listener.host, listener.port),
             directory: PathBuf::from(directory),
@@ -100,14 +99,14 @@ impl ControllerSettings {
             event_order: EventOrder::default(),
             fault_table: Arc::default(),
             broker_listener: config.inter_broker_listener(),
-            http: config.text("minikafka.http.listen").map(str::to_owned),
-            faults: config.flag("minikafka.lab.faults.enable"),
-            ready_file: config.text("minikafka.ready.file").map(PathBuf::from),
+            http: config.get(keys::MINIKAFKA_HTTP_LISTEN).map(str::to_owned),
+            faults: config.get(keys::MINIKAFKA_LAB_FAULTS_ENABLE),
+            ready_file: config.get(keys::MINIKAFKA_READY_FILE).map(PathBuf::from),
             timers: timers(config),
             limits: Limits::default(),
-            snapshot_bytes: u64::try_from(config.int("metadata.log.max.record.bytes.between.snapshots"))
+            snapshot_bytes: u64::try_from(config.get(keys::METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS))
                 .unwrap_or(u64::MAX),
-            snapshot_interval: config.millis("metadata.log.max.snapshot.interval.ms"),
+            snapshot_interval: config.get(keys::METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS),
             control: ControlConfig { rules, ..ControlConfig::of(id, config) },
             given: config.given_redacted(),
         })
@@ -145,21 +144,23 @@ impl ControllerSettings {
 
 /// The default Raft timeouts, overridden by any Kafka keys that are set.
 fn timers(config: &Resolved) -> Timers {
-    let given = |key: &str| config.is_given(key).then(|| config.millis(key)).filter(|span| !span.is_zero());
+    let given = |key: Key<Duration>| {
+        config.is_given(key.name()).then(|| config.get(key)).filter(|span| !span.is_zero())
+    };
     let mut timers = Timers::default();
-    if let Some(silence) = given("controller.quorum.fetch.timeout.ms") {
+    if let Some(silence) = given(keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS) {
         timers.patience = Span { min: silence, max: silence * 2 };
         // As in Kafka, 1.5 times the followers' fetch timeout (KAFKA-15489).
         timers.check_quorum = silence * 3 / 2;
         timers.heartbeat = timers.heartbeat.min(silence / 4);
     }
-    if let Some(election) = given("controller.quorum.election.timeout.ms") {
+    if let Some(election) = given(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS) {
         timers.retry = Span { min: election, max: election * 2 };
     }
-    if let Some(most) = given("controller.quorum.election.backoff.max.ms") {
+    if let Some(most) = given(keys::CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS) {
         timers.hurry = Span { min: timers.hurry.min.min(most), max: most };
     }
-    if let Some(call) = given("controller.quorum.request.timeout.ms") {
+    if let Some(call) = given(keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS) {
         timers.transfer = call;
     }
     timers

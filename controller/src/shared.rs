@@ -17,7 +17,7 @@ use minikafka_raft::Status;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
-use crate::metrics::ControllerMetrics;
+use crate::counters::ControllerMetrics;
 use crate::peers::FromPeers;
 
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
@@ -128,8 +128,8 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// Keeps an event and writes it to the log.
-    pub(crate) fn tell(&self, event: ControllerEvent) {
-        self.events.tell(self.clock.wall(), event);
+    pub(crate) fn emit(&self, event: ControllerEvent) {
+        self.events.emit(self.clock.wall(), event);
     }
 
     /// Waits until every live broker has applied the metadata committed so far. `within` bounds the delay

@@ -51,8 +51,13 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
         EventRing { kept: Mutex::default(), capacity: capacity.max(1), order }
     }
 
-    /// Records and logs an event.
+    #[deprecated(note = "renamed to `emit`")]
     pub fn tell(&self, time: WallMs, event: E) {
+        self.emit(time, event);
+    }
+
+    /// Records and logs an event.
+    pub fn emit(&self, time: WallMs, event: E) {
         let text = event.to_string();
         tracing::info!("{text}");
         self.record(time, text, event);
@@ -109,7 +114,7 @@ mod tests {
     fn eviction_leaves_a_sequence_gap() {
         let ring = EventRing::new(2, EventOrder::default());
         for kind in ["first", "second", "third"] {
-            ring.tell(WallMs(5), Note { kind });
+            ring.emit(WallMs(5), Note { kind });
         }
         let all = ring.after(0, 10);
         assert_eq!(
@@ -128,7 +133,7 @@ mod tests {
         let order = EventOrder::default();
         let (one, other) = (EventRing::new(9, order.clone()), EventRing::new(9, order.clone()));
         for (ring, kind) in [(&one, "first"), (&other, "second"), (&one, "third")] {
-            ring.tell(WallMs(5), Note { kind });
+            ring.emit(WallMs(5), Note { kind });
         }
         let seqs =
             |ring: &EventRing<Note>| ring.after(0, 10).iter().map(|entry| entry.seq).collect::<Vec<_>>();

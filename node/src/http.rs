@@ -242,7 +242,7 @@ async fn client_faults(State(shared): State<Shared>, body: String) -> (StatusCod
 
 async fn respond(result: DiagnosticFuture) -> (StatusCode, Json<Value>) {
     match result.await {
-        Ok(answer) => (StatusCode::OK, Json(answer)),
+        Ok(response) => (StatusCode::OK, Json(response)),
         Err(wrong) => (StatusCode::BAD_REQUEST, Json(json!({"error": wrong}))),
     }
 }
@@ -347,10 +347,10 @@ mod tests {
             body.len()
         );
         stream.write_all(text.as_bytes()).await.expect("sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("answered");
-        let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-        let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.expect("answered");
+        let status = response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
+        let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
         (status, serde_json::from_str(body).unwrap_or(Value::Null))
     }
 

@@ -5,6 +5,7 @@
 
 mod certificates;
 mod clock;
+mod deprecated;
 mod descriptor_cache;
 mod dir_lock;
 mod disk_faults;
@@ -63,8 +64,4 @@ pub use version::{print_version_or_help, version};
 pub use volume::VolumeSpace;
 pub use warning_limiter::WarningLimiter;
 
-// Names from the first release.
-#[doc(hidden)]
-pub use self::{
-    DiagnosticFuture as Inquired, DiagnosticQuery as Inquiry, HttpHandler as Surface, RecordedEvent as Told,
-};
+pub use deprecated::*;

@@ -32,7 +32,7 @@ impl Disk for OsDisk {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             // Follow symbolic links. A dangling link counts as a file that cannot be opened.
-            let is_dir = fs::metadata(entry.path()).is_ok_and(|facts| facts.is_dir());
+            let is_dir = fs::metadata(entry.path()).is_ok_and(|metadata| metadata.is_dir());
             let kind = if is_dir { EntryKind::Directory } else { EntryKind::File };
             found.push(DirEntry { name, kind });
         }

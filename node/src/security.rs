@@ -3,7 +3,7 @@
 use std::net::ToSocketAddrs;
 use std::sync::{Arc, OnceLock};
 
-use minikafka_model::config::{Resolved, SecurityProtocol};
+use minikafka_model::config::{Resolved, SecurityProtocol, keys};
 use minikafka_security::tls::{ClientAuth, TlsSettings};
 use minikafka_security::{Secret, SetupError};
 
@@ -17,7 +17,6 @@ const MIN_TOKEN_LENGTH: usize = 16;
 /// Why a node's security configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages document the variants")]
 pub enum SecurityError {
     #[error("listener {0} connects nodes, which authenticate each other with mutual TLS: {1}")]
     Stores(String, SetupError),
@@ -61,7 +60,7 @@ impl NodeSecurity {
         let inter_broker = config.inter_broker_listener();
         let brokers = if config.roles().broker {
             transport(config, &inter_broker)?
-        } else if config.is_given("inter.broker.listener.name") {
+        } else if config.is_given(keys::INTER_BROKER_LISTENER_NAME.name()) {
             // A dedicated controller calls brokers only for diagnostics, and may lack their stores.
             transport(config, &inter_broker).unwrap_or_else(|_| controllers.clone())
         } else {
@@ -107,14 +106,14 @@ fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityErr
     let roles = config.roles();
     let settings = if trust_keys.iter().any(|key| config.listener_text(listener, key).is_some()) {
         TlsSettings::of_listener(config, listener)
-    } else if roles.broker && roles.controller && config.list("controller.quorum.voters").len() == 1 {
+    } else if roles.broker && roles.controller && config.get(keys::CONTROLLER_QUORUM_VOTERS).len() == 1 {
         let stores = process_stores()?;
         TlsSettings::load(&|key| stores.iter().find(|it| it.0 == key).map(|it| it.1.clone()))
     } else {
         // The system's public CAs must not decide who is a node.
         return Err(SecurityError::NoTruststore(listener.to_owned()));
     };
-    let subjects = config.text("minikafka.node.subjects").unwrap_or_default().split(';').map(str::trim);
+    let subjects = config.get(keys::MINIKAFKA_NODE_SUBJECTS).unwrap_or_default().split(';').map(str::trim);
     let subjects = subjects.filter(|subject| !subject.is_empty()).map(str::to_owned).collect();
     settings
         .and_then(|settings| Transport::mutual_tls(&settings, subjects))
@@ -137,19 +136,19 @@ fn process_stores() -> Result<&'static [(&'static str, String)], CertificateErro
 
 /// Returns who may use the node's HTTP server.
 pub fn http_access(config: &Resolved) -> Result<HttpAccess, SecurityError> {
-    let token = config.text("minikafka.http.token");
+    let token = config.get(keys::MINIKAFKA_HTTP_TOKEN);
     if token.is_some_and(|it| it.len() < MIN_TOKEN_LENGTH || !it.bytes().all(|it| it.is_ascii_graphic())) {
         return Err(SecurityError::WeakToken);
     }
     let https = || TlsSettings::of_listener(config, "HTTP")?.server_config(ClientAuth::None).map(Arc::new);
     let tls =
-        config.flag("minikafka.http.ssl.enable").then(https).transpose().map_err(SecurityError::Https)?;
+        config.get(keys::MINIKAFKA_HTTP_SSL_ENABLE).then(https).transpose().map_err(SecurityError::Https)?;
     Ok(HttpAccess { restricted: restricts_http(config), token: token.map(Secret::new), tls })
 }
 
 /// Whether the node's HTTP routes need a token.
 pub fn restricts_http(config: &Resolved) -> bool {
-    config.is_secured() || config.text("minikafka.http.token").is_some()
+    config.is_secured() || config.get(keys::MINIKAFKA_HTTP_TOKEN).is_some()
 }
 
 /// Logs a warning for each address beyond loopback that accepts anonymous requests.
@@ -194,12 +193,14 @@ fn exposures(config: &Resolved) -> Vec<String> {
             ));
         }
     }
-    if let Some(address) = config.text("minikafka.http.listen").filter(|address| is_exposed(address)) {
+    if let Some(address) = config.get(keys::MINIKAFKA_HTTP_LISTEN).filter(|address| is_exposed(address)) {
         if !restricts_http(config) {
             warnings.push(format!(
                 "HTTP on {address} listens beyond loopback without authentication; set minikafka.http.token"
             ));
-        } else if config.is_given("minikafka.http.token") && !config.flag("minikafka.http.ssl.enable") {
+        } else if config.is_given(keys::MINIKAFKA_HTTP_TOKEN.name())
+            && !config.get(keys::MINIKAFKA_HTTP_SSL_ENABLE)
+        {
             warnings.push(format!(
                 "HTTP on {address} receives its token unencrypted; set minikafka.http.ssl.enable=true"
             ));

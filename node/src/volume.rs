@@ -22,9 +22,9 @@ impl VolumeSpace {
     }
 
     pub(crate) fn of_file_system(directory: &Path) -> io::Result<VolumeSpace> {
-        let facts = rustix::fs::statvfs(directory)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(facts.f_frsize);
-        Ok(VolumeSpace { total: bytes(facts.f_blocks), usable: bytes(facts.f_bavail) })
+        let metadata = rustix::fs::statvfs(directory)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(metadata.f_frsize);
+        Ok(VolumeSpace { total: bytes(metadata.f_blocks), usable: bytes(metadata.f_bavail) })
     }
 }
 

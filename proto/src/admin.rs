@@ -18,22 +18,22 @@ pub trait AdminCommand: Send + 'static {
     fn wrap(self) -> admin_request::Command;
 
     /// Its answer out of the envelope; none where that holds another kind.
-    fn unwrap(answer: admin_response::Answer) -> Option<Self::Answer>;
+    fn unwrap(response: admin_response::Answer) -> Option<Self::Answer>;
 }
 
 macro_rules! admin_commands {
-    ($($command:ident => $answer:ident;)*) => {$(
+    ($($command:ident => $response:ident;)*) => {$(
         impl AdminCommand for $command {
-            type Answer = $answer;
+            type Answer = $response;
             const NAME: &'static str = stringify!($command);
 
             fn wrap(self) -> admin_request::Command {
                 admin_request::Command::$command(self)
             }
 
-            fn unwrap(answer: admin_response::Answer) -> Option<$answer> {
-                match answer {
-                    admin_response::Answer::$answer(answer) => Some(answer),
+            fn unwrap(response: admin_response::Answer) -> Option<$response> {
+                match response {
+                    admin_response::Answer::$response(response) => Some(response),
                     _ => None,
                 }
             }

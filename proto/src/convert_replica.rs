@@ -14,19 +14,13 @@ pub enum Malformed {
     /// An id that is not sixteen bytes long.
     #[error("{field} has {len} bytes, expected 16")]
     Id {
-        /// The field.
         field: &'static str,
         /// Its length.
         len: usize,
     },
     /// A number below zero.
     #[error("{field} must not be negative, got {value}")]
-    Negative {
-        /// The field.
-        field: &'static str,
-        /// Its value.
-        value: i64,
-    },
+    Negative { field: &'static str, value: i64 },
     /// A field that must be there.
     #[error("{0} is missing")]
     Missing(&'static str),
@@ -57,7 +51,6 @@ fn key(topic: &[u8], partition: i32) -> Result<TopicPartition, Malformed> {
 pub struct PeerBroker {
     /// The cluster it belongs to.
     pub cluster: ClusterId,
-    /// Its id.
     pub broker: BrokerId,
     /// Its log directory.
     pub directory: DirectoryId,
@@ -99,8 +92,7 @@ impl TryFrom<&Hello> for PeerBroker {
 
 /// A follower's fetch request for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PartitionAsk {
-    /// The partition.
+pub struct PartitionFetch {
     pub partition: TopicPartition,
     /// The leader epoch the follower is in.
     pub leader_epoch: LeaderEpoch,
@@ -116,37 +108,37 @@ pub struct PartitionAsk {
     pub generation: u64,
 }
 
-impl From<&PartitionAsk> for FetchPartition {
-    fn from(ask: &PartitionAsk) -> FetchPartition {
+impl From<&PartitionFetch> for FetchPartition {
+    fn from(fetch: &PartitionFetch) -> FetchPartition {
         FetchPartition {
-            topic_id: bytes_of(ask.partition.topic.0),
-            partition: ask.partition.partition.0,
-            current_leader_epoch: ask.leader_epoch.0,
-            fetch_offset: ask.position.0,
-            last_fetched_epoch: ask.last_epoch.map(|epoch| epoch.0),
-            acknowledged: ask.position.0,
-            log_start_offset: ask.log_start.0,
-            set_aside_epoch: ask.set_aside.map(|(epoch, _)| epoch.0),
-            set_aside_end_offset: ask.set_aside.map_or(0, |(_, end)| end.0),
-            generation: ask.generation,
+            topic_id: bytes_of(fetch.partition.topic.0),
+            partition: fetch.partition.partition.0,
+            current_leader_epoch: fetch.leader_epoch.0,
+            fetch_offset: fetch.position.0,
+            last_fetched_epoch: fetch.last_epoch.map(|epoch| epoch.0),
+            acknowledged: fetch.position.0,
+            log_start_offset: fetch.log_start.0,
+            set_aside_epoch: fetch.set_aside.map(|(epoch, _)| epoch.0),
+            set_aside_end_offset: fetch.set_aside.map_or(0, |(_, end)| end.0),
+            generation: fetch.generation,
             cannot_append: false,
         }
     }
 }
 
-impl TryFrom<&FetchPartition> for PartitionAsk {
+impl TryFrom<&FetchPartition> for PartitionFetch {
     type Error = Malformed;
 
-    fn try_from(ask: &FetchPartition) -> Result<PartitionAsk, Malformed> {
-        let set_aside_end = offset(ask.set_aside_end_offset, "set_aside_end_offset")?;
-        Ok(PartitionAsk {
-            set_aside: ask.set_aside_epoch.map(|epoch| (LeaderEpoch(epoch), set_aside_end)),
-            partition: key(&ask.topic_id, ask.partition)?,
-            leader_epoch: LeaderEpoch(ask.current_leader_epoch),
-            position: offset(ask.fetch_offset, "fetch_offset")?,
-            last_epoch: ask.last_fetched_epoch.map(LeaderEpoch),
-            log_start: offset(ask.log_start_offset, "log_start_offset")?,
-            generation: ask.generation,
+    fn try_from(fetch: &FetchPartition) -> Result<PartitionFetch, Malformed> {
+        let set_aside_end = offset(fetch.set_aside_end_offset, "set_aside_end_offset")?;
+        Ok(PartitionFetch {
+            set_aside: fetch.set_aside_epoch.map(|epoch| (LeaderEpoch(epoch), set_aside_end)),
+            partition: key(&fetch.topic_id, fetch.partition)?,
+            leader_epoch: LeaderEpoch(fetch.current_leader_epoch),
+            position: offset(fetch.fetch_offset, "fetch_offset")?,
+            last_epoch: fetch.last_fetched_epoch.map(LeaderEpoch),
+            log_start: offset(fetch.log_start_offset, "log_start_offset")?,
+            generation: fetch.generation,
         })
     }
 }
@@ -207,7 +199,7 @@ mod tests {
     #[test]
     fn both_directions_agree_and_nonsense_is_named() {
         let partition = TopicPartition { topic: TopicId(Uuid(77)), partition: PartitionIndex(3) };
-        let ask = PartitionAsk {
+        let fetch = PartitionFetch {
             partition,
             leader_epoch: LeaderEpoch(4),
             position: Offset(100),
@@ -216,15 +208,15 @@ mod tests {
             log_start: Offset(2),
             generation: 9,
         };
-        let mut message = FetchPartition::from(&ask);
-        assert_eq!(PartitionAsk::try_from(&message), Ok(ask));
+        let mut message = FetchPartition::from(&fetch);
+        assert_eq!(PartitionFetch::try_from(&message), Ok(fetch));
         message.fetch_offset = -1;
         assert_eq!(
-            PartitionAsk::try_from(&message),
+            PartitionFetch::try_from(&message),
             Err(Malformed::Negative { field: "fetch_offset", value: -1 })
         );
         message.topic_id = Bytes::from_static(b"short");
-        assert_eq!(PartitionAsk::try_from(&message), Err(Malformed::Id { field: "topic_id", len: 5 }));
+        assert_eq!(PartitionFetch::try_from(&message), Err(Malformed::Id { field: "topic_id", len: 5 }));
         assert_eq!(TopicPartition::try_from(&PartitionKey::from(partition)), Ok(partition));
         let peer = PeerBroker {
             cluster: ClusterId("c".to_owned()),

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use futures::future::{join, join_all, select_ok};
 use minikafka_explain::{
-    BrokerClients, CoordinatorFacts, Facts, Node, NodeReport, PartitionFacts, Problem, Query, Question,
-    Stability, Step, Trace, diagnose, diagnose_cluster, diagnose_group, diagnose_stability, merge_clients,
-    offsets_question, problems, representative_partitions, severity, troubled_partitions,
+    BrokerClients, CoordinatorDiagnostics, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics,
+    PartitionQuery, Problem, Query, Stability, Step, Trace, diagnose, diagnose_cluster, diagnose_group,
+    diagnose_stability, merge_clients, offsets_query, problems, representative_partitions, severity,
+    troubled_partitions,
 };
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
@@ -24,7 +25,7 @@ use crate::witness::witness_client::WitnessClient;
 use crate::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 
 /// The timeout for querying one node.
-pub const FACTS_WITHIN: Duration = Duration::from_millis(500);
+pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node to be asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,21 +49,21 @@ struct ExplainResponse<T> {
     read_committed: Option<Stability>,
 }
 
-/// Asks a broker for its transaction facts, in place of a [`Question`].
+/// Asks a broker for its transaction facts, in place of a [`PartitionQuery`].
 #[derive(Serialize, Deserialize)]
-struct TransactionQuestion {
-    transactions: Question,
+struct TransactionQuery {
+    transactions: PartitionQuery,
 }
 
-/// Asks a broker for its [`CoordinatorFacts`], in place of a [`Question`].
+/// Asks a broker for its [`CoordinatorDiagnostics`], in place of a [`PartitionQuery`].
 #[derive(Serialize, Deserialize)]
-struct GroupQuestion {
+struct GroupQuery {
     group: String,
 }
 
-/// Asks a broker for its [`BrokerClients`], in place of a [`Question`].
+/// Asks a broker for its [`BrokerClients`], in place of a [`PartitionQuery`].
 #[derive(Serialize, Deserialize)]
-struct ClientsQuestion {
+struct ClientsQuery {
     clients: bool,
 }
 
@@ -70,30 +71,31 @@ struct ClientsQuestion {
 pub async fn explain(peers: Vec<Peer>, security: &NodeSecurity, image: &Image, query: &Query) -> Value {
     let nodes = Nodes { peers, security, image };
     let (diagnosis, state) = match query {
-        Query::Write(question) => return explain_write(nodes.state(question.clone()).await),
-        Query::Topic(question) => return explain_write(nodes.worst_partition(question).await),
+        Query::Write(query) => return explain_write(nodes.state(query.clone()).await),
+        Query::Topic(query) => return explain_write(nodes.worst_partition(query).await),
         Query::Cluster => {
-            let state = nodes.state(Question::without_partition()).await;
+            let state = nodes.state(PartitionQuery::without_partition()).await;
             (diagnose_cluster(&state.reports, &leaderless(image)), state)
         }
         Query::Group(group) => {
-            let request = facts_request(image.cluster(), &GroupQuestion { group: group.clone() });
-            let coordinators: Vec<CoordinatorFacts> = ask_brokers(&nodes.peers, security, request).await;
-            let state = nodes.state(offsets_question(&coordinators)).await;
+            let request = diagnostics_request(image.cluster(), &GroupQuery { group: group.clone() });
+            let coordinators: Vec<CoordinatorDiagnostics> =
+                query_brokers(&nodes.peers, security, request).await;
+            let state = nodes.state(offsets_query(&coordinators)).await;
             (diagnose_group(group, &coordinators, &state.reports), state)
         }
     };
-    let problems = problems(&state.question, &state.reports);
+    let problems = problems(&state.query, &state.reports);
     let read_committed = state.stability.filter(|it| it.transaction.is_some());
     serde_json::to_value(ExplainResponse { diagnosis, partition: None, problems, read_committed })
         .unwrap_or_default()
 }
 
-fn explain_write(PartitionState { question, reports, stability }: PartitionState) -> Value {
+fn explain_write(PartitionState { query, reports, stability }: PartitionState) -> Value {
     let response = ExplainResponse {
-        diagnosis: diagnose(&question, &reports),
-        partition: Some(question.partition),
-        problems: problems(&question, &reports),
+        diagnosis: diagnose(&query, &reports),
+        partition: Some(query.partition),
+        problems: problems(&query, &reports),
         read_committed: stability,
     };
     serde_json::to_value(response).unwrap_or_default()
@@ -107,30 +109,30 @@ struct Nodes<'a> {
 
 /// What all nodes reported about one partition.
 struct PartitionState {
-    question: Question,
+    query: PartitionQuery,
     reports: Vec<NodeReport>,
     stability: Option<Stability>,
 }
 
 impl Nodes<'_> {
-    async fn state(&self, question: Question) -> PartitionState {
+    async fn state(&self, query: PartitionQuery) -> PartitionState {
         let cluster = self.image.cluster();
-        let request = facts_request(cluster, &TransactionQuestion { transactions: question.clone() });
-        let brokers = if question.topic.is_empty() { &[][..] } else { &self.peers };
+        let request = diagnostics_request(cluster, &TransactionQuery { transactions: query.clone() });
+        let brokers = if query.topic.is_empty() { &[][..] } else { &self.peers };
         let (reports, transactions) = join(
-            collect_reports(self.peers.clone(), self.security, cluster, &question),
-            ask_brokers(brokers, self.security, request),
+            collect_reports(self.peers.clone(), self.security, cluster, &query),
+            query_brokers(brokers, self.security, request),
         )
         .await;
-        let stability = diagnose_stability(&question.topic, question.partition, &transactions);
-        PartitionState { question, reports, stability }
+        let stability = diagnose_stability(&query.topic, query.partition, &transactions);
+        PartitionState { query, reports, stability }
     }
 
     /// Each partition costs a query of every node. So this examines a few that stand for the others, and then
     /// those that the brokers point out.
-    async fn worst_partition(&self, question: &Question) -> PartitionState {
-        let of = |partition| Question { partition, ..question.clone() };
-        let all = (0..).map_while(|index| partition_facts(self.image, &of(index)));
+    async fn worst_partition(&self, query: &PartitionQuery) -> PartitionState {
+        let of = |partition| PartitionQuery { partition, ..query.clone() };
+        let all = (0..).map_while(|index| partition_diagnostics(self.image, &of(index)));
         let first = representative_partitions(all);
         let mut states = join_all(first.iter().map(|index| self.state(of(*index)))).await;
         let troubled = troubled_partitions(&states[0].reports);
@@ -138,7 +140,7 @@ impl Nodes<'_> {
         states.extend(join_all(others.map(|index| self.state(of(index)))).await);
         let rank = |it: &PartitionState| {
             let is_blocked = it.stability.as_ref().is_some_and(|it| it.transaction.is_some());
-            (severity(&diagnose(&it.question, &it.reports)), is_blocked, Reverse(it.question.partition))
+            (severity(&diagnose(&it.query, &it.reports)), is_blocked, Reverse(it.query.partition))
         };
         states.into_iter().max_by_key(rank).expect("there is at least one representative")
     }
@@ -146,8 +148,8 @@ impl Nodes<'_> {
 
 /// Queries all brokers and returns the body of `/v1/clients`.
 pub async fn collect_clients(peers: &[Peer], security: &NodeSecurity, cluster: &ClusterId) -> Value {
-    let request = facts_request(cluster, &ClientsQuestion { clients: true });
-    let reports: Vec<BrokerClients> = ask_brokers(peers, security, request).await;
+    let request = diagnostics_request(cluster, &ClientsQuery { clients: true });
+    let reports: Vec<BrokerClients> = query_brokers(peers, security, request).await;
     let brokers = peers.iter().filter_map(|peer| match peer.node {
         Node::Broker(id) => Some(id),
         Node::Controller(_) => None,
@@ -163,44 +165,44 @@ fn leaderless(image: &Image) -> Vec<String> {
 }
 
 /// Returns the facts of the brokers that respond.
-async fn ask_brokers<T: DeserializeOwned>(
+async fn query_brokers<T: DeserializeOwned>(
     peers: &[Peer],
     security: &NodeSecurity,
     request: FactsRequest,
 ) -> Vec<T> {
     let brokers = peers.iter().filter(|peer| matches!(peer.node, Node::Broker(_)));
-    let responses = join_all(brokers.map(|peer| request_facts(peer, security, request.clone()))).await;
+    let responses = join_all(brokers.map(|peer| request_diagnostics(peer, security, request.clone()))).await;
     responses.into_iter().filter_map(Result::ok).collect()
 }
 
-/// Queries all nodes concurrently. A node that does not respond within [`FACTS_WITHIN`] is reported as
+/// Queries all nodes concurrently. A node that does not respond within [`DIAGNOSTICS_TIMEOUT`] is reported as
 /// failed.
 pub async fn collect_reports(
     peers: Vec<Peer>,
     security: &NodeSecurity,
     cluster: &ClusterId,
-    question: &Question,
+    query: &PartitionQuery,
 ) -> Vec<NodeReport> {
-    let request = facts_request(cluster, question);
+    let request = diagnostics_request(cluster, query);
     join_all(peers.into_iter().map(|peer| collect_report(peer, security, request.clone()))).await
 }
 
 async fn collect_report(peer: Peer, security: &NodeSecurity, request: FactsRequest) -> NodeReport {
     let started = Instant::now();
-    let said = request_facts(&peer, security, request).await;
+    let result = request_diagnostics(&peer, security, request).await;
     let age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-    NodeReport { node: peer.node, age_ms, said }
+    NodeReport { node: peer.node, age_ms, said: result }
 }
 
-fn facts_request(cluster: &ClusterId, question: &impl Serialize) -> FactsRequest {
+fn diagnostics_request(cluster: &ClusterId, query: &impl Serialize) -> FactsRequest {
     FactsRequest {
         cluster_id: cluster.0.clone(),
         protocol_level: PROTOCOL_LEVEL,
-        question: serde_json::to_string(question).unwrap_or_default(),
+        question: serde_json::to_string(query).unwrap_or_default(),
     }
 }
 
-async fn request_facts<T: DeserializeOwned>(
+async fn request_diagnostics<T: DeserializeOwned>(
     peer: &Peer,
     security: &NodeSecurity,
     request: FactsRequest,
@@ -209,7 +211,7 @@ async fn request_facts<T: DeserializeOwned>(
         let request = with_deadline(request.clone());
         async move { client.facts(request).await }
     };
-    let response = ask(peer.clone(), security, &call).await?;
+    let response = call_peer(peer.clone(), security, &call).await?;
     serde_json::from_str(&response.facts).map_err(|error| format!("malformed response: {error}"))
 }
 
@@ -236,24 +238,15 @@ pub async fn collect_trace(
     minikafka_explain::merge_trace(steps)
 }
 
-/// [`collect_reports`] for a plaintext cluster.
-pub async fn hear_witnesses(peers: Vec<Peer>, cluster: &ClusterId, question: &Question) -> Vec<NodeReport> {
-    collect_reports(peers, &NodeSecurity::default(), cluster, question).await
-}
-
-/// [`collect_trace`] for a plaintext cluster.
-pub async fn hear_steps(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -> Trace {
-    collect_trace(peers, &NodeSecurity::default(), cluster, trace).await
-}
-
 async fn steps_of(peers: Vec<Peer>, security: &NodeSecurity, request: &StepsRequest) -> Vec<Step> {
     let call = |mut client: WitnessClient<Channel>| {
         let request = with_deadline(request.clone());
         async move { client.steps(request).await }
     };
-    let answers = join_all(peers.into_iter().map(|peer| ask(peer, security, &call))).await;
+    let answers = join_all(peers.into_iter().map(|peer| call_peer(peer, security, &call))).await;
     // An unreachable node contributes no steps. Those of the other nodes show the gap.
-    let steps = |answer: StepsResponse| serde_json::from_str::<Vec<Step>>(&answer.steps).unwrap_or_default();
+    let steps =
+        |response: StepsResponse| serde_json::from_str::<Vec<Step>>(&response.steps).unwrap_or_default();
     answers.into_iter().flatten().flat_map(steps).collect()
 }
 
@@ -274,7 +267,11 @@ fn partitions_of(steps: &[Step]) -> Vec<TracedPartition> {
 }
 
 /// Queries a node at all of its addresses and returns the first response.
-async fn ask<T, F, C>(Peer { node, addresses }: Peer, security: &NodeSecurity, call: C) -> Result<T, String>
+async fn call_peer<T, F, C>(
+    Peer { node, addresses }: Peer,
+    security: &NodeSecurity,
+    call: C,
+) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F + Copy,
@@ -283,33 +280,33 @@ where
         return Err("no address is known".to_owned());
     }
     let transport = if matches!(node, Node::Broker(_)) { &security.brokers } else { &security.controllers };
-    let tries = select_ok(addresses.into_iter().map(|address| Box::pin(ask_at(address, transport, call))));
-    match tokio::time::timeout(FACTS_WITHIN, tries).await {
-        Ok(answered) => answered.map(|(answer, _)| answer),
-        Err(_) => Err(format!("no response within {FACTS_WITHIN:?}")),
+    let tries = select_ok(addresses.into_iter().map(|address| Box::pin(call_at(address, transport, call))));
+    match tokio::time::timeout(DIAGNOSTICS_TIMEOUT, tries).await {
+        Ok(answered) => answered.map(|(response, _)| response),
+        Err(_) => Err(format!("no response within {DIAGNOSTICS_TIMEOUT:?}")),
     }
 }
 
-async fn ask_at<T, F, C>(address: String, transport: &Transport, call: C) -> Result<T, String>
+async fn call_at<T, F, C>(address: String, transport: &Transport, call: C) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F,
 {
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
-    let connected = crate::channel::connect(endpoint, transport, FACTS_WITHIN).await;
+    let connected = crate::channel::connect(endpoint, transport, DIAGNOSTICS_TIMEOUT).await;
     let channel = connected.map_err(|error| match transport.is_secure() {
         true => format!("cannot connect to {address}: {error}"),
         false => format!("cannot connect to {address}"),
     })?;
     // With the default limit of 4 MiB a node with a large trace would look silent.
-    let answer = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
-    answer.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
+    let response = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
+    response.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
 }
 
 fn with_deadline<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(FACTS_WITHIN);
+    request.set_timeout(DIAGNOSTICS_TIMEOUT);
     request
 }
 
@@ -331,24 +328,24 @@ pub fn check_caller(cluster_id: &str, protocol_level: u32, cluster: &ClusterId) 
 ///
 /// # Errors
 /// It cannot be read.
-pub fn read_question(request: &FactsRequest) -> Result<Question, Status> {
+pub fn read_query(request: &FactsRequest) -> Result<PartitionQuery, Status> {
     serde_json::from_str(&request.question)
         .map_err(|error| Status::invalid_argument(format!("malformed explain request: {error}")))
 }
 
-/// The group id, if the request asks for a broker's [`CoordinatorFacts`].
+/// The group id, if the request asks for a broker's [`CoordinatorDiagnostics`].
 pub fn read_group(request: &FactsRequest) -> Option<String> {
-    serde_json::from_str::<GroupQuestion>(&request.question).ok().map(|question| question.group)
+    serde_json::from_str::<GroupQuery>(&request.question).ok().map(|query| query.group)
 }
 
 /// Whether the request asks for a broker's [`BrokerClients`].
-pub fn is_clients_question(request: &FactsRequest) -> bool {
-    serde_json::from_str::<ClientsQuestion>(&request.question).is_ok_and(|question| question.clients)
+pub fn is_clients_query(request: &FactsRequest) -> bool {
+    serde_json::from_str::<ClientsQuery>(&request.question).is_ok_and(|query| query.clients)
 }
 
 /// The partition, if the request asks for a broker's transaction facts.
-pub fn read_transaction_question(request: &FactsRequest) -> Option<Question> {
-    serde_json::from_str::<TransactionQuestion>(&request.question).ok().map(|question| question.transactions)
+pub fn read_transaction_query(request: &FactsRequest) -> Option<PartitionQuery> {
+    serde_json::from_str::<TransactionQuery>(&request.question).ok().map(|query| query.transactions)
 }
 
 /// The trace in a request.
@@ -357,24 +354,24 @@ pub fn read_trace(request: &StepsRequest) -> Option<TraceId> {
 }
 
 /// Facts as they travel.
-pub fn facts_answer(facts: &Facts) -> FactsResponse {
-    FactsResponse { facts: serde_json::to_string(facts).unwrap_or_default() }
+pub fn diagnostics_response(diagnostics: &NodeDiagnostics) -> FactsResponse {
+    FactsResponse { facts: serde_json::to_string(diagnostics).unwrap_or_default() }
 }
 
 /// Steps as they travel.
-pub fn steps_answer(steps: &[Step]) -> StepsResponse {
+pub fn steps_response(steps: &[Step]) -> StepsResponse {
     StepsResponse { steps: serde_json::to_string(steps).unwrap_or_default() }
 }
 
 /// The partition in question, as this metadata has it.
-pub fn partition_facts(image: &Image, question: &Question) -> Option<PartitionFacts> {
+pub fn partition_diagnostics(image: &Image, query: &PartitionQuery) -> Option<PartitionDiagnostics> {
     const UNCLEAN: &str = "unclean.leader.election.enable";
-    let topic = image.topic_by_name(&question.topic)?;
-    let state = topic.partitions.get(&PartitionIndex(question.partition))?;
+    let topic = image.topic_by_name(&query.topic)?;
+    let state = topic.partitions.get(&PartitionIndex(query.partition))?;
     let unclean = image
         .config(ConfigResource::Topic(topic.id), UNCLEAN)
         .or_else(|| image.config(ConfigResource::ClusterDefault, UNCLEAN));
-    Some(PartitionFacts {
+    Some(PartitionDiagnostics {
         replicas: state.replicas.clone(),
         isr: state.isr.clone(),
         elr: state.elr.clone(),

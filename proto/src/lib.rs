@@ -7,36 +7,37 @@ mod admin;
 pub mod channel;
 mod convert_acl;
 mod convert_replica;
+mod deprecated;
 mod diagnostics;
 
 pub use admin::AdminCommand;
-pub use convert_replica::{Malformed, PartitionAsk, PeerBroker};
+pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};
 pub use diagnostics::{
-    FACTS_WITHIN, Peer, check_caller, collect_clients, collect_reports, collect_trace, explain, facts_answer,
-    is_clients_question, partition_facts, read_group, read_question, read_trace, read_transaction_question,
-    steps_answer,
+    DIAGNOSTICS_TIMEOUT, Peer, check_caller, collect_clients, collect_reports, collect_trace,
+    diagnostics_response, explain, is_clients_query, partition_diagnostics, read_group, read_query,
+    read_trace, read_transaction_query, steps_response,
 };
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
-#[allow(missing_docs, unused_qualifications, clippy::all)]
+#[allow(unused_qualifications, clippy::all)]
 pub mod raft {
     include!("generated/minikafka.raft.v1.rs");
 }
 
 /// `minikafka.cluster.v1`: registration, heartbeats, ISR changes, admin commands and the metadata feed.
-#[allow(missing_docs, unused_qualifications, clippy::all)]
+#[allow(unused_qualifications, clippy::all)]
 pub mod cluster {
     include!("generated/minikafka.cluster.v1.rs");
 }
 
 /// `minikafka.replica.v1`: follower fetch, transaction markers and the verification of transactional writes.
-#[allow(missing_docs, unused_qualifications, clippy::all)]
+#[allow(unused_qualifications, clippy::all)]
 pub mod replica {
     include!("generated/minikafka.replica.v1.rs");
 }
 
 /// `minikafka.witness.v1`: diagnostics for `explain` and write tracing.
-#[allow(missing_docs, unused_qualifications, clippy::all)]
+#[allow(unused_qualifications, clippy::all)]
 pub mod witness {
     include!("generated/minikafka.witness.v1.rs");
 }
@@ -51,6 +52,4 @@ pub const LAST_CHECKSUM_HEADER: &str = "last-checksum";
 /// A header of `Administer`: a random `u64` that is the same in every attempt of one request.
 pub const REQUEST_ID_HEADER: &str = "request-id";
 
-// Earlier names, kept for compatibility.
-#[doc(hidden)]
-pub use diagnostics::{check_caller as check_asker, hear_steps, hear_witnesses};
+pub use deprecated::*;

@@ -7,8 +7,7 @@ macro_rules! kinds {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
-        #[allow(missing_docs, reason = "the names are labels of counters")]
-        pub enum $name { $($variant,)* }
+                pub enum $name { $($variant,)* }
 
         impl $name {
             /// Every kind.

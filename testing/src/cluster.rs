@@ -140,10 +140,10 @@ impl TestCluster {
         ClusterBuilder { nodes: 1, set: Vec::new() }
     }
 
-    async fn build(asked: &ClusterBuilder) -> Result<TestCluster, StartError> {
+    async fn build(requested: &ClusterBuilder) -> Result<TestCluster, StartError> {
         platform::raise_open_file_limit();
         let directory = TempDir::with_prefix("minikafka-testing-")?;
-        let ports = (0..asked.nodes).map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
+        let ports = (0..requested.nodes).map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
         let voters: BTreeMap<i32, u16> = (1..).zip(ports.iter().map(ReservedPort::port)).collect();
         let stop_proxies = Shutdown::new();
         let mut nodes = BTreeMap::new();
@@ -171,7 +171,7 @@ impl TestCluster {
         })?;
         let mut cluster = TestCluster {
             nodes,
-            set: asked.set.clone(),
+            set: requested.set.clone(),
             rules: Arc::default(),
             stop_proxies,
             proxies: Some(proxies),

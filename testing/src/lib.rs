@@ -25,6 +25,8 @@
 //! A node that panics stops serving and leaves the test's process running. [`TestCluster::check`] returns the
 //! panic, and dropping the cluster fails the test with it.
 
+#![warn(missing_docs)]
+
 mod cluster;
 mod proxy;
 mod script;

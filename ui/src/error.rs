@@ -10,7 +10,6 @@ use serde::Serialize;
 
 /// Why an operation of the lab failed.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages document the variants")]
 pub enum Error {
     #[error("{0}")]
     Forbidden(&'static str),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use minikafka_client::{Admin, ClientBuilder};
-use minikafka_explain::Question;
+use minikafka_explain::PartitionQuery;
 use minikafka_lab::view::{Cluster, Severity, State as NodeState};
 use minikafka_lab::{ActionRecord, Observed, ProducerConfig, View, Write, check};
 use minikafka_model::TraceId;
@@ -59,7 +59,7 @@ pub(crate) struct State {
     pub(crate) view: View,
     pub(crate) recording: Recording,
     /// The partitions that each viewer watches. An entry expires when its stream is dropped.
-    pub(crate) viewers: Vec<Weak<Vec<Question>>>,
+    pub(crate) viewers: Vec<Weak<Vec<PartitionQuery>>>,
     pub(crate) last_event: u64,
     pub(crate) last_action: Option<ActionRecord>,
     /// The settings of the producer while it runs.
@@ -75,18 +75,18 @@ pub(crate) struct State {
 
 impl State {
     /// The partitions to report in detail, most important first.
-    pub(crate) fn watched(&self) -> Vec<Question> {
+    pub(crate) fn watched(&self) -> Vec<PartitionQuery> {
         let viewed = self.viewers.iter().rev().filter_map(Weak::upgrade).flat_map(|it| Vec::clone(&it));
         // The headline needs the diagnosis of the worst partition.
         let rows = self.view.partitions.values().filter(|it| !it.state.topic.starts_with("__"));
         let worst = rows.filter(|it| it.status != Severity::Healthy).min_by_key(|it| it.status);
-        let worst = worst.map(|it| Question::new(&it.state.topic, it.state.partition));
-        let chosen = self.producer.iter().map(ProducerConfig::question).chain(viewed).chain(worst);
+        let worst = worst.map(|it| PartitionQuery::new(&it.state.topic, it.state.partition));
+        let chosen = self.producer.iter().map(ProducerConfig::query).chain(viewed).chain(worst);
         let mut seen = BTreeSet::new();
-        let mut is_new = |it: &Question| seen.insert(partition_key(&it.topic, it.partition));
+        let mut is_new = |it: &PartitionQuery| seen.insert(partition_key(&it.topic, it.partition));
         let mut watched: Vec<_> = chosen.filter(&mut is_new).take(MAX_WATCHED).collect();
         let others = self.observed.metadata.partitions.iter().filter(|it| !it.topic.starts_with("__"));
-        let others = others.map(|it| Question::new(&it.topic, it.partition)).filter(is_new);
+        let others = others.map(|it| PartitionQuery::new(&it.topic, it.partition)).filter(is_new);
         watched.extend(others.take(MIN_WATCHED.saturating_sub(watched.len())));
         watched
     }

@@ -94,8 +94,9 @@ fn complete_all(
         let response = result.map_or(IsrResponse::TryAgain, isr_result);
         retry |= response == IsrResponse::TryAgain;
         if let Some(hosted) = replicas.get(at) {
-            replicas
-                .with_replica(&hosted, |replica, out| replica.isr_answered(now, &proposal, response, out));
+            replicas.with_replica(&hosted, |replica, out| {
+                replica.handle_isr_response(now, &proposal, response, out)
+            });
         }
     }
     retry

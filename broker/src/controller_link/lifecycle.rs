@@ -248,7 +248,7 @@ impl LifecycleManager {
             },
             Err(_) => Err(None),
         };
-        self.step(|core, now, out| core.heartbeat_answered(now, response, out));
+        self.step(|core, now, out| core.handle_heartbeat_response(now, response, out));
     }
 
     /// Completes once this process has seen its own registration. Only the metadata loader may wait on it.

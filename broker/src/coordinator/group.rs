@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use minikafka_coordinator::ShardConfig;
 use minikafka_group::{Assignor, Body, Caller, GroupConfig, GroupEvent, Groups, Request, Response};
 use minikafka_metadata::Image;
+use minikafka_model::config::keys;
 use minikafka_model::group::{CoordinatorState, CoordinatorStatus, GroupState, GroupType, OFFSETS_TOPIC};
 use minikafka_model::metric::broker as metric;
 use minikafka_model::{ErrorCode, TopicPartition};
@@ -46,7 +47,7 @@ impl GroupCoordinator {
     ) -> GroupCoordinator {
         let config = &settings.config;
         for name in
-            config.list("group.consumer.assignors").into_iter().filter(|it| Assignor::parse(it).is_none())
+            config.get(keys::GROUP_CONSUMER_ASSIGNORS).into_iter().filter(|it| Assignor::parse(it).is_none())
         {
             tracing::warn!(
                 "group.consumer.assignors: ignoring {name:?}; the assignors are uniform and range"
@@ -59,7 +60,7 @@ impl GroupCoordinator {
             topic: OFFSETS_TOPIC,
             config: ShardConfig {
                 machine: Arc::new(GroupConfig::new(settings.id, Arc::clone(config))),
-                write_timeout: config.millis("offsets.commit.timeout.ms"),
+                write_timeout: config.get(keys::OFFSETS_COMMIT_TIMEOUT_MS),
                 seed: 0,
                 seeded: None,
             },

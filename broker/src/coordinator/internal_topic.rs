@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use minikafka_metadata::{ConfigResource, Image, TopicImage};
-use minikafka_model::config::{Resolved, broker_key};
+use minikafka_model::config::{Resolved, broker_key, keys};
 use minikafka_proto::cluster::config_resource::Of;
 use minikafka_proto::cluster::{
     self, ChangedResource, ConfigChange, ConfigOperation, CreateTopic, CreateTopics, IncrementalAlterConfigs,
@@ -55,15 +55,19 @@ impl InternalTopic {
     pub(super) fn replication_factor(&self, image: &Image) -> usize {
         let (config, key) = (&self.config, self.key("replication.factor"));
         let voters = config
-            .list("controller.quorum.voters")
+            .get(keys::CONTROLLER_QUORUM_VOTERS)
             .len()
-            .max(config.list("controller.quorum.bootstrap.servers").len());
+            .max(config.get(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS).len());
         let combined_nodes = if config.roles().controller { voters } else { 0 };
         let size_is_known = self.state.lock().joined.is_some_and(|at| at.elapsed() >= STARTUP_GRACE);
         if config.is_given(&key) || !size_is_known {
             return config.size(&key);
         }
-        let size = image.brokers().len().max(combined_nodes).max(config.size("default.replication.factor"));
+        let size = image
+            .brokers()
+            .len()
+            .max(combined_nodes)
+            .max(config.get(keys::DEFAULT_REPLICATION_FACTOR).unsigned_abs() as usize);
         config.size(&key).min(size)
     }
 
@@ -145,7 +149,7 @@ impl InternalTopic {
         );
         forwarder.forward_detached(
             CreateTopics { topics: vec![topic], validate_only: false },
-            self.config.millis("request.timeout.ms"),
+            self.config.get(keys::REQUEST_TIMEOUT_MS),
         );
     }
 
@@ -161,7 +165,7 @@ impl InternalTopic {
         let resources = vec![ChangedResource { resource, changes: vec![change] }];
         forwarder.forward_detached(
             IncrementalAlterConfigs { resources, validate_only: false },
-            self.config.millis("request.timeout.ms"),
+            self.config.get(keys::REQUEST_TIMEOUT_MS),
         );
     }
 }

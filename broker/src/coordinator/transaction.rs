@@ -13,7 +13,7 @@ use futures::{FutureExt, StreamExt};
 use minikafka_coordinator::ShardConfig;
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::Marker;
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Resolved, keys};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::metric::broker as metric;
 use minikafka_model::{BrokerId, ErrorCode, TopicPartition};
@@ -72,8 +72,8 @@ impl TransactionCoordinator {
     ) -> TransactionCoordinator {
         let config = Arc::clone(&context.settings.config);
         let machine = TransactionConfig {
-            max_timeout_ms: config.int("transaction.max.timeout.ms") as i32,
-            id_expiration: config.millis("transactional.id.expiration.ms"),
+            max_timeout_ms: config.get(keys::TRANSACTION_MAX_TIMEOUT_MS) as i32,
+            id_expiration: config.get(keys::TRANSACTIONAL_ID_EXPIRATION_MS),
             max_hold: MAX_HOLD,
             marker_timeout: 2 * WRITE_TIMEOUT,
             producer_ids: Arc::new(move || producer_ids.next()),

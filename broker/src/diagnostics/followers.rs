@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use minikafka_explain::StreamFacts;
+use minikafka_explain::StreamDiagnostics;
 use minikafka_model::{BrokerId, Mono};
 use parking_lot::Mutex;
 
@@ -33,7 +33,7 @@ impl Followers {
     }
 
     /// Describes the follower's slowest open stream or, if none is open, the most recently active one.
-    pub(crate) fn snapshot(&self, follower: BrokerId, now: Mono) -> Option<StreamFacts> {
+    pub(crate) fn snapshot(&self, follower: BrokerId, now: Mono) -> Option<StreamDiagnostics> {
         let streams = self.streams.lock();
         let own = streams.range((follower, 0)..=(follower, u32::MAX)).map(|(_, times)| times.snapshot(now));
         own.max_by_key(|it| (it.open, if it.open { it.turn_ms } else { u64::MAX - it.asked_ms_ago }))
@@ -41,7 +41,6 @@ impl Followers {
 }
 
 impl StreamTimes {
-    /// Records a request.
     pub(crate) fn record_request(&self, now: Mono) {
         let last_response = self.last_response.load(Ordering::Relaxed);
         if last_response > self.last_request.swap(now.0, Ordering::Relaxed) {
@@ -49,7 +48,6 @@ impl StreamTimes {
         }
     }
 
-    /// Records a response.
     pub(crate) fn record_response(&self, now: Mono) {
         self.last_response.store(now.0, Ordering::Relaxed);
     }
@@ -59,12 +57,12 @@ impl StreamTimes {
         self.open.store(false, Ordering::Relaxed);
     }
 
-    fn snapshot(&self, now: Mono) -> StreamFacts {
+    fn snapshot(&self, now: Mono) -> StreamDiagnostics {
         let (last_request, last_response) =
             (self.last_request.load(Ordering::Relaxed), self.last_response.load(Ordering::Relaxed));
         let since = |then: u64| now.0.saturating_sub(then);
         let under_way = if last_response > last_request { since(last_response) } else { 0 };
-        StreamFacts {
+        StreamDiagnostics {
             open: self.open.load(Ordering::Relaxed),
             asked_ms_ago: since(last_request) / 1000,
             turn_ms: self.turnaround.load(Ordering::Relaxed).max(under_way) / 1000,
@@ -86,7 +84,7 @@ mod tests {
         let snapshot = |at| followers.snapshot(BrokerId(2), Mono(at)).expect("it has a stream");
         assert_eq!(
             snapshot(1_900_000),
-            StreamFacts { open: true, asked_ms_ago: 900, turn_ms: 400 },
+            StreamDiagnostics { open: true, asked_ms_ago: 900, turn_ms: 400 },
             "so far"
         );
         times.record_request(Mono(1_503_000));

@@ -67,7 +67,7 @@ impl Diagnostics {
     pub(crate) fn emit(&self, event: impl Into<Event>) {
         match event.into() {
             event if event.needs_attention() => self.events.warn(self.clock.wall(), event),
-            event => self.events.tell(self.clock.wall(), event),
+            event => self.events.emit(self.clock.wall(), event),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use minikafka_model::{ErrorCode, Offset, TopicPartition};
 use minikafka_proto::replica::{FetchPartition, FetchRequest, PartitionData, PartitionKey};
-use minikafka_proto::{Malformed, PartitionAsk};
+use minikafka_proto::{Malformed, PartitionFetch};
 use minikafka_replication::{Divergence, FetchResponse, FetchState, SessionRequest};
 
 pub(super) fn message(request: &SessionRequest) -> FetchRequest {
@@ -10,7 +10,7 @@ pub(super) fn message(request: &SessionRequest) -> FetchRequest {
     FetchRequest {
         sequence: request.sequence,
         hello: None,
-        partitions: request.partitions.iter().map(|(at, ask)| wanted(*at, ask)).collect(),
+        partitions: request.partitions.iter().map(|(at, fetch)| encode_partition(*at, fetch)).collect(),
         forgotten: request.forgotten.iter().map(|at| PartitionKey::from(*at)).collect(),
         max_wait_ms: u32::try_from(request.max_wait.as_millis()).unwrap_or(u32::MAX),
         max_bytes: narrow(request.max_bytes),
@@ -20,17 +20,17 @@ pub(super) fn message(request: &SessionRequest) -> FetchRequest {
     }
 }
 
-fn wanted(partition: TopicPartition, ask: &FetchState) -> FetchPartition {
-    let position = FetchPartition::from(&PartitionAsk {
+fn encode_partition(partition: TopicPartition, fetch: &FetchState) -> FetchPartition {
+    let position = FetchPartition::from(&PartitionFetch {
         partition,
-        leader_epoch: ask.leader_epoch,
-        position: ask.position,
-        last_epoch: ask.last_epoch,
-        log_start: ask.log_start,
-        set_aside: ask.set_aside,
-        generation: ask.generation,
+        leader_epoch: fetch.leader_epoch,
+        position: fetch.position,
+        last_epoch: fetch.last_epoch,
+        log_start: fetch.log_start,
+        set_aside: fetch.set_aside,
+        generation: fetch.generation,
     });
-    FetchPartition { cannot_append: ask.cannot_append, ..position }
+    FetchPartition { cannot_append: fetch.cannot_append, ..position }
 }
 
 pub(super) fn decode_partition(data: PartitionData) -> Result<FetchResponse, Malformed> {

@@ -1,15 +1,20 @@
 //! Replica fetchers: OS threads that copy records from leaders, `num.replica.fetchers` per source broker.
+//!
+//! `stream.rs` has the fetch loop. The rules for each partition are in `minikafka_replication`.
 
+mod append;
 mod call;
+mod connection;
 mod inbox;
 mod messages;
 mod pool;
+mod session;
 mod spread;
 mod state;
 mod stream;
 mod thread;
 mod throttle;
 
+pub(crate) use connection::connect;
 pub(crate) use pool::ReplicaFetcherManager;
 pub(crate) use state::FetcherContext;
-pub(crate) use stream::connect;

@@ -44,7 +44,6 @@ pub(super) struct Fetcher {
 impl Fetcher {
     pub(super) fn new(
         context: Arc<FetcherContext>,
-
         source: BrokerId,
         index: usize,
         inbox: Arc<Inbox>,

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::connection::StreamEnd;
 use super::state::Fetcher;
-use super::stream::{LeaderStream, StreamEnd};
+use super::stream::LeaderStream;
 
 /// Initial reconnect delay. It doubles up to `replica.fetch.backoff.ms`.
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);

@@ -152,8 +152,8 @@ fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scra
     let (status, log, stable) = {
         let core = hosted.lock();
         let log = core.replica.log();
-        let facts = log.map(|log| (log.size(), log.segment_count(), log.producers().entries().len()));
-        (core.replica.status(), facts, core.replica.last_stable_offset())
+        let diagnostics = log.map(|log| (log.size(), log.segment_count(), log.producers().entries().len()));
+        (core.replica.status(), diagnostics, core.replica.last_stable_offset())
     };
     let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
     sums.partitions += 1;

@@ -1,6 +1,6 @@
 //! Builds the broker's part of the `/v1/watch` response.
 
-use minikafka_explain::{Facts, Question};
+use minikafka_explain::{NodeDiagnostics, PartitionQuery};
 use minikafka_model::{Mono, PartitionIndex, TopicPartition};
 use minikafka_node::net::host_port;
 use minikafka_watch::{BrokerReport, Fetcher, Led, Log, Metadata, WatchRequest, partition_key};
@@ -12,9 +12,9 @@ const MAX_EPOCHS: usize = 64;
 
 pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport {
     let (image, now, settings) = (broker.metadata.image(), broker.clock.mono(), &broker.settings);
-    let hosted = |question: &Question| {
-        let topic = image.topic_id(&question.topic)?;
-        broker.partitions.get(TopicPartition { topic, partition: PartitionIndex(question.partition) })
+    let hosted = |query: &PartitionQuery| {
+        let topic = image.topic_id(&query.topic)?;
+        broker.partitions.get(TopicPartition { topic, partition: PartitionIndex(query.partition) })
     };
     let fetchers = broker.fetchers.snapshot().into_iter().map(|it| Fetcher {
         source: it.source.0,
@@ -32,9 +32,10 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         lag_ms: settings.replica_lag_time_max.as_millis() as u64,
         metadata: Metadata::newer_than(request.metadata_offset, &image, |key| settings.config.text(key)),
         led: request.led.then(|| broker.partitions.all().iter().filter_map(|it| led(it, now)).collect()),
-        facts: request.answers(|it| Some(Facts { broker: Some(broker.facts(it)), controller: None })),
-        logs: request.answers(|question| log(&*hosted(question)?, now)),
-        transactions: request.answers(|question| Some(broker.transaction_facts(question))),
+        facts: request
+            .evaluate(|it| Some(NodeDiagnostics { broker: Some(broker.diagnostics(it)), controller: None })),
+        logs: request.evaluate(|query| log(&*hosted(query)?, now)),
+        transactions: request.evaluate(|query| Some(broker.transaction_diagnostics(query))),
         fetchers: fetchers.collect(),
         steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
         failed_writes: broker.diagnostics.clients.failed_writes(None),

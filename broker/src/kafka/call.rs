@@ -24,10 +24,6 @@ impl<'a> Call<'a> {
         Call { request: frame, responder, access }
     }
 
-    pub(super) fn take_client_id(&mut self) -> String {
-        self.request.client_id.take().unwrap_or_default()
-    }
-
     /// Decodes the body and drops the frame, so that a record batch in it can be modified in place.
     pub(super) fn read<R: Authorize>(self) -> Result<Call<'a, R>, CloseReason> {
         Ok(Call {

@@ -1,5 +1,6 @@
 //! Routes each request to its handler.
 
+use std::cell::LazyCell;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -8,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::FutureExt;
 use minikafka_group::Caller;
-use minikafka_metadata::Image;
+use minikafka_model::config::keys;
 use minikafka_wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use minikafka_wire::fetch::FetchRequest;
 use minikafka_wire::heartbeat::HeartbeatRequest;
@@ -16,7 +17,7 @@ use minikafka_wire::join_group::JoinGroupRequest;
 use minikafka_wire::offset_commit::OffsetCommitRequest;
 use minikafka_wire::{ApiKey, RequestFrame, RequestRefusal, encode_api_versions_fallback};
 
-use super::authorization::Authorizer;
+use super::authorization::{Access, Authorizer};
 use super::call::Call;
 use super::client::Client;
 use super::cluster_view::ClusterView;
@@ -93,7 +94,39 @@ impl RequestHandler for KafkaApis {
         let access = self.authorizer.as_ref().map(|authorizer| {
             authorizer.access(&client.principal, client.address.ip(), &frame, self.metadata.image())
         });
-        let (key, is_query, access) = (frame.key, diagnostics::is_query(&frame), access.as_ref());
+        self.route(frame, access.as_ref(), client)
+    }
+
+    fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_> {
+        self.diagnostics.metrics.requests.watch(frame, arrived)
+    }
+
+    fn unsent(&self) -> &AtomicUsize {
+        &self.fetch.unsent
+    }
+}
+
+impl KafkaApis {
+    /// The match has no wildcard, so an API without a handler does not compile.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn route(
+        &self,
+        mut frame: RequestFrame,
+        access: Option<&Access>,
+        client: &mut Client,
+    ) -> Result<Reply, CloseReason> {
+        let KafkaApis { settings, replicas, groups, transactions, forwarder, .. } = self;
+        let (key, version, is_query) = (frame.key, frame.version, diagnostics::is_query(&frame));
+        // Produce and Fetch use none of these, and must not pay for them.
+        let image = LazyCell::new(|| self.metadata.image());
+        let view = || ClusterView { image: &image, listener: &client.listener };
+        let (client_id, address) = (frame.client_id.take(), client.address.ip());
+        let caller = || Caller {
+            client_id: client_id.unwrap_or_default(),
+            address,
+            version,
+            requester: access.map(|access| access.requester.clone()),
+        };
         let call = Call::new(frame, access);
         match key {
             ApiKey::Produce => call
@@ -108,40 +141,19 @@ impl RequestHandler for KafkaApis {
             ApiKey::ApiVersions if is_query => {
                 call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
             }
-            _ => self.begin_other(key, call, client),
-        }
-    }
-
-    fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_> {
-        self.diagnostics.metrics.requests.watch(frame, arrived)
-    }
-
-    fn unsent(&self) -> &AtomicUsize {
-        &self.fetch.unsent
-    }
-}
-
-impl KafkaApis {
-    fn begin_other(&self, key: ApiKey, call: Call<'_>, client: &mut Client) -> Result<Reply, CloseReason> {
-        let image = self.metadata.image();
-        let listener = Arc::clone(&client.listener);
-        let view = ClusterView { image: &image, listener: &listener };
-        let KafkaApis { settings, replicas, groups, transactions, forwarder, .. } = self;
-        let (version, access) = (call.responder.version, call.access);
-        match key {
             ApiKey::ApiVersions => {
                 call.read()?.now(|it| api_versions::handle(it, version, client, settings.id, &image))
             }
             ApiKey::SaslHandshake => call.read()?.now(sasl::handshake),
             ApiKey::SaslAuthenticate => call.read()?.now(sasl::authenticate),
             ApiKey::Metadata => {
-                let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
+                let view = ClusterView { image: &self.metadata.client_image(), listener: &client.listener };
                 call.read()?.now(|it| {
                     metadata::handle(&it, version, &view, access, settings, (groups, transactions), forwarder)
                 })
             }
             ApiKey::FindCoordinator => {
-                let view = ClusterView { image: &self.metadata.client_image(), listener: &listener };
+                let view = ClusterView { image: &self.metadata.client_image(), listener: &client.listener };
                 call.read_limited()?
                     .now(|it| find_coordinator::handle(it, version, &view, groups, transactions, forwarder))
             }
@@ -150,18 +162,18 @@ impl KafkaApis {
                     .map(ready)
             }),
             ApiKey::DeleteRecords => {
-                call.read_limited()?.later(|it| delete_records::handle(it, &view, replicas))
+                call.read_limited()?.later(|it| delete_records::handle(it, &view(), replicas))
             }
             ApiKey::OffsetForLeaderEpoch => call
                 .read_limited()?
-                .now(|it| offset_for_leader_epoch::handle(it, &view, &replicas.partitions)),
+                .now(|it| offset_for_leader_epoch::handle(it, &view(), &replicas.partitions)),
             ApiKey::DescribeConfigs => {
                 call.read_limited()?.now(|it| describe_configs::handle(it, &image, settings))
             }
-            ApiKey::DescribeCluster => call.read()?.now(|it| describe_cluster::handle(&it, &view)),
+            ApiKey::DescribeCluster => call.read()?.now(|it| describe_cluster::handle(&it, &view())),
             ApiKey::DescribeTopicPartitions => {
-                let page_limit = settings.config.size("max.request.partition.size.limit");
-                call.read()?.now(|it| describe_topic_partitions::handle(&it, &view, access, page_limit))
+                let page_limit = settings.config.get(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT);
+                call.read()?.now(|it| describe_topic_partitions::handle(&it, &view(), access, page_limit))
             }
             ApiKey::ListConfigResources => {
                 call.read()?.now(|it| list_config_resources::handle(&it, version, &image))
@@ -178,7 +190,7 @@ impl KafkaApis {
                 .when_ready(|it| init_producer_id::handle(it, version, &self.producer_ids, transactions)),
             ApiKey::AddPartitionsToTxn => call
                 .read_limited()?
-                .when_ready(|it| transaction::add_partitions(it, version, &view, transactions)),
+                .when_ready(|it| transaction::add_partitions(it, version, &view(), transactions)),
             ApiKey::AddOffsetsToTxn => call.read()?.when_ready(|it| {
                 groups.ensure_topic(&image, forwarder);
                 transaction::add_offsets(it, version, groups, transactions)
@@ -186,9 +198,9 @@ impl KafkaApis {
             ApiKey::EndTxn => call.read()?.when_ready(|it| transaction::end(it, version, transactions)),
             ApiKey::WriteTxnMarkers => call
                 .read_limited()?
-                .when_ready(|it| transaction_admin::write_markers(it, &view, transactions)),
+                .when_ready(|it| transaction_admin::write_markers(it, &view(), transactions)),
             ApiKey::DescribeProducers => {
-                call.read_limited()?.now(|it| describe_producers::handle(it, &view, &replicas.partitions))
+                call.read_limited()?.now(|it| describe_producers::handle(it, &view(), &replicas.partitions))
             }
             ApiKey::DescribeTransactions => {
                 call.read_limited()?.now(|it| transaction_admin::describe(it, transactions))
@@ -196,61 +208,40 @@ impl KafkaApis {
             ApiKey::ListTransactions => call
                 .read()?
                 .now(|it| transaction_admin::list(it, self.produce.clock.now().wall, transactions)),
-            _ => self.begin_group(key, call, client, image),
-        }
-    }
 
-    /// Routes the requests that the group coordinator serves.
-    fn begin_group(
-        &self,
-        key: ApiKey,
-        mut call: Call<'_>,
-        client: &Client,
-        image: Arc<Image>,
-    ) -> Result<Reply, CloseReason> {
-        let (groups, version) = (&*self.groups, call.responder.version);
-        let requester = call.access.map(|access| access.requester.clone());
-        let caller =
-            Caller { client_id: call.take_client_id(), address: client.address.ip(), version, requester };
-        match key {
+            // Served by the group coordinator.
             ApiKey::JoinGroup => call.read()?.when_ready(|it: JoinGroupRequest| {
                 client.activity.uses_group(&it.group_id);
-                group_membership::join(it, caller, groups)
+                group_membership::join(it, caller(), groups)
             }),
             ApiKey::SyncGroup => {
-                call.read_limited()?.when_ready(|it| group_membership::sync(it, caller, groups))
+                call.read_limited()?.when_ready(|it| group_membership::sync(it, caller(), groups))
             }
             ApiKey::Heartbeat => call.read()?.when_ready(|it: HeartbeatRequest| {
                 client.activity.uses_group(&it.group_id);
-                group_membership::heartbeat(it, caller, groups)
+                group_membership::heartbeat(it, caller(), groups)
             }),
             ApiKey::LeaveGroup => {
-                call.read_limited()?.when_ready(|it| group_membership::leave(it, caller, groups))
+                call.read_limited()?.when_ready(|it| group_membership::leave(it, caller(), groups))
             }
             ApiKey::ConsumerGroupHeartbeat => {
                 call.read_limited()?.when_ready(|it: ConsumerGroupHeartbeatRequest| {
                     client.activity.uses_group(&it.group_id);
-                    group_membership::consumer_heartbeat(it, caller, groups)
+                    group_membership::consumer_heartbeat(it, caller(), groups)
                 })
             }
-            ApiKey::OffsetCommit => {
-                let view = ClusterView { image: &image, listener: &client.listener };
-                call.read_limited()?.later(|it: OffsetCommitRequest| {
-                    client.activity.uses_group(&it.group_id);
-                    group_offsets::commit(it, caller, &view, groups)
-                })
-            }
-            ApiKey::TxnOffsetCommit => {
-                let view = ClusterView { image: &image, listener: &client.listener };
-                call.read_limited()?.deferred(|it| {
-                    txn_offset_commit::handle(it, caller, &view, &self.groups, &self.transactions)
-                })
-            }
+            ApiKey::OffsetCommit => call.read_limited()?.later(|it: OffsetCommitRequest| {
+                client.activity.uses_group(&it.group_id);
+                group_offsets::commit(it, caller(), &view(), groups)
+            }),
+            ApiKey::TxnOffsetCommit => call.read_limited()?.deferred(|it| {
+                txn_offset_commit::handle(it, caller(), &view(), &self.groups, &self.transactions)
+            }),
             ApiKey::OffsetFetch => {
-                call.read_limited()?.when_ready(|it| group_offsets::fetch(it, &caller, groups))
+                call.read_limited()?.when_ready(|it| group_offsets::fetch(it, &caller(), groups))
             }
             ApiKey::OffsetDelete => {
-                call.read_limited()?.when_ready(|it| group_offsets::delete(it, caller, groups))
+                call.read_limited()?.when_ready(|it| group_offsets::delete(it, caller(), groups))
             }
             ApiKey::ListGroups => call.read()?.now(|it| group_admin::list(&it, groups)),
             ApiKey::DescribeGroups => {
@@ -260,59 +251,54 @@ impl KafkaApis {
                 call.read_limited()?.now(|it| group_admin::describe_consumer(it, groups))
             }
             ApiKey::DeleteGroups => {
-                call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller, groups))
+                call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller(), groups))
             }
-            _ => self.begin_command(key, call, image),
-        }
-    }
 
-    /// Routes the requests that are forwarded to the active controller.
-    fn begin_command(&self, key: ApiKey, call: Call<'_>, image: Arc<Image>) -> Result<Reply, CloseReason> {
-        let (forwarder, settings) = (self.forwarder.clone(), Arc::clone(&self.settings));
-        let (version, has_authorizer) = (call.responder.version, self.authorizer.is_some());
-        match key {
-            ApiKey::CreateTopics => call.read_limited()?.later(|it| create_topics::handle(it, forwarder)),
-            ApiKey::DeleteTopics => {
-                call.read_limited()?.later(|it| delete_topics::handle(it, image, forwarder))
+            // Forwarded to the active controller.
+            ApiKey::CreateTopics => {
+                call.read_limited()?.later(|it| create_topics::handle(it, forwarder.clone()))
             }
-            ApiKey::CreatePartitions => {
-                call.read_limited()?.later(|it| create_partitions::handle(it, image, forwarder))
-            }
-            ApiKey::ElectLeaders => {
-                call.read_limited()?.later(|it| elect_leaders::handle(it, image, forwarder))
-            }
+            ApiKey::DeleteTopics => call
+                .read_limited()?
+                .later(|it| delete_topics::handle(it, Arc::clone(&image), forwarder.clone())),
+            ApiKey::CreatePartitions => call
+                .read_limited()?
+                .later(|it| create_partitions::handle(it, Arc::clone(&image), forwarder.clone())),
+            ApiKey::ElectLeaders => call
+                .read_limited()?
+                .later(|it| elect_leaders::handle(it, Arc::clone(&image), forwarder.clone())),
             ApiKey::AlterPartitionReassignments => {
-                call.read_limited()?.later(|it| reassignments::alter(it, forwarder))
+                call.read_limited()?.later(|it| reassignments::alter(it, forwarder.clone()))
             }
             ApiKey::ListPartitionReassignments => {
-                call.read_limited()?.later(|it| reassignments::list(it, forwarder))
+                call.read_limited()?.later(|it| reassignments::list(it, forwarder.clone()))
             }
-            ApiKey::IncrementalAlterConfigs => {
-                call.read_limited()?.later(|it| alter_configs::incremental(it, image, settings, forwarder))
+            ApiKey::IncrementalAlterConfigs => call.read_limited()?.later(|it| {
+                alter_configs::incremental(it, Arc::clone(&image), Arc::clone(settings), forwarder.clone())
+            }),
+            ApiKey::AlterConfigs => call.read_limited()?.later(|it| {
+                alter_configs::replace(it, Arc::clone(&image), Arc::clone(settings), forwarder.clone())
+            }),
+            ApiKey::UnregisterBroker => {
+                call.read()?.later(|it| unregister_broker::handle(it, forwarder.clone()))
             }
-            ApiKey::AlterConfigs => {
-                call.read_limited()?.later(|it| alter_configs::replace(it, image, settings, forwarder))
-            }
-            ApiKey::UnregisterBroker => call.read()?.later(|it| unregister_broker::handle(it, forwarder)),
             ApiKey::UpdateFeatures => {
-                call.read_limited()?.later(|it| update_features::handle(it, version, forwarder))
+                call.read_limited()?.later(|it| update_features::handle(it, version, forwarder.clone()))
             }
             ApiKey::DescribeQuorum => {
                 let names = settings.config.controller_listeners();
                 let listener = names.into_iter().next().unwrap_or_default();
-                call.read_limited()?.later(|it| describe_quorum::handle(it, listener, forwarder))
+                call.read_limited()?.later(|it| describe_quorum::handle(it, listener, forwarder.clone()))
             }
             ApiKey::CreateAcls => {
-                call.read_limited()?.later(|it| acls::create(it, has_authorizer, forwarder))
+                call.read_limited()?.later(|it| acls::create(it, access.is_some(), forwarder.clone()))
             }
             ApiKey::DeleteAcls => {
-                call.read_limited()?.later(|it| acls::delete(it, has_authorizer, forwarder))
+                call.read_limited()?.later(|it| acls::delete(it, access.is_some(), forwarder.clone()))
             }
             ApiKey::AlterUserScramCredentials => {
-                call.read_limited()?.later(|it| scram_credentials::alter(it, forwarder))
+                call.read_limited()?.later(|it| scram_credentials::alter(it, forwarder.clone()))
             }
-            // Not reached, because parsing rejects every API without a handler.
-            other => Err(CloseReason::NotServed(format!("{other} has no handler"))),
         }
     }
 }

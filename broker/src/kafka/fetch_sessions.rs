@@ -67,7 +67,6 @@ struct Slot {
     session: Arc<Mutex<Session>>,
 }
 
-/// One session.
 #[derive(Debug, Clone)]
 pub(crate) struct Session {
     epoch: i32,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_node::{Clock, Direction, FaultKind, Faults};
 use minikafka_proto::replica::{Diverging, FetchRequest, FetchResponse, PartitionData};
-use minikafka_proto::{Malformed, PartitionAsk, PeerBroker};
+use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
 use minikafka_replication::{
     Bounds, FetchState, FollowerFetch, FollowerFetchResult, LeaderSession, NotServed, Served, SessionError,
     SessionRequest, StreamId,
@@ -145,18 +145,18 @@ impl FollowerStream {
             .partitions
             .iter()
             .map(|wanted| {
-                let ask = PartitionAsk::try_from(wanted)?;
+                let fetch = PartitionFetch::try_from(wanted)?;
                 let position = FetchState {
                     leader,
-                    leader_epoch: ask.leader_epoch,
-                    position: ask.position,
-                    last_epoch: ask.last_epoch,
-                    log_start: ask.log_start,
-                    set_aside: ask.set_aside,
-                    generation: ask.generation,
+                    leader_epoch: fetch.leader_epoch,
+                    position: fetch.position,
+                    last_epoch: fetch.last_epoch,
+                    log_start: fetch.log_start,
+                    set_aside: fetch.set_aside,
+                    generation: fetch.generation,
                     cannot_append: wanted.cannot_append,
                 };
-                Ok((ask.partition, position))
+                Ok((fetch.partition, position))
             })
             .collect::<Result<_, Malformed>>()?;
         let forgotten = request.forgotten.iter().map(TopicPartition::try_from).collect::<Result<_, _>>()?;
@@ -178,10 +178,10 @@ impl FollowerStream {
         loop {
             let now = self.context.clock.mono();
             let mut responses = Vec::new();
-            while let Some((at, ask)) = self.session.next_turn(now) {
+            while let Some((at, fetch)) = self.session.next_turn(now) {
                 let generation = self.session.generation(at).unwrap_or_default();
-                let (served, data) = self.read_within_throttle(now, at, ask, generation);
-                if self.session.answered(at, served)
+                let (served, data) = self.read_within_throttle(now, at, fetch, generation);
+                if self.session.record_served(at, served)
                     && let Some(data) = data
                 {
                     responses.push(data);
@@ -243,7 +243,7 @@ impl FollowerStream {
         &self,
         now: Mono,
         at: TopicPartition,
-        ask: &FollowerFetch,
+        fetch: &FollowerFetch,
         generation: u64,
     ) -> (Served, Option<PartitionData>) {
         let about = || PartitionData::about(at, generation);
@@ -254,20 +254,22 @@ impl FollowerStream {
         };
         let Some(hosted) = self.context.replicas.get(at) else { return refused(NotServed::NotLeader) };
         // Take the timestamp first, so that a trace shows the acknowledgement before the commit it causes.
-        let acknowledged = ask.acknowledged.filter(|_| self.context.diagnostics.tracer.any());
+        let acknowledged = fetch.acknowledged.filter(|_| self.context.diagnostics.tracer.any());
         let acknowledged = acknowledged.map(|log_end| (log_end, self.context.clock.wall_us()));
-        let result =
-            self.context.replicas.with_replica(&hosted, |replica, out| replica.follower_fetch(now, ask, out));
+        let result = self
+            .context
+            .replicas
+            .with_replica(&hosted, |replica, out| replica.follower_fetch(now, fetch, out));
         if let (Some((log_end, at_us)), false) =
             (acknowledged, matches!(result, FollowerFetchResult::Refused(_)))
         {
-            self.context.diagnostics.tracer.record_acknowledgement(&hosted, ask.broker, log_end, at_us);
+            self.context.diagnostics.tracer.record_acknowledgement(&hosted, fetch.broker, log_end, at_us);
         }
         let marked = |bounds: Bounds| PartitionData {
             high_watermark: bounds.high_watermark.0,
             log_start_offset: bounds.log_start.0,
             log_end_offset: bounds.log_end.0,
-            leader_epoch: ask.leader_epoch.0,
+            leader_epoch: fetch.leader_epoch.0,
             ..about()
         };
         let served = Served::other(&result);
@@ -282,7 +284,7 @@ impl FollowerStream {
                             .context
                             .diagnostics
                             .tracer
-                            .record_sent(&hosted, ask.broker, ask.position, *end),
+                            .record_sent(&hosted, fetch.broker, fetch.position, *end),
                         _ => Vec::new(),
                     };
                     (served, Some(PartitionData { batches: read.batches, traced, ..marked(bounds) }))

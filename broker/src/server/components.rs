@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
-use minikafka_model::config::RACK_AWARE_SELECTOR;
+use minikafka_model::config::{RACK_AWARE_SELECTOR, keys};
 use minikafka_node::{Clock, Faults, NodeSecurity, Shutdown};
 use tokio::sync::watch;
 
@@ -118,7 +118,7 @@ impl Components {
             diagnostics: Arc::clone(&self.diagnostics),
             unsent: Arc::default(),
             max_bytes: self.settings.fetch_max_bytes,
-            rack_aware: self.settings.config.text("replica.selector.class") == Some(RACK_AWARE_SELECTOR),
+            rack_aware: self.settings.config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_AWARE_SELECTOR),
         });
         KafkaApis {
             settings: Arc::clone(&self.settings),
@@ -212,7 +212,7 @@ impl Components {
 
     pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
         let gauges = Gauges {
-            max_transaction_ms: self.settings.config.int("transaction.max.timeout.ms"),
+            max_transaction_ms: self.settings.config.get(keys::TRANSACTION_MAX_TIMEOUT_MS),
             transactions: Arc::clone(&self.transactions),
             groups: Arc::clone(&self.groups),
             clock: self.clock,

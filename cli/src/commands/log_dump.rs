@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use minikafka_command::{Failure, Kind, Outcome, Written, errln, written};
-use minikafka_kafka_tools::{RecordText, batch_text, dump_segment, facts_text};
+use minikafka_kafka_tools::{RecordText, batch_text, dump_segment, dump_text};
 use minikafka_node::OsDisk;
 use minikafka_storage::dump::{DumpError, dump_file};
 use serde::Serialize;
@@ -67,13 +67,12 @@ fn log(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
 }
 
 fn other(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
-    let facts = dump_file(&OsDisk, file, args.records).map_err(failed)?;
+    let dump = dump_file(&OsDisk, file, args.records).map_err(failed)?;
     if args.json {
-        return written(put_json(out, &facts));
+        return written(put_json(out, &dump));
     }
     written(
-        writeln!(out, "Dumping {}", file.display())
-            .and_then(|()| out.write_all(facts_text(&facts).as_bytes())),
+        writeln!(out, "Dumping {}", file.display()).and_then(|()| out.write_all(dump_text(&dump).as_bytes())),
     )
 }
 

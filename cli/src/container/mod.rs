@@ -15,7 +15,7 @@ use std::sync::Arc;
 use minikafka_cluster::{Http, Signal};
 use minikafka_command::{Failure, Outcome, read_text};
 use minikafka_lab::view;
-use minikafka_model::config::{broker_key, check_pem_value, is_secret};
+use minikafka_model::config::{broker_key, check_pem_value, is_secret, keys};
 use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
@@ -102,7 +102,7 @@ impl LabLink {
             let _ = writeln!(io::stderr(), "WARN {warning}; use `minikafka ui --node`");
             return None;
         }
-        let listen = config.text("minikafka.http.listen")?;
+        let listen = config.get(keys::MINIKAFKA_HTTP_LISTEN)?;
         let http = match crate::ui::resolve(listen) {
             Ok(address) if !address.ip().is_unspecified() => Http::at(address),
             _ => Http::new(listen.rsplit(':').next()?.parse().ok()?),

@@ -52,9 +52,7 @@ const IGNORED_VARIABLES: [&str; 18] = [
 /// The role of the container's node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// A broker.
     Broker,
-    /// A controller.
     Controller,
     /// Both in one process.
     Node,

@@ -22,7 +22,7 @@ fn find(directory: &Path, suffix: &str) -> Option<PathBuf> {
         }
         let fits = path.to_string_lossy().ends_with(suffix)
             && !path.to_string_lossy().contains("__cluster_metadata")
-            && std::fs::metadata(path).is_ok_and(|facts| facts.len() > 0);
+            && std::fs::metadata(path).is_ok_and(|diagnostics| diagnostics.len() > 0);
         fits.then(|| path.clone())
     })
 }

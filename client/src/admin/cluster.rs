@@ -57,11 +57,14 @@ impl Admin {
                 let response = connection.exchange(version, &request, left).await?;
                 BrokerError::check(response.error_code, response.error_message)
                     .map_err(|error| Error::broker("the cluster", error))?;
-                let tells_fenced = version >= FIRST_WITH_FENCED;
+                let reports_fenced = version >= FIRST_WITH_FENCED;
                 let nodes = response.brokers.iter().filter_map(|found| {
                     let broker =
                         broker_from_wire(found.broker_id, &found.host, found.port, found.rack.as_deref())?;
-                    Some((broker.id, ClusterNode { broker, fenced: tells_fenced.then_some(found.is_fenced) }))
+                    Some((
+                        broker.id,
+                        ClusterNode { broker, fenced: reports_fenced.then_some(found.is_fenced) },
+                    ))
                 });
                 Ok(ClusterDescription {
                     cluster_id: Some(response.cluster_id.clone()),

@@ -281,9 +281,10 @@ async fn request_configs(
     wait: Duration,
 ) -> Result<Vec<ConfigEntry>, Error> {
     let (resource_type, resource_name) = (target.resource_type, target.name.clone());
-    let asked = describe_configs::ConfigResource { resource_type, resource_name, configuration_keys: keys };
+    let requested =
+        describe_configs::ConfigResource { resource_type, resource_name, configuration_keys: keys };
     let request = DescribeConfigsRequest {
-        resources: vec![asked],
+        resources: vec![requested],
         include_synonyms: true,
         include_documentation: false,
     };

@@ -92,12 +92,12 @@ pub(super) fn partition_result<T>(place: &PartitionKey, error_code: i16, value: 
 /// Sends one ListOffsets request, with the cached leader epoch of each partition.
 pub(crate) async fn request_offsets(
     connection: &Connection,
-    asked: &[(PartitionKey, OffsetSpec, Option<LeaderEpoch>)],
+    requested: &[(PartitionKey, OffsetSpec, Option<LeaderEpoch>)],
     isolation: IsolationLevel,
     wait: Duration,
 ) -> Result<Vec<(PartitionKey, Result<FoundOffset, Error>)>, Error> {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for ((topic, partition), spec, epoch) in asked {
+    for ((topic, partition), spec, epoch) in requested {
         topics.entry(topic).or_default().push(ListOffsetsPartition {
             partition_index: partition.0,
             current_leader_epoch: epoch.map_or(-1, |epoch| epoch.0),
@@ -115,7 +115,7 @@ pub(crate) async fn request_offsets(
         timeout_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
     };
     let for_isolation = if isolation == IsolationLevel::ReadCommitted { 2 } else { 0 };
-    let least = asked.iter().map(|(_, spec, _)| spec.min_version()).fold(for_isolation, i16::max);
+    let least = requested.iter().map(|(_, spec, _)| spec.min_version()).fold(for_isolation, i16::max);
     let version = connection.version_in::<ListOffsetsRequest>(least, i16::MAX)?;
     let response = connection.exchange(version, &request, wait).await?;
     let mut found = Vec::new();
@@ -137,11 +137,11 @@ pub(crate) async fn request_offsets(
 /// Sends one OffsetForLeaderEpoch request, with each partition's current epoch and the epoch to look up.
 pub(crate) async fn request_epoch_ends(
     connection: &Connection,
-    asked: &[(PartitionKey, Option<LeaderEpoch>, LeaderEpoch)],
+    requested: &[(PartitionKey, Option<LeaderEpoch>, LeaderEpoch)],
     wait: Duration,
 ) -> Result<Vec<(PartitionKey, Result<EpochEnd, Error>)>, Error> {
     let mut topics: BTreeMap<&str, Vec<EpochPartition>> = BTreeMap::new();
-    for ((topic, partition), current, epoch) in asked {
+    for ((topic, partition), current, epoch) in requested {
         topics.entry(topic).or_default().push(EpochPartition {
             partition: partition.0,
             current_leader_epoch: current.map_or(-1, |epoch| epoch.0),
@@ -174,11 +174,11 @@ impl Admin {
     /// for up to `default.api.timeout.ms`.
     pub async fn list_offsets(
         &self,
-        asked: &[(String, i32, OffsetSpec)],
+        requested: &[(String, i32, OffsetSpec)],
     ) -> Vec<((String, i32), Result<FoundOffset, Error>)> {
         let limit = self.shared.config.default_api_timeout;
         let deadline = Instant::now() + limit;
-        let lookups = asked.iter().map(|(topic, partition, spec)| async move {
+        let lookups = requested.iter().map(|(topic, partition, spec)| async move {
             let place = (topic.clone(), PartitionIndex(*partition));
             let result = find_offset(&self.shared, &place, *spec, deadline, limit).await;
             ((topic.clone(), *partition), result)
@@ -200,8 +200,9 @@ impl Admin {
         let limit = self.shared.config.default_api_timeout;
         let (leader, _) = self.shared.leader(topic, place.1, limit).await?;
         let connection = self.shared.broker(leader.id, Lane::Control).await?;
-        let asked = [(place.clone(), None, epoch)];
-        let responses = request_epoch_ends(&connection, &asked, self.shared.config.request_timeout).await?;
+        let requested = [(place.clone(), None, epoch)];
+        let responses =
+            request_epoch_ends(&connection, &requested, self.shared.config.request_timeout).await?;
         responses.into_iter().next().map_or_else(|| Err(left_out(&place, leader.id)), |(_, result)| result)
     }
 }
@@ -251,9 +252,9 @@ async fn find_offset_once(
     let left = deadline.saturating_duration_since(Instant::now());
     let (leader, partition) = shared.leader(&place.0, place.1, left).await?;
     let connection = shared.broker(leader.id, Lane::Control).await?;
-    let asked = [(place.clone(), spec, partition.leader_epoch)];
+    let requested = [(place.clone(), spec, partition.leader_epoch)];
     let wait = shared.config.request_timeout.min(left);
-    let responses = request_offsets(&connection, &asked, shared.config.isolation_level, wait).await?;
+    let responses = request_offsets(&connection, &requested, shared.config.isolation_level, wait).await?;
     responses.into_iter().next().map_or_else(|| Err(left_out(place, leader.id)), |(_, result)| result)
 }
 

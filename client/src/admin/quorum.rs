@@ -91,13 +91,13 @@ impl Admin {
     /// The request fails or is rejected. It times out if there is no active controller.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
         self.any_broker("describing the quorum", RetryPolicy::ReadOnly, |connection, left| async move {
-            ask(&connection, left).await
+            request(&connection, left).await
         })
         .await
     }
 }
 
-async fn ask(connection: &Connection, left: std::time::Duration) -> Result<QuorumDescription, Error> {
+async fn request(connection: &Connection, left: std::time::Duration) -> Result<QuorumDescription, Error> {
     let partitions = vec![QuorumPartition { partition_index: 0 }];
     let topics = vec![QuorumTopic { topic_name: METADATA_LOG.to_owned(), partitions }];
     let response = connection.call(&DescribeQuorumRequest { topics }, left).await?;

@@ -40,7 +40,7 @@ pub(super) struct Fetcher {
     ended: mpsc::Receiver<Ended>,
     ended_to: mpsc::Sender<Ended>,
     /// Brokers with a fetch in flight.
-    asked: BTreeSet<BrokerId>,
+    requested: BTreeSet<BrokerId>,
     lane: Arc<OwnLane>,
     handler: ResponseHandler,
 }
@@ -51,7 +51,7 @@ impl Fetcher {
         let backoff = Backoff::new(shared.config.retry_backoff, shared.config.retry_backoff_max);
         let lane = shared.pool.own_lane();
         let handler = ResponseHandler { shared: shared.clone(), positions, backoff, responses: 0 };
-        Fetcher { shared, out, ended, ended_to, asked: BTreeSet::new(), lane, handler }
+        Fetcher { shared, out, ended, ended_to, requested: BTreeSet::new(), lane, handler }
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
@@ -112,9 +112,9 @@ impl Fetcher {
             let unsure = position.start.is_some() || validate::is_due(position, leader_epoch);
             let full = position.paused || position.lost || position.buffered >= MAX_BUFFERED;
             if position.is_request_stale(leader.map(|leader| leader.id)) {
-                position.asked = None;
+                position.requested = None;
             }
-            if position.asked.is_some() || (full && !unsure) {
+            if position.requested.is_some() || (full && !unsure) {
                 continue;
             }
             if let Some(moment) = position.not_before.filter(|moment| *moment > now) {
@@ -139,7 +139,7 @@ impl Fetcher {
                 continue;
             }
             let broker = source(position, leader.id, &view, now);
-            if self.asked.contains(&broker) || draining.contains(&broker) {
+            if self.requested.contains(&broker) || draining.contains(&broker) {
                 continue;
             }
             fetches.entry(broker).or_default().push(FetchTarget {
@@ -160,7 +160,7 @@ impl Fetcher {
         for (broker, mut wanted) in fetches {
             // The broker fills `fetch.max.bytes` in request order, so the longest wait goes first (KIP-74).
             wanted.sort_by_key(|target| target.last_served);
-            self.asked.insert(broker);
+            self.requested.insert(broker);
             let (shared, ended, lane) = (self.shared.clone(), self.ended_to.clone(), self.lane.clone());
             tokio::spawn(async move {
                 let response = watched(&shared, fetch(&shared, broker, &lane, &wanted)).await;
@@ -203,7 +203,7 @@ impl Fetcher {
     fn take(&mut self, ended: Ended) -> Vec<FetchEvent> {
         match ended {
             Ended::Fetch(broker, wanted, response) => {
-                self.asked.remove(&broker);
+                self.requested.remove(&broker);
                 self.handler.fetched(broker, wanted, response)
             }
             Ended::Check(checked) => self.handler.checked(checked),
@@ -220,11 +220,11 @@ fn source(position: &Position, leader: BrokerId, view: &ClusterView, now: Instan
 }
 
 /// Refreshes metadata while a response is overdue, because the leader may have changed.
-async fn watched<T>(shared: &Shared, asking: impl Future<Output = T>) -> T {
-    tokio::pin!(asking);
+async fn watched<T>(shared: &Shared, requesting: impl Future<Output = T>) -> T {
+    tokio::pin!(requesting);
     loop {
         tokio::select! {
-            response = &mut asking => return response,
+            response = &mut requesting => return response,
             () = sleep(shared.config.fetch_max_wait + STALL_MARGIN) => shared.metadata_cache.refresh(),
         }
     }

@@ -61,7 +61,7 @@ pub(super) struct Position {
     /// The offset is out of range and the application must seek.
     pub(super) lost: bool,
     /// The broker with a request in flight for this partition.
-    pub(super) asked: Option<BrokerId>,
+    pub(super) requested: Option<BrokerId>,
     /// The id of that request. Responses to earlier requests are ignored.
     pub(super) request: u64,
     pub(super) buffered: usize,
@@ -91,7 +91,7 @@ impl Position {
             validated: None,
             paused: false,
             lost: false,
-            asked: None,
+            requested: None,
             request: 0,
             buffered: 0,
             last_served: 0,
@@ -110,7 +110,7 @@ impl Position {
 
     /// Records a request to `broker` and returns its id.
     pub(super) fn send_request(&mut self, broker: BrokerId) -> u64 {
-        self.asked = Some(broker);
+        self.requested = Some(broker);
         self.request += 1;
         self.request
     }
@@ -118,7 +118,8 @@ impl Position {
     /// Whether the request in flight went to a broker that no longer serves the partition and may be stalled.
     pub(super) fn is_request_stale(&self, leader: Option<BrokerId>) -> bool {
         let is_near = |broker| self.near.is_some_and(|(near, _)| near == broker);
-        self.asked.is_some_and(|asked| leader.is_some_and(|leader| leader != asked) && !is_near(asked))
+        self.requested
+            .is_some_and(|requested| leader.is_some_and(|leader| leader != requested) && !is_near(requested))
     }
 
     /// Moves to an offset and invalidates fetched data.
@@ -153,14 +154,14 @@ impl Table {
     }
 
     /// Completes the request in flight and returns the partition's state, unless the response is stale.
-    pub(super) fn answered(
+    pub(super) fn responded(
         &mut self,
         place: &PartitionKey,
         generation: u64,
         request: u64,
     ) -> Option<&mut Position> {
         let position = self.current(place, generation).filter(|position| position.request == request)?;
-        position.asked = None;
+        position.requested = None;
         Some(position)
     }
 

@@ -117,7 +117,7 @@ impl ResponseHandler {
         let pause = now + self.backoff.pause(0);
         let positions = self.positions.clone();
         let mut table = positions.table();
-        let mut answered = match response {
+        let mut responded = match response {
             Ok(FetchResult { error: None, parts, hints }) => {
                 self.shared.metadata_cache.hint(&hints);
                 parts
@@ -132,8 +132,8 @@ impl ResponseHandler {
                 };
                 tracing::debug!("{error}");
                 for wanted in &wanted {
-                    let answered = table.answered(&wanted.place, wanted.generation, wanted.request);
-                    if let Some(position) = answered {
+                    let responded = table.responded(&wanted.place, wanted.generation, wanted.request);
+                    if let Some(position) = responded {
                         position.near = None;
                         position.not_before = Some(pause);
                     }
@@ -146,9 +146,9 @@ impl ResponseHandler {
         self.responses += 1;
         let mut events = Vec::new();
         for wanted in wanted {
-            let part = answered.remove(&wanted.place);
-            let answered = table.answered(&wanted.place, wanted.generation, wanted.request);
-            let Some(position) = answered else { continue };
+            let part = responded.remove(&wanted.place);
+            let responded = table.responded(&wanted.place, wanted.generation, wanted.request);
+            let Some(position) = responded else { continue };
             match part {
                 Some(part) => events.extend(self.take_part(&wanted, position, part, pause)),
                 // The partition did not fit into the response.

@@ -241,7 +241,7 @@ async fn an_idle_partition_is_not_polled_while_a_busy_one_is_drained() {
         broker.append(0, &["busy"]);
         eventually("it is buffered", || positions.table().partitions[&busy].buffered == count).await;
     }
-    eventually("no fetch", || positions.table().partitions.values().all(|it| it.asked.is_none())).await;
+    eventually("no fetch", || positions.table().partitions.values().all(|it| it.requested.is_none())).await;
     broker.append(1, &["idle"]);
     for expected in ["busy", "busy", "idle"] {
         assert_eq!(next(&mut consumer).await.1, expected);

@@ -88,14 +88,14 @@ impl Job {
                 return Ok(Found::Start(found));
             }
             None => {
-                let asked = [(place.clone(), self.leader_epoch, self.last_epoch)];
-                let responses = request_epoch_ends(&connection, &asked, config.request_timeout).await?;
+                let requested = [(place.clone(), self.leader_epoch, self.last_epoch)];
+                let responses = request_epoch_ends(&connection, &requested, config.request_timeout).await?;
                 return responses.into_iter().next().ok_or_else(nothing)?.1.map(Found::End);
             }
         };
-        let asked = [(place.clone(), spec, self.leader_epoch)];
+        let requested = [(place.clone(), spec, self.leader_epoch)];
         let responses =
-            request_offsets(&connection, &asked, config.isolation_level, config.request_timeout).await?;
+            request_offsets(&connection, &requested, config.isolation_level, config.request_timeout).await?;
         responses.into_iter().next().ok_or_else(nothing)?.1.map(Found::Start)
     }
 }
@@ -107,7 +107,7 @@ impl ResponseHandler {
         let positions = self.positions.clone();
         let mut table = positions.table();
         let renewed = table.next_generation();
-        let Some(position) = table.answered(&place, generation, request) else { return Vec::new() };
+        let Some(position) = table.responded(&place, generation, request) else { return Vec::new() };
         match found {
             Ok(Found::Start(found)) => {
                 match found.offset {

@@ -189,7 +189,7 @@ impl MetadataCache {
         loop {
             let old = tokio::time::sleep(self.config.metadata_max_age);
             tokio::select! { () = self.wanted.notified() => {}, () = old => {} }
-            let result = self.ask().await;
+            let result = self.request().await;
             let pause = backoff.pause(failures);
             failures = if result.is_err() { failures.saturating_add(1) } else { 0 };
             self.known.send_modify(|known| {
@@ -228,7 +228,7 @@ impl MetadataCache {
         }
     }
 
-    async fn ask(&self) -> Result<ClusterView, Error> {
+    async fn request(&self) -> Result<ClusterView, Error> {
         let topics: Vec<String> = self.topics().keys().cloned().collect();
         let response = self.metadata(Some(topics), false).await?;
         let view = ClusterView::from_wire(&response);

@@ -47,9 +47,9 @@ impl DurabilityCache {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         match known.get_mut(topic) {
             None => true,
-            Some((_, asked)) if asked.elapsed() < max_age => false,
-            Some((_, asked)) => {
-                *asked = Instant::now();
+            Some((_, requested)) if requested.elapsed() < max_age => false,
+            Some((_, requested)) => {
+                *requested = Instant::now();
                 true
             }
         }

@@ -311,8 +311,9 @@ impl Producer {
             && config.require_min_insync_replicas.is_some()
             && durability_cache.get(topic).is_none()
         {
-            let asked = tokio::time::timeout(config.max_block, durability_cache.fetch(shared, topic)).await;
-            let durability = asked
+            let requested =
+                tokio::time::timeout(config.max_block, durability_cache.fetch(shared, topic)).await;
+            let durability = requested
                 .map_err(|_| Error::TimedOut {
                     what: format!("fetching min.insync.replicas of topic {topic}"),
                     after: config.max_block,
@@ -439,8 +440,8 @@ async fn refresh_durability(core: Arc<ProducerState>, topic: String) {
     match core.durability_cache.fetch(&core.shared, &topic).await {
         Ok(durability) => {
             core.accumulator().durability(&topic, durability.effective());
-            let is_asked_for = core.shared.config.require_min_insync_replicas.is_some();
-            if durability.effective() == 1 && durability.replicas > 1 && !is_asked_for {
+            let is_requested = core.shared.config.require_min_insync_replicas.is_some();
+            if durability.effective() == 1 && durability.replicas > 1 && !is_requested {
                 tracing::warn!(
                     "topic {topic} has min.insync.replicas=1: acks=all may succeed with the leader as the \
                      only copy"

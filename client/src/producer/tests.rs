@@ -167,10 +167,10 @@ async fn a_disconnect_refreshes_metadata_with_acks_0() {
     broker.script(ApiKey::Produce, [1], Action::Close);
     let producer = broker.client(&[("acks", "0")]).producer();
     send(&producer, "lost").await.await.expect("written, as far as anybody can tell");
-    let asked = broker.calls(ApiKey::Metadata);
+    let requested = broker.calls(ApiKey::Metadata);
     tokio::time::sleep(Duration::from_millis(50)).await;
     send(&producer, "stored").await.await.expect("written");
-    eventually("metadata is asked for", || broker.calls(ApiKey::Metadata) > asked).await;
+    eventually("metadata is asked for", || broker.calls(ApiKey::Metadata) > requested).await;
 }
 
 #[tokio::test]
@@ -217,7 +217,7 @@ async fn a_min_isr_of_one_warns_once() {
     let broker = Scripted::start(1).await;
     broker.model().min_insync_replicas = 1;
     let warnings = crate::scripted::Warnings::default();
-    let _heard = tracing::subscriber::set_default(warnings.clone());
+    let _received = tracing::subscriber::set_default(warnings.clone());
     let producer = broker.client(&[]).producer();
     for stored in join_all((0..3).map(|_| async { send(&producer, "x").await.await })).await {
         stored.expect("stored");

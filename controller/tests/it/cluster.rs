@@ -192,10 +192,10 @@ pub(crate) fn topic(name: &str, timeout_ms: i64) -> wire::AdminRequest {
 }
 
 /// The response to a successful command.
-pub(crate) fn answer<C: AdminCommand>(it: tonic::Response<wire::AdminResponse>) -> C::Answer {
-    let answer = it.into_inner();
-    assert_eq!(code(answer.status.as_ref()), 0, "{answer:?}");
-    answer.answer.and_then(C::unwrap).expect("the kind of answer that belongs to the command")
+pub(crate) fn response<C: AdminCommand>(it: tonic::Response<wire::AdminResponse>) -> C::Answer {
+    let response = it.into_inner();
+    assert_eq!(code(response.status.as_ref()), 0, "{response:?}");
+    response.answer.and_then(C::unwrap).expect("the kind of answer that belongs to the command")
 }
 
 pub(crate) fn code(status: Option<&wire::Status>) -> i32 {

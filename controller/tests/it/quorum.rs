@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::cluster::{
-    CLUSTER, Quorum, TIMEOUT, answer, caller, code, heartbeat, order, registration, topic, until,
+    CLUSTER, Quorum, TIMEOUT, caller, code, heartbeat, order, registration, response, topic, until,
 };
 
 const NONE: i32 = 0;
@@ -19,9 +19,10 @@ const NONE: i32 = 0;
 async fn bring_up(quorum: &Quorum, node: i32) -> i64 {
     let active = quorum.active().await;
     let mut client = quorum.client(active).await;
-    let answer = client.register_broker(registration(node, node as u8)).await.expect("answers").into_inner();
-    assert_eq!(code(answer.status.as_ref()), NONE, "{:?}", answer.status);
-    let epoch = answer.broker_epoch;
+    let response =
+        client.register_broker(registration(node, node as u8)).await.expect("answers").into_inner();
+    assert_eq!(code(response.status.as_ref()), NONE, "{:?}", response.status);
+    let epoch = response.broker_epoch;
     let beat = client.heartbeat(heartbeat(node, epoch, epoch)).await.expect("answers").into_inner();
     assert_eq!(code(beat.status.as_ref()), NONE, "{:?}", beat.status);
     assert!(beat.is_caught_up && !beat.is_fenced);
@@ -30,7 +31,7 @@ async fn bring_up(quorum: &Quorum, node: i32) -> i64 {
 
 async fn create(client: &mut ClusterClient<Channel>, name: &str) {
     let created = client.administer(topic(name, 5000)).await.expect("answers");
-    let topics = answer::<wire::CreateTopics>(created).topics;
+    let topics = response::<wire::CreateTopics>(created).topics;
     assert_eq!(topics[0].error_code, NONE, "{topics:?}");
 }
 
@@ -121,8 +122,8 @@ async fn nothing_changes_while_the_majority_is_missing() {
         quorum.stop(id).await;
     }
     let committed = quorum.running[&leader].status().committed;
-    let answer = quorum.client(leader).await.administer(topic("lost", 600)).await.expect("answers");
-    let status = answer.into_inner().status.expect("a status");
+    let response = quorum.client(leader).await.administer(topic("lost", 600)).await.expect("answers");
+    let status = response.into_inner().status.expect("a status");
     let codes = [ErrorCode::RequestTimedOut, ErrorCode::NotController].map(|code| i32::from(code.code()));
     assert!(codes.contains(&status.error_code), "{status:?}");
     assert!(status.message.contains("outcome is unknown"), "{status:?}");
@@ -214,12 +215,15 @@ async fn the_quorum_is_described_and_foreign_callers_are_rejected() {
     bring_up(&quorum, 7).await;
     let end = quorum.agreed().await;
     let mut client = quorum.client(active).await;
-    let facts = client.administer(order(wire::DescribeQuorum {}, 5000)).await.expect("answers");
-    let facts = answer::<wire::DescribeQuorum>(facts);
-    assert_eq!((facts.leader, facts.high_watermark), (active, end));
-    assert_eq!(facts.voters.len(), 3);
-    assert!(facts.voters.iter().all(|it| it.log_end_offset == end && it.last_caught_up_ms > 0), "{facts:?}");
-    assert!(facts.observers.iter().any(|it| it.node_id == 7 && it.last_fetch_ms > 0), "{facts:?}");
+    let metadata = client.administer(order(wire::DescribeQuorum {}, 5000)).await.expect("answers");
+    let metadata = response::<wire::DescribeQuorum>(metadata);
+    assert_eq!((metadata.leader, metadata.high_watermark), (active, end));
+    assert_eq!(metadata.voters.len(), 3);
+    assert!(
+        metadata.voters.iter().all(|it| it.log_end_offset == end && it.last_caught_up_ms > 0),
+        "{metadata:?}"
+    );
+    assert!(metadata.observers.iter().any(|it| it.node_id == 7 && it.last_fetch_ms > 0), "{metadata:?}");
     let mut foreign = registration(9, 9);
     foreign.caller.as_mut().expect("a caller").cluster_id = "another".to_owned();
     let refused = client.register_broker(foreign).await.expect("answers").into_inner();

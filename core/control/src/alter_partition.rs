@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use minikafka_metadata::{PartitionState, Recovery};
-use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_model::{BrokerId, ErrorCode, seeded_bug};
 
 use crate::command::{AlterPartition, NewIsr};
 use crate::draft::{Draft, Exclusion};
@@ -39,7 +39,7 @@ impl Draft<'_> {
         if let Err((code, why)) = self.check_new_isr(sender, item) {
             let topic = self.name(at.topic);
             let (partition, code_number) = (at.partition, code.code());
-            self.tell(ControlEvent::IsrRefused {
+            self.emit(ControlEvent::IsrRefused {
                 topic,
                 partition,
                 broker: sender,
@@ -78,25 +78,24 @@ impl Draft<'_> {
         self.check_members(item)
     }
 
-    /// Every proposed member must be active, with the broker epoch that the leader saw (KIP-841, KIP-903).
+    /// Every proposed member must be active, with the broker epoch that the leader saw (KIP-841, KIP-903):
+    ///
+    /// 1. The leader proposes to add follower 3, and the request is delayed.
+    /// 2. Broker 3 restarts with an empty disk.
+    /// 3. The request arrives. If it were accepted, the empty replica could be elected.
     fn check_members(&self, item: &NewIsr) -> Result<(), Rejection> {
-        if self.config.faults.has(SeededBug::IneligibleMemberJoins) {
-            return Ok(());
-        }
+        seeded_bug!(self.config.faults, IneligibleMemberJoins => return Ok(()));
         for member in &item.isr {
-            let why = match self.image.broker(member.broker) {
-                None => "is not registered".to_owned(),
-                Some(known) if known.fenced => "is fenced".to_owned(),
-                Some(known) if known.in_controlled_shutdown => "is in controlled shutdown".to_owned(),
-                Some(known) => match member.epoch {
-                    Some(epoch)
-                        if epoch != known.epoch
-                            && !self.config.faults.has(SeededBug::MemberEpochNotChecked) =>
-                    {
-                        format!("has broker epoch {}, not {epoch}", known.epoch)
-                    }
-                    _ => continue,
-                },
+            let proposed_epoch = member.epoch;
+            seeded_bug!(self.config.faults, MemberEpochNotChecked => let proposed_epoch = None);
+            let why = match (self.image.broker(member.broker), proposed_epoch) {
+                (None, _) => "is not registered".to_owned(),
+                (Some(known), _) if known.fenced => "is fenced".to_owned(),
+                (Some(known), _) if known.in_controlled_shutdown => "is in controlled shutdown".to_owned(),
+                (Some(known), Some(epoch)) if epoch != known.epoch => {
+                    format!("has broker epoch {}, not {epoch}", known.epoch)
+                }
+                (Some(_), _) => continue,
             };
             return Err((ErrorCode::IneligibleReplica, format!("broker {} {why}", member.broker)));
         }
@@ -109,6 +108,8 @@ fn outcome(state: PartitionState) -> PartitionOutcome {
     PartitionOutcome { leader, leader_epoch, partition_epoch, isr, recovery }
 }
 
+/// A proposal is a compare-and-set on the state that its leader saw. A deposed leader could otherwise shrink the
+/// ISR to itself, and a delayed proposal could undo a later one.
 fn check_epochs(
     state: &PartitionState,
     sender: BrokerId,
@@ -126,7 +127,8 @@ fn check_epochs(
             ),
         ));
     }
-    if item.leader_epoch < leader_epoch && !faults.has(SeededBug::OldLeaderEpochTaken) {
+    seeded_bug!(faults, OldLeaderEpochTaken => let leader_epoch = item.leader_epoch);
+    if item.leader_epoch < leader_epoch {
         return Err((
             ErrorCode::FencedLeaderEpoch,
             format!(
@@ -138,7 +140,8 @@ fn check_epochs(
     if state.leader != Some(sender) {
         return Err((ErrorCode::InvalidRequest, format!("broker {sender} does not lead the partition")));
     }
-    if item.partition_epoch < partition_epoch && !faults.has(SeededBug::OldPartitionEpochTaken) {
+    seeded_bug!(faults, OldPartitionEpochTaken => return Ok(()));
+    if item.partition_epoch < partition_epoch {
         return Err((
             ErrorCode::InvalidUpdateVersion,
             format!(

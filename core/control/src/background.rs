@@ -3,8 +3,8 @@
 use minikafka_metadata::{Image, METADATA_VERSION};
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 
-use crate::control::{Control, Decision, DecisionContext};
-use crate::draft::{Draft, Exclusion};
+use crate::control::{Control, Decision};
+use crate::draft::{DecisionContext, Draft, Exclusion};
 use crate::election::{ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
 use crate::response::{Background, Response};
@@ -36,7 +36,7 @@ impl Control {
     /// Writes the initial feature levels and credentials of a new cluster.
     fn begin_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
         let active = self.active.as_mut().filter(|active| is_new(&active.image))?;
-        let mut draft = Draft::new(&self.config, at, active);
+        let mut draft = active.draft(&self.config, at);
         draft.set_features_of_new_cluster();
         self.config.rules.initial_records().iter().for_each(|record| draft.put(record.clone()));
         Some(active.settle(at, draft, Response::Background(Background::NewCluster)))
@@ -51,7 +51,7 @@ impl Control {
                 active.image.broker(broker).filter(|known| known.epoch == session.epoch && !known.fenced);
             let Some(known) = known.cloned() else { continue };
             let silent = u64::try_from(now.since(session.contact).as_millis()).unwrap_or(u64::MAX);
-            let mut draft = Draft::new(&self.config, at, active);
+            let mut draft = active.draft(&self.config, at);
             let reason = if session.crashed { Reason::ConnectionRefused } else { Reason::SessionTimedOut };
             draft.fence(&known, reason, Some(silent));
             // Leave the check due, so that the next expired broker is fenced immediately.
@@ -65,11 +65,11 @@ impl Control {
         let now = at.now.mono;
         let active = self.active.as_mut().filter(|active| active.next_unclean <= now)?;
         active.next_unclean = now.after(self.config.unclean_interval);
-        let mut draft = Draft::new(&self.config, at, active);
+        let mut draft = active.draft(&self.config, at);
         for (partition, _) in draft.partitions_where(|state| state.leader.is_none()) {
             if draft.unclean_allowed(partition.topic) {
-                let (kind, out) = (ElectionKind::Unclean, Exclusion::default());
-                draft.edit(partition, PartitionUpdate::default(), kind, out, Reason::UncleanEnabled);
+                let (kind, exclusion) = (ElectionKind::Unclean, Exclusion::default());
+                draft.edit(partition, PartitionUpdate::default(), kind, exclusion, Reason::UncleanEnabled);
             }
         }
         let something = !draft.records.is_empty();
@@ -83,7 +83,7 @@ impl Control {
         }
         let now = at.now.mono;
         let active = self.active.as_mut().filter(|active| active.next_rebalance <= now)?;
-        let mut draft = Draft::new(&self.config, at, active);
+        let mut draft = active.draft(&self.config, at);
         // A broker that has not sent this controller a heartbeat yet may be full.
         draft
             .avoided_leaders
@@ -92,8 +92,9 @@ impl Control {
             if draft.records.len() == MAX_ELECTIONS {
                 break;
             }
-            let out = Exclusion::default();
-            let change = draft.plan(partition, PartitionUpdate::default(), ElectionKind::Preferred, out);
+            let exclusion = Exclusion::default();
+            let change =
+                draft.plan(partition, PartitionUpdate::default(), ElectionKind::Preferred, exclusion);
             // Skip elections that would not choose the preferred leader.
             if let Some(change) = change.filter(|c| c.after.leader == c.after.preferred_leader()) {
                 draft.commit(partition, &change, Reason::PreferredLeader);

@@ -25,7 +25,6 @@ pub enum Command {
     AllocateProducerIds(BrokerIdentity),
     /// Create topics, explicitly or by auto-creation.
     CreateTopics(CreateTopics),
-    /// Delete topics.
     DeleteTopics(DeleteTopics),
     /// Add partitions to topics.
     CreatePartitions(CreatePartitions),
@@ -43,7 +42,6 @@ pub enum Command {
     UnregisterBroker(BrokerId),
     /// Feature levels are changed.
     UpdateFeatures(UpdateFeatures),
-    /// Create ACLs.
     CreateAcls(Vec<RawAcl>),
     /// Delete the ACLs that match any of these filters.
     DeleteAcls(Vec<RawAcl>),
@@ -54,7 +52,6 @@ pub enum Command {
     CreateTopicsOnce {
         /// Random, and the same in every attempt.
         request_id: u64,
-        /// The topics.
         command: CreateTopics,
     },
 }
@@ -62,7 +59,6 @@ pub enum Command {
 /// The broker id and epoch in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrokerIdentity {
-    /// The id.
     pub broker: BrokerId,
     /// The epoch of its registration.
     pub epoch: BrokerEpoch,
@@ -71,7 +67,6 @@ pub struct BrokerIdentity {
 /// A registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterBroker {
-    /// The broker.
     pub broker: BrokerId,
     /// The broker's cluster id.
     pub cluster: ClusterId,
@@ -79,7 +74,6 @@ pub struct RegisterBroker {
     pub incarnation: IncarnationId,
     /// The advertised listeners.
     pub listeners: Vec<Listener>,
-    /// Its rack.
     pub rack: Option<String>,
     /// Its log directories.
     pub log_dirs: Vec<DirectoryId>,
@@ -87,7 +81,6 @@ pub struct RegisterBroker {
     pub previous_epoch: Option<BrokerEpoch>,
 }
 
-/// A heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender.
@@ -107,7 +100,6 @@ pub struct Heartbeat {
 /// A member of a proposed ISR.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IsrMember {
-    /// The broker.
     pub broker: BrokerId,
     /// The broker epoch known to the leader. `None` skips the check.
     pub epoch: Option<BrokerEpoch>,
@@ -116,7 +108,6 @@ pub struct IsrMember {
 /// One partition of an ISR proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewIsr {
-    /// The partition.
     pub at: TopicPartition,
     /// The leader epoch it was built on.
     pub leader_epoch: LeaderEpoch,
@@ -140,7 +131,6 @@ pub struct AlterPartition {
 /// The replicas of one partition as given by a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// The partition.
     pub partition: PartitionIndex,
     /// The brokers in order.
     pub brokers: Vec<BrokerId>,
@@ -149,7 +139,6 @@ pub struct Assignment {
 /// A topic to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopic {
-    /// The name.
     pub name: String,
     /// The number of partitions, by default `num.partitions`. Invalid values get Kafka's error message.
     pub partitions: Option<i32>,
@@ -164,7 +153,6 @@ pub struct NewTopic {
 /// Topics to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTopics {
-    /// The topics.
     pub topics: Vec<NewTopic>,
     /// Validate the request without applying it.
     pub validate_only: bool,
@@ -182,7 +170,6 @@ pub struct TopicSelector {
 /// Topics to delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteTopics {
-    /// The topics.
     pub topics: Vec<TopicSelector>,
 }
 
@@ -200,7 +187,6 @@ pub struct NewPartitions {
 /// Topics that get more partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatePartitions {
-    /// The topics.
     pub topics: Vec<NewPartitions>,
     /// Validate the request without applying it.
     pub validate_only: bool,
@@ -211,7 +197,6 @@ pub struct CreatePartitions {
 pub struct PartitionName {
     /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
@@ -236,7 +221,6 @@ pub struct Reassignment {
 /// Partitions to move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReassignPartitions {
-    /// The partitions.
     pub partitions: Vec<Reassignment>,
     /// Whether the number of replicas may change.
     pub allow_replication_factor_change: bool,
@@ -283,7 +267,6 @@ pub struct AlterConfigs {
 pub enum NamedResource {
     /// A topic by name.
     Topic(String),
-    /// One broker.
     Broker(BrokerId),
     /// All brokers.
     ClusterDefault,
@@ -316,7 +299,6 @@ pub enum UpgradeType {
 /// One feature to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// The name.
     pub name: String,
     /// The level wanted.
     pub level: i16,
@@ -327,7 +309,6 @@ pub struct FeatureUpdate {
 /// Features to change: all or none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateFeatures {
-    /// The features.
     pub updates: Vec<FeatureUpdate>,
     /// Validate the request without applying it.
     pub validate_only: bool,

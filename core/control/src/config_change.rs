@@ -165,7 +165,7 @@ impl Draft<'_> {
                 NamedResource::ClusterDefault => "all brokers".to_owned(),
             };
             let shown = value.as_deref().map(|value| redacted(&key, value).to_owned());
-            self.tell(ControlEvent::ConfigChange { resource, key: key.clone(), value: shown });
+            self.emit(ControlEvent::ConfigChange { resource, key: key.clone(), value: shown });
             self.put(Record::Config { resource: target, key, value });
         }
         if min_isr_changed && self.image.elr_enabled() {

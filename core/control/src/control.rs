@@ -3,30 +3,16 @@
 use std::time::Duration;
 
 use minikafka_metadata::{Image, Position, Record};
-use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, Mono, Now};
+use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, Mono, seeded_bug};
 
 use crate::command::{BrokerIdentity, Command};
 use crate::config::ControlConfig;
-use crate::draft::Draft;
+use crate::draft::{DecisionContext, Draft};
 use crate::event::ControlEvent;
 use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
 use crate::size_limits::SnapshotSize;
-
-/// The time, log position and random seed for one decision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DecisionContext {
-    /// The time.
-    pub now: Now,
-    /// The position of the decision's entry, after all entries proposed so far. It must be exact, because
-    /// broker epochs are derived from it.
-    pub next: Position,
-    /// Fresh random bits for each decision.
-    pub seed: u128,
-    /// The caller's deadline. A command handled later fails with `REQUEST_TIMED_OUT` and changes nothing.
-    pub deadline: Option<Mono>,
-}
 
 /// The result of a command: metadata records, a response and events.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,12 +62,10 @@ impl Control {
     /// Activates the controller as quorum leader. `image` must be the committed log up to the start of its
     /// term. Every unfenced broker gets a new session.
     pub fn activate(&mut self, now: Mono, image: Image) {
+        let sessions = Sessions::fresh(&image, now);
+        seeded_bug!(self.config.faults, NoFreshSessions => let sessions = Sessions::default());
         self.active = Some(Active {
-            sessions: if self.config.faults.has(SeededBug::NoFreshSessions) {
-                Sessions::default()
-            } else {
-                Sessions::fresh(&image, now)
-            },
+            sessions,
             image,
             snapshot_size: SnapshotSize::default(),
             next_sweep: now.after(self.sweep_period()),
@@ -158,25 +142,29 @@ impl Control {
         if at.deadline.is_some_and(|deadline| deadline <= at.now.mono) {
             return Decision::refused(Refusal::bare(ErrorCode::RequestTimedOut));
         }
-        let mut draft = Draft::new(&self.config, at, active);
-        let answer = draft.decide(&mut active.sessions, command);
+        let mut draft = active.draft(&self.config, at);
+        let response = draft.decide(&mut active.sessions, command);
         match active.snapshot_size.admit(&active.image, &draft) {
-            Ok(()) => active.settle(at, draft, answer),
+            Ok(()) => active.settle(at, draft, response),
             Err(refusal) => Decision::refused(refusal),
         }
     }
 }
 
 impl Active {
+    pub(crate) fn draft<'a>(&self, config: &'a ControlConfig, at: &DecisionContext) -> Draft<'a> {
+        Draft::new(config, at, self.image.clone(), self.sessions.unable_to_append())
+    }
+
     /// Applies a draft to the speculative image.
-    pub(crate) fn settle(&mut self, at: &DecisionContext, draft: Draft<'_>, answer: Response) -> Decision {
+    pub(crate) fn settle(&mut self, at: &DecisionContext, draft: Draft<'_>, response: Response) -> Decision {
         let Draft { records, events, .. } = draft;
         if !records.is_empty()
             && let Err(error) = self.image.apply(at.next, &records)
         {
             panic!("the controller generated an entry that cannot be applied: {error}");
         }
-        Decision { records, answer, events }
+        Decision { records, answer: response, events }
     }
 }
 

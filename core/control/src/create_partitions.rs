@@ -78,7 +78,7 @@ impl Draft<'_> {
         if validate_only {
             return Ok(());
         }
-        self.tell(ControlEvent::PartitionsCreated { topic: name, from: has, to: count });
+        self.emit(ControlEvent::PartitionsCreated { topic: name, from: has, to: count });
         for (index, state) in (has..).zip(states) {
             let partition = PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX));
             self.put(Record::Partition { at: TopicPartition { topic: id, partition }, state });

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use minikafka_metadata::{ConfigResource, Image, PartitionChange, PartitionState, Record};
-use minikafka_model::{BrokerId, DirectoryId, TopicId, TopicPartition};
+use minikafka_metadata::{ConfigResource, Image, PartitionChange, PartitionState, Position, Record};
+use minikafka_model::{BrokerId, DirectoryId, Mono, Now, TopicId, TopicPartition};
 
 use crate::command::Overrides;
 use crate::config::ControlConfig;
-use crate::control::{Active, DecisionContext};
 use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
 use crate::reason::Reason;
@@ -16,6 +15,20 @@ use crate::rng::SeededRng;
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+
+/// The time, log position and random seed for one decision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DecisionContext {
+    /// The time.
+    pub now: Now,
+    /// The position of the decision's entry, after all entries proposed so far. It must be exact, because
+    /// broker epochs are derived from it.
+    pub next: Position,
+    /// Fresh random bits for each decision.
+    pub seed: u128,
+    /// The caller's deadline. A command handled later fails with `REQUEST_TIMED_OUT` and changes nothing.
+    pub deadline: Option<Mono>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Draft<'a> {
@@ -39,15 +52,20 @@ pub(crate) struct Exclusion {
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(config: &'a ControlConfig, at: &DecisionContext, active: &Active) -> Draft<'a> {
+    pub(crate) fn new(
+        config: &'a ControlConfig,
+        at: &DecisionContext,
+        image: Image,
+        avoided_leaders: BTreeSet<BrokerId>,
+    ) -> Draft<'a> {
         Draft {
             config,
             at: *at,
-            image: active.image.clone(),
+            image,
             records: Vec::new(),
             events: Vec::new(),
             rng: SeededRng::new(at.seed),
-            avoided_leaders: active.sessions.unable_to_append(),
+            avoided_leaders,
         }
     }
 
@@ -59,7 +77,7 @@ impl<'a> Draft<'a> {
         self.records.push(record);
     }
 
-    pub(crate) fn tell(&mut self, event: ControlEvent) {
+    pub(crate) fn emit(&mut self, event: ControlEvent) {
         self.events.push(event);
     }
 
@@ -99,8 +117,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn may_lead(&self, state: &PartitionState, id: BrokerId, out: Exclusion) -> bool {
-        if out.leaving == Some(id) || out.unclean == Some(id) {
+    fn may_lead(&self, state: &PartitionState, id: BrokerId, exclusion: Exclusion) -> bool {
+        if exclusion.leaving == Some(id) || exclusion.unclean == Some(id) {
             return false;
         }
         self.image.broker(id).is_some_and(|broker| {
@@ -115,10 +133,10 @@ impl<'a> Draft<'a> {
         at: TopicPartition,
         update: PartitionUpdate,
         kind: ElectionKind,
-        out: Exclusion,
+        exclusion: Exclusion,
     ) -> Option<Change> {
         let before = self.image.partition(at)?;
-        let acceptable = |id: BrokerId| self.may_lead(before, id, out);
+        let acceptable = |id: BrokerId| self.may_lead(before, id, exclusion);
         let rules = ElectionRules {
             kind,
             elr: self.image.elr_enabled(),
@@ -136,10 +154,10 @@ impl<'a> Draft<'a> {
         at: TopicPartition,
         update: PartitionUpdate,
         kind: ElectionKind,
-        out: Exclusion,
+        exclusion: Exclusion,
         reason: Reason,
     ) -> Option<Change> {
-        let change = self.plan(at, update, kind, out)?;
+        let change = self.plan(at, update, kind, exclusion)?;
         self.commit(at, &change, reason);
         Some(change)
     }
@@ -147,14 +165,14 @@ impl<'a> Draft<'a> {
     /// Writes a planned change.
     pub(crate) fn commit(&mut self, at: TopicPartition, change: &Change, reason: Reason) {
         let Some(before) = self.image.partition(at).cloned() else { return };
-        self.tell_change(at, &before, change, reason);
+        self.emit_change(at, &before, change, reason);
         self.put(Record::PartitionChange(PartitionChange::between(at, &before, &change.after)));
     }
 
-    fn tell_change(&mut self, at: TopicPartition, before: &PartitionState, change: &Change, reason: Reason) {
+    fn emit_change(&mut self, at: TopicPartition, before: &PartitionState, change: &Change, reason: Reason) {
         let (topic, partition, after) = (self.name(at.topic), at.partition, &change.after);
         if change.completed_reassignment {
-            self.tell(ControlEvent::Reassignment {
+            self.emit(ControlEvent::Reassignment {
                 topic: Arc::clone(&topic),
                 partition,
                 reason: Reason::Completed,
@@ -171,14 +189,14 @@ impl<'a> Draft<'a> {
         let replaced = change.elected.is_some_and(|how| how != Elected::FromIsr);
         if was != is && !replaced {
             let topic = Arc::clone(&topic);
-            self.tell(if is.is_subset(&was) {
+            self.emit(if is.is_subset(&was) {
                 ControlEvent::IsrShrink { topic, partition, from, to, partition_epoch, needed, reason }
             } else {
                 ControlEvent::IsrExpand { topic, partition, from, to, partition_epoch, reason }
             });
         }
         if before.leader != after.leader {
-            self.tell(ControlEvent::Election {
+            self.emit(ControlEvent::Election {
                 topic,
                 partition,
                 from: before.leader,

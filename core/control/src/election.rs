@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use minikafka_metadata::{PartitionState, Recovery};
-use minikafka_model::{BrokerId, DirectoryId};
+use minikafka_model::{BrokerId, DirectoryId, seeded_bug};
 
 use crate::seeded::{Faults, SeededBug};
 
@@ -22,7 +22,6 @@ pub enum ElectionKind {
 /// The requested changes to a partition. `None` leaves a field unchanged.
 #[derive(Debug, Clone, Default)]
 pub struct PartitionUpdate {
-    /// The ISR.
     pub isr: Option<Vec<BrokerId>>,
     /// The recovery state.
     pub recovery: Option<Recovery>,
@@ -83,7 +82,6 @@ impl Elected {
 /// The next state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// The state.
     pub after: PartitionState,
     /// How the new leader was chosen, if one was elected.
     pub elected: Option<Elected>,
@@ -91,7 +89,7 @@ pub struct Change {
     pub completed_reassignment: bool,
 }
 
-/// The next state, or none where nothing changes.
+/// Applies an update to a partition and elects its leader. Returns `None` if nothing changes.
 pub fn change_partition(
     before: &PartitionState,
     update: PartitionUpdate,
@@ -131,8 +129,7 @@ pub fn change_partition(
             isr = vec![leader];
             after.recovery = Recovery::Recovering;
         }
-        Some((_, Elected::FromIsr)) => {}
-        None => {}
+        Some((_, Elected::FromIsr)) | None => {}
     }
     if isr.is_empty() && !rules.elr {
         // Without ELR the last member stays in the ISR, to record which replica has all committed records.
@@ -146,8 +143,9 @@ pub fn change_partition(
     if after == *before {
         return None;
     }
-    let lost_replicas = !rules.faults.has(SeededBug::EpochStaysOnRemoval)
-        && before.replicas.iter().any(|id| !after.replicas.contains(id));
+    // A new leader epoch fences the old leader, and replicas that a reassignment has removed.
+    let lost_replicas = before.replicas.iter().any(|id| !after.replicas.contains(id));
+    seeded_bug!(rules.faults, EpochStaysOnRemoval => let lost_replicas = false);
     // An unclean election starts a new epoch even if it chooses the same leader.
     let elected_again =
         leader.is_some() && leader == before.leader && found.is_some_and(|(_, how)| how.is_unclean());
@@ -155,6 +153,7 @@ pub fn change_partition(
         after.leader_epoch = before.leader_epoch.next();
     }
     after.partition_epoch = before.partition_epoch.next();
+    assert!(leader.is_none_or(|id| after.isr.contains(&id)), "the leader is outside the ISR: {after:?}");
     Some(Change { after, elected, completed_reassignment })
 }
 
@@ -183,8 +182,8 @@ fn complete_reassignment(after: &mut PartitionState, isr: &mut Vec<BrokerId>) ->
     true
 }
 
-/// Computes the ELR. Nothing is committed while the ISR is below the minimum, so replicas that were members
-/// when it fell below have every committed record (KIP-966).
+/// Computes the ELR (KIP-966). Nothing is committed while the ISR is below the minimum, so the replicas that
+/// were members when it fell below have every committed record.
 fn target_elr(
     before: &PartitionState,
     replicas: &[BrokerId],
@@ -192,22 +191,31 @@ fn target_elr(
     unclean_shutdown: &[BrokerId],
     rules: &ElectionRules<'_>,
 ) -> Vec<BrokerId> {
-    let enough = isr.len() >= rules.min_isr.min(replicas.len());
-    if enough && !rules.faults.has(SeededBug::ElrNeverCleared) {
+    // Once the high watermark can move again, a replica outside the ISR misses committed records.
+    let can_commit = isr.len() >= rules.min_isr.min(replicas.len());
+    seeded_bug!(rules.faults, ElrNeverCleared => let can_commit = false);
+    if can_commit {
         return Vec::new();
     }
+    // Brokers acknowledge records before they sync them, so one that crashed may have lost some (KAFKA-18106).
+    seeded_bug!(rules.faults, UncleanStaysInElr => let unclean_shutdown = &[]);
     let mut elr: Vec<BrokerId> = Vec::new();
     for id in before.elr.iter().chain(&before.isr) {
-        let out = isr.contains(id)
-            || (unclean_shutdown.contains(id) && !rules.faults.has(SeededBug::UncleanStaysInElr))
-            || !replicas.contains(id);
-        if !out && !elr.contains(id) {
+        if replicas.contains(id) && !isr.contains(id) && !unclean_shutdown.contains(id) && !elr.contains(id) {
             elr.push(*id);
         }
     }
     elr
 }
 
+/// Chooses a leader among the live replicas. Logs are not compared: among equals, the order of the assignment
+/// decides.
+///
+/// A clean election takes a replica that has every committed record. The two last resorts may lose some:
+///
+/// 1. With `min.insync.replicas=1`, follower 2 stops, and leader 1 acknowledges `x` alone.
+/// 2. Broker 1 dies and broker 2 returns. Waiting for broker 1 keeps `x`, but the partition is offline.
+/// 3. If broker 2 is elected instead, broker 1 truncates `x` when it returns.
 fn elect(
     before: &PartitionState,
     replicas: &[BrokerId],
@@ -215,43 +223,46 @@ fn elect(
     elr: &[BrokerId],
     rules: &ElectionRules<'_>,
 ) -> Option<(BrokerId, Elected)> {
-    let valid = |id: BrokerId| {
-        if !(rules.acceptable)(id) {
-            None
-        } else if isr.contains(&id) {
-            Some((id, Elected::FromIsr))
-        } else if rules.elr
-            && (isr.is_empty() || rules.faults.has(SeededBug::ElrBeforeIsr))
-            && elr.contains(&id)
-        {
-            Some((id, Elected::FromElr))
+    if let Some(elected) = elect_cleanly(before, replicas, isr, elr, rules) {
+        return Some(elected);
+    }
+    let mut live = replicas.iter().copied().filter(|id| (rules.acceptable)(*id));
+
+    // Every replica with the committed records has crashed. The last leader probably lost the least.
+    if rules.elr
+        && isr.is_empty()
+        && elr.is_empty()
+        && let Some(last) = live.clone().find(|id| Some(*id) == before.last_known_elr)
+    {
+        return Some((last, Elected::LastKnownLeader));
+    }
+
+    let unclean_allowed = rules.kind == ElectionKind::Unclean;
+    seeded_bug!(rules.faults, UncleanWithoutLeave => let unclean_allowed = true);
+    live.next().filter(|_| unclean_allowed).map(|id| (id, Elected::Unclean))
+}
+
+/// Chooses from the ISR or, if that is empty, from the ELR.
+fn elect_cleanly(
+    before: &PartitionState,
+    replicas: &[BrokerId],
+    isr: &[BrokerId],
+    elr: &[BrokerId],
+    rules: &ElectionRules<'_>,
+) -> Option<(BrokerId, Elected)> {
+    let use_elr = rules.elr && isr.is_empty();
+    seeded_bug!(rules.faults, ElrBeforeIsr => let use_elr = rules.elr);
+    let can_append = replicas.iter().filter(|id| !rules.avoided.contains(id));
+    let preferred =
+        replicas.first().filter(|id| rules.kind == ElectionKind::Preferred && !rules.avoided.contains(id));
+    let in_order = preferred.into_iter().chain(&before.leader).chain(can_append).chain(replicas);
+    in_order.filter(|id| (rules.acceptable)(**id)).find_map(|id| {
+        if isr.contains(id) {
+            Some((*id, Elected::FromIsr))
         } else {
-            None
+            (use_elr && elr.contains(id)).then_some((*id, Elected::FromElr))
         }
-    };
-    let current = || before.leader.and_then(valid);
-    let can_append = |id: &BrokerId| !rules.avoided.contains(id);
-    let first_choice = match rules.kind {
-        ElectionKind::Preferred => {
-            replicas.first().copied().filter(can_append).and_then(valid).or_else(current)
-        }
-        ElectionKind::Online | ElectionKind::Unclean => current(),
-    };
-    first_choice
-        .or_else(|| replicas.iter().copied().filter(can_append).find_map(valid))
-        .or_else(|| replicas.iter().copied().find_map(valid))
-        .or_else(|| {
-            let last = before.last_known_elr.filter(|_| rules.elr && isr.is_empty() && elr.is_empty());
-            last.filter(|id| replicas.contains(id) && (rules.acceptable)(*id))
-                .map(|id| (id, Elected::LastKnownLeader))
-        })
-        .or_else(|| {
-            let any = replicas.iter().copied().find(|id| (rules.acceptable)(*id));
-            any.filter(|_| {
-                rules.kind == ElectionKind::Unclean || rules.faults.has(SeededBug::UncleanWithoutLeave)
-            })
-            .map(|id| (id, Elected::Unclean))
-        })
+    })
 }
 
 /// The last known leader is set when a partition loses its leader and cleared when it gets one.

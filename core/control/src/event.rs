@@ -16,16 +16,13 @@ use crate::reason::Reason;
 pub enum ControlEvent {
     /// A broker registered.
     Registration {
-        /// The broker id.
         broker: BrokerId,
-        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// New, or the same process again.
         reason: Reason,
     },
     /// A registration was refused.
     RegistrationRefused {
-        /// The broker id.
         broker: BrokerId,
         /// The error code.
         code: i16,
@@ -36,9 +33,7 @@ pub enum ControlEvent {
     },
     /// A broker was fenced.
     Fencing {
-        /// The broker id.
         broker: BrokerId,
-        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// The reason code.
         reason: Reason,
@@ -47,32 +42,22 @@ pub enum ControlEvent {
     },
     /// A broker was unfenced.
     Unfencing {
-        /// The broker id.
         broker: BrokerId,
-        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// How far it had applied the metadata.
         metadata_offset: Option<MetadataOffset>,
     },
     /// A broker began its controlled shutdown.
     ControlledShutdown {
-        /// The broker id.
         broker: BrokerId,
-        /// The broker epoch.
         broker_epoch: BrokerEpoch,
         /// Partitions it led.
         led: usize,
     },
     /// A broker was allowed to shut down.
-    Shutdown {
-        /// The broker id.
-        broker: BrokerId,
-        /// The broker epoch.
-        broker_epoch: BrokerEpoch,
-    },
+    Shutdown { broker: BrokerId, broker_epoch: BrokerEpoch },
     /// A broker lost log directories.
     LogDirsOffline {
-        /// The broker id.
         broker: BrokerId,
         /// How many failed.
         failed: usize,
@@ -80,17 +65,11 @@ pub enum ControlEvent {
         left: usize,
     },
     /// A broker was removed.
-    Unregistration {
-        /// The broker id.
-        broker: BrokerId,
-        /// The broker epoch.
-        broker_epoch: BrokerEpoch,
-    },
+    Unregistration { broker: BrokerId, broker_epoch: BrokerEpoch },
     /// A partition's leader changed or was lost.
     Election {
         /// The topic's name.
         topic: Arc<str>,
-        /// The partition.
         partition: PartitionIndex,
         /// The leader before.
         from: Option<BrokerId>,
@@ -113,7 +92,6 @@ pub enum ControlEvent {
     IsrShrink {
         /// The topic's name.
         topic: Arc<str>,
-        /// The partition.
         partition: PartitionIndex,
         /// The previous ISR.
         from: Vec<BrokerId>,
@@ -130,7 +108,6 @@ pub enum ControlEvent {
     IsrExpand {
         /// The topic's name.
         topic: Arc<str>,
-        /// The partition.
         partition: PartitionIndex,
         /// The previous ISR.
         from: Vec<BrokerId>,
@@ -145,7 +122,6 @@ pub enum ControlEvent {
     IsrRefused {
         /// The topic's name or id.
         topic: Arc<str>,
-        /// The partition.
         partition: PartitionIndex,
         /// The leader that proposed it.
         broker: BrokerId,
@@ -160,19 +136,16 @@ pub enum ControlEvent {
     TopicCreated {
         /// The name.
         topic: Arc<str>,
-        /// The id.
         #[serde(serialize_with = "as_text")]
         topic_id: TopicId,
         /// Its number of partitions.
         partitions: usize,
-        /// Its replication factor.
         replication_factor: usize,
     },
     /// A topic was deleted.
     TopicDeleted {
         /// The name.
         topic: Arc<str>,
-        /// The id.
         #[serde(serialize_with = "as_text")]
         topic_id: TopicId,
     },
@@ -189,7 +162,6 @@ pub enum ControlEvent {
     Reassignment {
         /// The topic's name.
         topic: Arc<str>,
-        /// The partition.
         partition: PartitionIndex,
         /// Begun, completed or cancelled.
         reason: Reason,
@@ -202,9 +174,7 @@ pub enum ControlEvent {
     },
     /// A broker got a block of producer ids.
     ProducerIds {
-        /// The broker id.
         broker: BrokerId,
-        /// The first id.
         first: ProducerId,
         /// The number of ids.
         count: u32,
@@ -213,7 +183,6 @@ pub enum ControlEvent {
     ConfigChange {
         /// The topic or broker that was changed.
         resource: String,
-        /// The key.
         key: String,
         /// The new value, or `None` if it was deleted. A secret is replaced by `[hidden]`.
         value: Option<String>,
@@ -222,7 +191,6 @@ pub enum ControlEvent {
     FeatureLevel {
         /// The feature name.
         feature: String,
-        /// The level.
         level: u16,
     },
 }

@@ -17,7 +17,6 @@ use crate::response::{FeatureResult, Refusal, Response};
 /// Which levels of a feature this program can work with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeatureRange {
-    /// The name.
     pub name: &'static str,
     /// The lowest level.
     pub min: u16,
@@ -132,7 +131,7 @@ impl Draft<'_> {
     fn set_feature(&mut self, name: &str, level: u16) {
         let before = self.image.feature(name);
         self.put(Record::FeatureLevel { name: name.to_owned(), level });
-        self.tell(ControlEvent::FeatureLevel { feature: name.to_owned(), level });
+        self.emit(ControlEvent::FeatureLevel { feature: name.to_owned(), level });
         match (name == ELIGIBLE_LEADER_REPLICAS, before, level) {
             (true, 1.., 0) => {
                 self.list_one_in_empty_isrs();

@@ -1,7 +1,11 @@
 //! Broker heartbeats: fencing, unfencing and controlled shutdown (KIP-631).
+//!
+//! A broker whose heartbeats stop for `broker.session.timeout.ms` is *fenced*: it leaves every ISR, and other
+//! replicas take over its leaderships. The controller cannot know whether it is dead or only cut off. That is
+//! safe, because a deposed leader cannot commit: its followers have moved on, and it cannot shrink its ISR.
 
 use minikafka_metadata::{BrokerChange, BrokerRegistration, Record};
-use minikafka_model::{BrokerId, DirectoryId, ErrorCode, MetadataOffset};
+use minikafka_model::{BrokerId, DirectoryId, ErrorCode, MetadataOffset, seeded_bug};
 
 use crate::command::Heartbeat;
 use crate::draft::Draft;
@@ -10,8 +14,7 @@ use crate::reason::Reason;
 use crate::registration::not_registered;
 use crate::response::{HeartbeatReply, Refusal, Response};
 use crate::seeded::SeededBug;
-use crate::session::{Session, Sessions};
-use crate::space::SpaceReport;
+use crate::session::{Session, Sessions, SpaceReport};
 
 /// A broker's state as the controller sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,8 +54,9 @@ impl Draft<'_> {
         session.space = Some(space);
         let session = *session;
         self.avoided_leaders = sessions.unable_to_append();
-        let caught_up = session.metadata_offset >= Some(known.registered_at())
-            || self.config.faults.has(SeededBug::UnfencedTooEarly);
+        // Until then the broker would act on the roles of its previous incarnation.
+        let caught_up = session.metadata_offset >= Some(known.registered_at());
+        seeded_bug!(self.config.faults, UnfencedTooEarly => let caught_up = true);
         let next = self.next_state(sessions, &session, &known, it, caught_up);
         self.enter(&known, next, &session);
         if next == State::ControlledShutdown && session.shutdown_offset.is_none() {
@@ -106,8 +110,8 @@ impl Draft<'_> {
             State::ControlledShutdown if self.leaderships(known.id) > 0 => State::ControlledShutdown,
             State::ControlledShutdown => {
                 let known_by_all =
-                    session.shutdown_offset.is_some_and(|at| self.all_active_applied(sessions, at))
-                        || self.config.faults.has(SeededBug::EndsTooEarly);
+                    session.shutdown_offset.is_some_and(|at| self.all_active_applied(sessions, at));
+                seeded_bug!(self.config.faults, EndsTooEarly => let known_by_all = true);
                 if known_by_all { State::ShutdownNow } else { State::ControlledShutdown }
             }
         }
@@ -124,33 +128,34 @@ impl Draft<'_> {
         let (broker, broker_epoch) = (known.id, known.epoch);
         match (State::of(known), next) {
             (State::Fenced | State::ShutdownNow, State::ShutdownNow) => {
-                self.tell(ControlEvent::Shutdown { broker, broker_epoch });
+                self.emit(ControlEvent::Shutdown { broker, broker_epoch });
             }
             (from, next) if from == next => {}
             (_, State::Fenced) => self.fence(known, Reason::AskedForIt, None),
             (_, State::ShutdownNow) => {
                 self.fence(known, Reason::ShutsDown, None);
-                self.tell(ControlEvent::Shutdown { broker, broker_epoch });
+                self.emit(ControlEvent::Shutdown { broker, broker_epoch });
             }
             (_, State::Unfenced) => {
                 let metadata_offset = session.metadata_offset;
-                self.tell(ControlEvent::Unfencing { broker, broker_epoch, metadata_offset });
+                self.emit(ControlEvent::Unfencing { broker, broker_epoch, metadata_offset });
                 self.change(known, Some(false), Some(false));
                 self.elect_where_leaderless(Reason::BrokerUnfenced);
             }
             (_, State::ControlledShutdown) => {
                 let led = self.leaderships(broker);
-                self.tell(ControlEvent::ControlledShutdown { broker, broker_epoch, led });
+                self.emit(ControlEvent::ControlledShutdown { broker, broker_epoch, led });
                 self.change(known, None, Some(true));
                 self.remove_from_isrs(broker, Reason::ControlledShutdown);
             }
         }
     }
 
-    /// Takes the broker out of every ISR, and then fences it.
+    /// Takes the broker out of every ISR, and then fences it. Without that, writes would wait for a dead
+    /// follower until its leader notices the lag, and a dead leader would never be replaced.
     pub(crate) fn fence(&mut self, known: &BrokerRegistration, reason: Reason, silent_ms: Option<u64>) {
         let (broker, broker_epoch) = (known.id, known.epoch);
-        self.tell(ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms });
+        self.emit(ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms });
         self.remove_from_isrs(broker, Reason::BrokerFenced);
         self.change(known, Some(true), None);
     }
@@ -173,7 +178,7 @@ impl Draft<'_> {
             return;
         }
         let epoch = known.epoch;
-        self.tell(ControlEvent::LogDirsOffline { broker, failed: failed.len(), left: left.len() });
+        self.emit(ControlEvent::LogDirsOffline { broker, failed: failed.len(), left: left.len() });
         self.put(Record::BrokerChange(BrokerChange {
             broker,
             epoch,

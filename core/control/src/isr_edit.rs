@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use minikafka_metadata::PartitionState;
-use minikafka_model::{BrokerId, DirectoryId, TopicPartition};
+use minikafka_model::{BrokerId, DirectoryId, TopicPartition, seeded_bug};
 
 use crate::draft::{Draft, Exclusion};
 use crate::election::PartitionUpdate;
@@ -26,21 +26,19 @@ impl Draft<'_> {
 
     /// Takes a broker out of every ISR, with elections where it led. It stays in the ELR.
     pub(crate) fn remove_from_isrs(&mut self, broker: BrokerId, reason: Reason) {
-        if self.config.faults.has(SeededBug::FencedStaysInIsr) {
-            return;
-        }
-        let out = Exclusion { leaving: Some(broker), unclean: None };
+        seeded_bug!(self.config.faults, FencedStaysInIsr => return);
+        let exclusion = Exclusion { leaving: Some(broker), unclean: None };
         for (at, _) in self.partitions_where(|state| state.isr.contains(&broker)) {
-            self.remove_from_isr(at, broker, out, Vec::new(), reason);
+            self.remove_from_isr(at, broker, exclusion, Vec::new(), reason);
         }
     }
 
-    /// Takes a broker that may have lost records out of every ISR and, where ELR is kept, out of every ELR.
+    /// Takes a broker that may have lost records exclusion of every ISR and, where ELR is kept, exclusion of every ELR.
     pub(crate) fn remove_unclean(&mut self, broker: BrokerId, reason: Reason) {
-        let out = Exclusion { leaving: Some(broker), unclean: Some(broker) };
+        let exclusion = Exclusion { leaving: Some(broker), unclean: Some(broker) };
         let listed = |state: &PartitionState| state.isr.contains(&broker) || state.elr.contains(&broker);
         for (at, _) in self.partitions_where(listed) {
-            self.remove_from_isr(at, broker, out, vec![broker], reason);
+            self.remove_from_isr(at, broker, exclusion, vec![broker], reason);
         }
     }
 
@@ -53,8 +51,8 @@ impl Draft<'_> {
     ) {
         let hit = |state: &PartitionState| state.directory(broker).is_some_and(|dir| failed.contains(&dir));
         for (at, _) in self.partitions_where(|state| state.isr.contains(&broker) && hit(state)) {
-            let out = Exclusion { leaving: Some(broker), unclean: None };
-            self.remove_from_isr(at, broker, out, Vec::new(), reason);
+            let exclusion = Exclusion { leaving: Some(broker), unclean: None };
+            self.remove_from_isr(at, broker, exclusion, Vec::new(), reason);
         }
     }
 
@@ -62,14 +60,14 @@ impl Draft<'_> {
         &mut self,
         at: TopicPartition,
         broker: BrokerId,
-        out: Exclusion,
+        exclusion: Exclusion,
         unclean_shutdown: Vec<BrokerId>,
         reason: Reason,
     ) {
         let Some(state) = self.image.partition(at) else { return };
         let isr = state.isr.iter().copied().filter(|id| *id != broker).collect();
         let update = PartitionUpdate { unclean_shutdown, ..PartitionUpdate::isr(isr) };
-        self.edit(at, update, self.default_election_kind(at.topic), out, reason);
+        self.edit(at, update, self.default_election_kind(at.topic), exclusion, reason);
     }
 
     /// Retries the election for every leaderless partition after a broker becomes available.

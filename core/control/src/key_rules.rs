@@ -8,7 +8,7 @@ use minikafka_metadata::Record;
 use minikafka_model::ErrorCode;
 use minikafka_model::config::{Dynamic, Kind, Resolved, Update, broker_key, check_topic, topic_key};
 
-use crate::config::{ConfigEntry, ConfigRefusal, ConfigRules};
+use crate::config_rules::{ConfigEntry, ConfigRefusal, ConfigRules};
 
 /// [`ConfigRules`] for the keys defined in `minikafka_model`. Error codes and messages match Kafka 4.4.
 #[derive(Debug, Clone)]

@@ -14,8 +14,10 @@ mod background;
 mod command;
 mod config;
 mod config_change;
+mod config_rules;
 mod control;
 mod create_partitions;
+mod deprecated;
 mod draft;
 mod elect_leaders;
 mod election;
@@ -47,8 +49,10 @@ pub use command::{
     KeyedOps, KeyedValues, NamedResource, NewIsr, NewPartitions, NewTopic, PartitionName, ReassignPartitions,
     Reassignment, RegisterBroker, ScramChange, TopicSelector, UpdateFeatures, UpgradeType,
 };
-pub use config::{ConfigEntry, ConfigRefusal, ConfigRules, ControlConfig};
-pub use control::{Control, Decision, DecisionContext};
+pub use config::ControlConfig;
+pub use config_rules::{ConfigEntry, ConfigRefusal, ConfigRules};
+pub use control::{Control, Decision};
+pub use draft::DecisionContext;
 pub use election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 pub use event::ControlEvent;
 pub use feature::{FEATURES, FeatureRange, METADATA_VERSION_LEVEL, bootstrap_records};
@@ -66,9 +70,4 @@ pub use seeded::{Faults, SeededBug};
 pub use topic_create::MAX_PARTITIONS_PER_REQUEST;
 pub use topic_name::{MAX_TOPIC_NAME, check_topic_name};
 
-// Previously released names.
-#[doc(hidden)]
-pub use self::{
-    DecisionContext as Moment, NewTopicMetadata as NewTopicFacts, PartitionUpdate as Wish,
-    Response as Answer, SeededRng as Dice,
-};
+pub use deprecated::*;

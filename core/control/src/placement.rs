@@ -13,7 +13,6 @@ use crate::rng::SeededRng;
 /// A broker that may get a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
-    /// The broker.
     pub broker: BrokerId,
     /// Its rack; brokers without one share one.
     pub rack: Option<String>,

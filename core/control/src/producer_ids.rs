@@ -24,7 +24,7 @@ impl Draft<'_> {
             ));
         };
         self.put(Record::ProducerIds { broker: from.broker, epoch: from.epoch, next: ProducerId(next) });
-        self.tell(ControlEvent::ProducerIds { broker: from.broker, first, count: PRODUCER_ID_BLOCK });
+        self.emit(ControlEvent::ProducerIds { broker: from.broker, first, count: PRODUCER_ID_BLOCK });
         Response::ProducerIds { first, count: PRODUCER_ID_BLOCK }
     }
 }

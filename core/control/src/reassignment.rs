@@ -68,7 +68,7 @@ impl Draft<'_> {
         };
         let kind = self.default_election_kind(id.topic);
         let Some(change) = self.plan(id, update, kind, Exclusion::default()) else { return Ok(()) };
-        self.tell(ControlEvent::Reassignment {
+        self.emit(ControlEvent::Reassignment {
             topic: self.name(id.topic),
             partition: id.partition,
             reason: Reason::Begun,
@@ -113,7 +113,7 @@ impl Draft<'_> {
         if unclean && change.after.leader.is_none() {
             return Err(impossible());
         }
-        self.tell(ControlEvent::Reassignment {
+        self.emit(ControlEvent::Reassignment {
             topic: self.name(id.topic),
             partition: id.partition,
             reason: Reason::Cancelled,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use minikafka_metadata::{
     BrokerRegistration, PartitionState, Record, RegisterBroker as RegisterBrokerRecord,
 };
-use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode};
+use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, seeded_bug};
 
 use crate::command::RegisterBroker;
 use crate::draft::{Draft, Exclusion};
@@ -22,7 +22,7 @@ const RESERVED_DIRECTORY_IDS: u128 = 100;
 impl Draft<'_> {
     pub(crate) fn register_broker(&mut self, sessions: &mut Sessions, it: RegisterBroker) -> Response {
         if let Err(refusal) = self.check_registration(sessions, &it) {
-            self.tell(ControlEvent::RegistrationRefused {
+            self.emit(ControlEvent::RegistrationRefused {
                 broker: it.broker,
                 code: refusal.code.code(),
                 reason: refusal.code.name(),
@@ -36,9 +36,9 @@ impl Draft<'_> {
             Some(known) => {
                 self.clean_up_after(&known, it.previous_epoch);
                 sessions.end(it.broker);
-                self.register_anew(it)
+                self.register_again(it)
             }
-            None => self.register_anew(it),
+            None => self.register_again(it),
         }
     }
 
@@ -58,9 +58,9 @@ impl Draft<'_> {
         // A broker in controlled shutdown is about to exit, so its successor need not wait.
         if let Some(known) = other.filter(|known| !known.in_controlled_shutdown) {
             let (now, timeout) = (self.at.now.mono, self.config.session_timeout);
-            if let Some(left) = sessions.left(it.broker, known.epoch, now, timeout)
-                && !self.config.faults.has(SeededBug::LiveBrokerReplaced)
-            {
+            let left = sessions.left(it.broker, known.epoch, now, timeout);
+            seeded_bug!(self.config.faults, LiveBrokerReplaced => let left = None);
+            if let Some(left) = left {
                 return Err(Refusal::new(
                     ErrorCode::DuplicateBrokerRegistration,
                     format!(
@@ -105,7 +105,7 @@ impl Draft<'_> {
         if !same {
             self.put_registration(it, known.epoch, known.fenced, known.in_controlled_shutdown);
         }
-        self.tell(ControlEvent::Registration {
+        self.emit(ControlEvent::Registration {
             broker: known.id,
             broker_epoch: known.epoch,
             reason: Reason::SameIncarnation,
@@ -115,9 +115,7 @@ impl Draft<'_> {
 
     /// Cleans up after the previous incarnation. These records precede the new registration.
     fn clean_up_after(&mut self, known: &BrokerRegistration, previous_epoch: Option<BrokerEpoch>) {
-        if self.config.faults.has(SeededBug::NewLifeKeepsIsr) {
-            return;
-        }
+        seeded_bug!(self.config.faults, NewLifeKeepsIsr => return);
         if self.image.elr_enabled() && previous_epoch != Some(known.epoch) {
             self.remove_unclean(known.id, Reason::UncleanShutdown);
         } else {
@@ -125,11 +123,11 @@ impl Draft<'_> {
         }
     }
 
-    fn register_anew(&mut self, it: RegisterBroker) -> Response {
+    fn register_again(&mut self, it: RegisterBroker) -> Response {
         let (broker, epoch) = (it.broker, BrokerEpoch(self.at.next.offset.0));
         self.put_registration(it, epoch, true, false);
         self.move_to_known_dirs(broker);
-        self.tell(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });
+        self.emit(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });
         Response::Registered(epoch)
     }
 
@@ -170,7 +168,7 @@ impl Draft<'_> {
         };
         self.remove_unclean(broker, Reason::Unregistered);
         self.put(Record::UnregisterBroker { broker, epoch: known.epoch });
-        self.tell(ControlEvent::Unregistration { broker, broker_epoch: known.epoch });
+        self.emit(ControlEvent::Unregistration { broker, broker_epoch: known.epoch });
         sessions.end(broker);
         Response::Unregistered
     }

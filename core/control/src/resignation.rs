@@ -4,7 +4,7 @@
 //! a complete log directory offline.
 
 use minikafka_metadata::PartitionState;
-use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_model::{BrokerId, ErrorCode, seeded_bug};
 
 use crate::command::NewIsr;
 use crate::draft::{Draft, Exclusion};
@@ -28,8 +28,8 @@ impl Draft<'_> {
         let isr = before.isr.iter().copied().filter(|id| *id != sender).collect();
         let update = PartitionUpdate { unclean_shutdown: vec![sender], ..PartitionUpdate::isr(isr) };
         let excluded = Exclusion { leaving: None, unclean: Some(sender) };
-        let unclean = self.config.faults.has(SeededBug::UncleanResignation);
-        let kind = if unclean { self.default_election_kind(item.at.topic) } else { ElectionKind::Online };
+        let kind = ElectionKind::Online;
+        seeded_bug!(self.config.faults, UncleanResignation => let kind = self.default_election_kind(item.at.topic));
         let planned = self.plan(item.at, update, kind, excluded);
         let mut change = planned.unwrap_or_else(|| Change {
             after: PartitionState::clone(before),

@@ -8,12 +8,11 @@ use minikafka_model::{
 };
 
 use crate::command::{NamedResource, PartitionName};
-use crate::config::ConfigEntry;
+use crate::config_rules::ConfigEntry;
 
 /// Kafka's error with its message, as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The error code.
     pub code: ErrorCode,
     /// The error message, if Kafka sends one.
     pub message: Option<String>,
@@ -95,7 +94,6 @@ pub enum Background {
 pub struct HeartbeatReply {
     /// The broker has applied its own registration.
     pub caught_up: bool,
-    /// It is fenced.
     pub fenced: bool,
     /// The broker may shut down.
     pub should_shut_down: bool,
@@ -104,13 +102,9 @@ pub struct HeartbeatReply {
 /// The state of a partition after an accepted proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionOutcome {
-    /// The leader.
     pub leader: Option<BrokerId>,
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch.
     pub partition_epoch: PartitionEpoch,
-    /// The ISR.
     pub isr: Vec<BrokerId>,
     /// Whether the leader is recovering.
     pub recovery: Recovery,
@@ -119,7 +113,6 @@ pub struct PartitionOutcome {
 /// The result of one ISR proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlteredPartition {
-    /// The partition.
     pub at: TopicPartition,
     /// The new state or an error. `NEW_LEADER_ELECTED` means that the proposal was accepted and completed a
     /// reassignment that changed the leader.
@@ -129,7 +122,6 @@ pub struct AlteredPartition {
 /// A topic as created, or as it would have been.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// The name.
     pub name: String,
     /// The topic's metadata, or an error.
     pub outcome: Result<NewTopicMetadata, Refusal>,
@@ -138,11 +130,9 @@ pub struct CreatedTopic {
 /// The metadata returned for a created topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopicMetadata {
-    /// The id.
     pub id: TopicId,
     /// Its number of partitions.
     pub partitions: i32,
-    /// Its replication factor.
     pub replication_factor: i32,
     /// Its effective configuration.
     pub configs: Vec<ConfigEntry>,
@@ -162,7 +152,6 @@ pub struct DeletedTopic {
 /// A result for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicResult {
-    /// The name.
     pub name: String,
     /// Success or an error.
     pub outcome: Result<(), Refusal>,
@@ -171,7 +160,6 @@ pub struct TopicResult {
 /// A result of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ElectedPartition {
-    /// The partition.
     pub at: PartitionName,
     /// Success or an error.
     pub outcome: Result<(), Refusal>,
@@ -180,18 +168,15 @@ pub struct ElectedPartition {
 /// A result of a reassignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReassignedPartition {
-    /// The partition.
     pub at: PartitionName,
     /// Success or an error.
     pub outcome: Result<(), Refusal>,
 }
 
-/// An ongoing reassignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OngoingReassignment {
     /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: PartitionIndex,
     /// All replicas at the moment.
     pub replicas: Vec<BrokerId>,
@@ -204,7 +189,6 @@ pub struct OngoingReassignment {
 /// A result of a change of configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceResult {
-    /// The resource.
     pub resource: NamedResource,
     /// Success or an error.
     pub outcome: Result<(), Refusal>,

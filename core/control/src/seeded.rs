@@ -9,9 +9,9 @@ compile_error!("the feature `seeded-bugs` plants faults and is refused in releas
 pub enum SeededBug {
     /// Members of a proposed ISR are not checked for eligibility (KIP-841).
     IneligibleMemberJoins,
-    /// A member's broker epoch is not compared (KIP-903, X9).
+    /// A member's broker epoch is not compared (KIP-903).
     MemberEpochNotChecked,
-    /// A proposal built on an old partition epoch is taken (X8).
+    /// A proposal built on an old partition epoch is taken.
     OldPartitionEpochTaken,
     /// A proposal built on an old leader epoch is taken.
     OldLeaderEpochTaken,

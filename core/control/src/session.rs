@@ -7,7 +7,20 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono};
 
-use crate::space::SpaceReport;
+/// An unbroken series of heartbeats that agree on whether the broker can append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SpaceReport {
+    pub(crate) cannot_append: bool,
+    pub(crate) first: Mono,
+    pub(crate) last: Mono,
+}
+
+impl SpaceReport {
+    pub(crate) fn after(previous: Option<SpaceReport>, cannot_append: bool, now: Mono) -> SpaceReport {
+        let first = previous.filter(|it| it.cannot_append == cannot_append).map_or(now, |it| it.first);
+        SpaceReport { cannot_append, first, last: now }
+    }
+}
 
 /// The heartbeat state of one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

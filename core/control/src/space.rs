@@ -6,31 +6,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, Mono};
+use minikafka_model::BrokerId;
 
 use crate::draft::{Draft, Exclusion};
 use crate::election::{ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
-use crate::session::Sessions;
+use crate::session::{Sessions, SpaceReport};
 
 /// How long a successor must have reported space while the leader had none. Replicas fill up together, and a
 /// broker takes up to a second to notice.
 const SETTLE: Duration = Duration::from_millis(1500);
-
-/// An unbroken series of heartbeats that agree on whether the broker can append.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SpaceReport {
-    pub(crate) cannot_append: bool,
-    first: Mono,
-    last: Mono,
-}
-
-impl SpaceReport {
-    pub(crate) fn after(previous: Option<SpaceReport>, cannot_append: bool, now: Mono) -> SpaceReport {
-        let first = previous.filter(|it| it.cannot_append == cannot_append).map_or(now, |it| it.first);
-        SpaceReport { cannot_append, first, last: now }
-    }
-}
 
 impl Draft<'_> {
     /// Moves each partition that `leader` leads to a replica with space, if it has one in its ISR.

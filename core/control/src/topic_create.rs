@@ -49,8 +49,8 @@ impl Draft<'_> {
             })
             .collect();
 
-        let asked: usize = once.iter().map(|topic| self.partitions_asked(topic)).sum();
-        if asked > MAX_PARTITIONS_PER_REQUEST {
+        let requested: usize = once.iter().map(|topic| self.partitions_requested(topic)).sum();
+        if requested > MAX_PARTITIONS_PER_REQUEST {
             let all = once.into_iter();
             results.extend(all.map(|t| CreatedTopic { name: t.name, outcome: Err(too_many_partitions()) }));
             return Response::CreatedTopics(results);
@@ -108,10 +108,10 @@ impl Draft<'_> {
         }
     }
 
-    fn partitions_asked(&self, topic: &NewTopic) -> usize {
+    fn partitions_requested(&self, topic: &NewTopic) -> usize {
         if topic.assignments.is_empty() {
-            let asked = topic.partitions.unwrap_or(self.config.default_partitions);
-            usize::try_from(asked).unwrap_or(0)
+            let requested = topic.partitions.unwrap_or(self.config.default_partitions);
+            usize::try_from(requested).unwrap_or(0)
         } else {
             topic.assignments.len()
         }
@@ -149,10 +149,10 @@ impl Draft<'_> {
             if topic.assignments.is_empty() { self.placed(&topic)? } else { self.assigned(&topic)? };
         let replication_factor = partitions.first().map_or(0, |state| state.replicas.len());
         let id = self.new_topic_id(request_id);
-        let facts = self.describe_new_topic(id, partitions.len(), replication_factor, &configs);
+        let metadata = self.describe_new_topic(id, partitions.len(), replication_factor, &configs);
         if !validate_only {
             let name: Arc<str> = topic.name.as_str().into();
-            self.tell(ControlEvent::TopicCreated {
+            self.emit(ControlEvent::TopicCreated {
                 topic: name,
                 topic_id: id,
                 partitions: partitions.len(),
@@ -166,7 +166,7 @@ impl Draft<'_> {
                 self.put(Record::Partition { at: TopicPartition { topic: id, partition: index }, state });
             }
         }
-        Ok(facts)
+        Ok(metadata)
     }
 
     fn check_topic_configs(&self, configs: &[(String, Option<String>)]) -> Result<Overrides, Refusal> {

@@ -45,7 +45,7 @@ impl Draft<'_> {
             results.push(match outcome {
                 Ok((id, name)) => {
                     self.put(Record::RemoveTopic { id });
-                    self.tell(ControlEvent::TopicDeleted { topic: Arc::clone(&name), topic_id: id });
+                    self.emit(ControlEvent::TopicDeleted { topic: Arc::clone(&name), topic_id: id });
                     DeletedTopic { name: Some(name.to_string()), id: Some(id), outcome: Ok(()) }
                 }
                 Err(refusal) => {

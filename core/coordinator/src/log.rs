@@ -81,9 +81,7 @@ pub trait PartitionLog {
 /// The state of a leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderLog {
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// The high watermark.
     pub high_watermark: Offset,
     /// The log end offset.
     pub end: Offset,

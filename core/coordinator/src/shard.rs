@@ -7,7 +7,7 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::batch::{BatchHeader, Records, split_batches};
 use minikafka_model::group::CoordinatorState;
-use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Ticket};
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Ticket, seeded_bug};
 
 use crate::batches::{Unwritten, pack};
 use crate::context::{Context, Outcome};
@@ -166,8 +166,8 @@ impl<S: StateMachine, W> Shard<S, W> {
         if reload || leader.epoch != self.log.epoch {
             self.resign();
             self.log = leader;
-            let short = SeededBug::LoadToHighWatermark.is(self.config.seeded);
-            self.loaded_end = if short { leader.high_watermark } else { leader.end };
+            self.loaded_end = leader.end;
+            seeded_bug!(self.config.seeded, LoadToHighWatermark => self.loaded_end = leader.high_watermark);
             self.phase = Phase::Loading { loader: S::Loader::default(), next: Offset(0), since: now.mono };
         }
         if let Err(error) = self.load(now, image, log).and_then(|()| self.advance(now, image, log)) {
@@ -259,7 +259,8 @@ impl<S: StateMachine, W> Shard<S, W> {
         self.log.end = cx.next_offset().plus(cx.transactional.as_ref().map_or(0, Unwritten::count));
         self.batches.extend(cx.transactional);
         self.outputs.extend(cx.events.into_iter().map(Output::Event));
-        let committed = self.is_committed(self.log.end) || SeededBug::RespondBeforeCommit.is(cx.seeded);
+        let committed = self.is_committed(self.log.end);
+        seeded_bug!(cx.seeded, RespondBeforeCommit => let committed = true);
         for (ticket, result) in cx.responses {
             let mut waiter = || self.parked.remove(&ticket).expect("a request is completed only once");
             match result {
@@ -270,6 +271,8 @@ impl<S: StateMachine, W> Shard<S, W> {
                         self.outputs.push(Output::Respond(waiter(), Err(ErrorCode::CoordinatorNotAvailable)));
                         continue;
                     }
+                    let in_order = self.held.back().is_none_or(|last| last.offset <= self.log.end);
+                    assert!(in_order, "responses are released in the order of their offsets");
                     self.held_bytes += bytes;
                     let deadline = cx.now.mono.after(self.config.write_timeout);
                     self.held.push_back(Held { offset: self.log.end, deadline, waiter: waiter(), response });
@@ -330,6 +333,7 @@ impl<S: StateMachine, W> Shard<S, W> {
             machine.committed(leader.high_watermark);
             self.progressed = now.mono;
         }
+        assert!(self.batches.is_empty(), "the high watermark counts only after all records are appended");
         self.log = leader;
         while let Some(held) = self.held.pop_front_if(|held| held.offset <= leader.high_watermark) {
             self.held_bytes -= S::response_bytes(&held.response);

@@ -88,9 +88,7 @@ pub struct ClientError {
 pub struct FailedWrites {
     /// `client.id`.
     pub client_id: String,
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// Kafka's name of the error.
     pub error: String,
@@ -115,12 +113,9 @@ impl fmt::Display for FailedWrites {
     }
 }
 
-/// The clients of one broker.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BrokerClients {
-    /// The broker.
     pub broker: BrokerId,
-    /// Its clients.
     pub clients: Vec<(ClientIdentity, ClientActivity)>,
 }
 

@@ -4,8 +4,8 @@ use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::clients;
 use crate::explanation::{Cause, Explanation, Outcome, Source, Verdict};
-use crate::facts::{BrokerFacts, Limits, NodeReport, PartitionFacts, ReplicaFacts, Role};
-use crate::question::{Acks, Question};
+use crate::query::{Acks, PartitionQuery};
+use crate::report::{BrokerDiagnostics, Limits, NodeReport, PartitionDiagnostics, ReplicaDiagnostics, Role};
 use crate::view::{ClusterView, names};
 
 /// Topics that only Kafka itself writes to.
@@ -26,8 +26,8 @@ const CHECKS: [Check; 8] = [
 ];
 
 /// Predicts the outcome of a write from the state that the nodes reported.
-pub fn diagnose(question: &Question, reports: &[NodeReport]) -> Explanation {
-    let view = ClusterView::of(question, reports);
+pub fn diagnose(query: &PartitionQuery, reports: &[NodeReport]) -> Explanation {
+    let view = ClusterView::of(query, reports);
     let verdict = view.frame().or_else(|| view.topic()).or_else(|| view.obstacle());
     let verdict = verdict.or_else(|| view.failed_writes()).unwrap_or_else(|| view.fine());
     Explanation {
@@ -56,7 +56,7 @@ impl ClusterView<'_> {
 
     /// The broker checks the request size before it parses the request.
     fn frame(&self) -> Option<Verdict> {
-        let (size, limit) = (self.question.size?, self.limits()?.request);
+        let (size, limit) = (self.query.size?, self.limits()?.request);
         (size > limit).then(|| Verdict {
             cause: Cause::TooLarge,
             outcome: Outcome::ConnectionClosed,
@@ -69,14 +69,14 @@ impl ClusterView<'_> {
     }
 
     fn topic(&self) -> Option<Verdict> {
-        let is_internal = INTERNAL.contains(&self.question.topic.as_str());
+        let is_internal = INTERNAL.contains(&self.query.topic.as_str());
         let created = self.brokers.values().find_map(|broker| broker.auto_creation);
         if let Some(topic) = created.filter(|_| self.partition.is_none() && !is_internal && self.has_quorum())
         {
             let text = format!(
                 "Topic {} does not exist. A producer's first write creates it (auto.create.topics.enable=true), \
                  with num.partitions={} and default.replication.factor={}.",
-                self.question.topic, topic.partitions, topic.replication_factor
+                self.query.topic, topic.partitions, topic.replication_factor
             );
             return Some(Verdict::accepted(Cause::Unknown, None, text));
         }
@@ -89,8 +89,7 @@ impl ClusterView<'_> {
             return Some(Verdict::refused(Cause::Unknown, ErrorCode::UnknownTopicOrPartition, text));
         }
         is_internal.then(|| {
-            let text =
-                format!("{} is an internal topic: producers may not write to it.", self.question.topic);
+            let text = format!("{} is an internal topic: producers may not write to it.", self.query.topic);
             Verdict::refused(Cause::InternalTopic, ErrorCode::InvalidTopicException, text)
         })
     }
@@ -127,8 +126,8 @@ impl ClusterView<'_> {
     }
 
     /// Describes the data loss that an unclean election would cause.
-    fn unclean(&self, partition: &PartitionFacts, clean: &[BrokerId]) -> String {
-        let alive: Vec<(BrokerId, &ReplicaFacts)> = partition
+    fn unclean(&self, partition: &PartitionDiagnostics, clean: &[BrokerId]) -> String {
+        let alive: Vec<(BrokerId, &ReplicaDiagnostics)> = partition
             .replicas
             .iter()
             .filter(|id| !clean.contains(id))
@@ -159,7 +158,7 @@ impl ClusterView<'_> {
     /// Detects a broker that acts as leader in a stale epoch, or a leader that is fenced.
     fn deposed(&self) -> Option<Verdict> {
         let partition = self.partition?;
-        let leads = |broker: &&&BrokerFacts| {
+        let leads = |broker: &&&BrokerDiagnostics| {
             broker.replica.as_ref().is_some_and(|replica| replica.role == Role::Leader)
         };
         let old = self.brokers.values().filter(leads).find(|broker| {
@@ -230,7 +229,7 @@ impl ClusterView<'_> {
         let leader = self.partition?.leader?;
         let replica = self.brokers.get(&leader)?.replica.as_ref();
         match replica {
-            Some(ReplicaFacts { role: Role::Leader, offline_because, .. }) => {
+            Some(ReplicaDiagnostics { role: Role::Leader, offline_because, .. }) => {
                 let (cause, why) = match (self.shortage(leader), offline_because) {
                     (Some(shortage), None) => (Cause::DiskFull, shortage.to_owned()),
                     (shortage, failure) => {
@@ -249,7 +248,7 @@ impl ClusterView<'_> {
                 );
                 Some(Verdict::refused(cause, ErrorCode::KafkaStorageError, text))
             }
-            Some(ReplicaFacts { role: Role::Offline, offline_because, .. }) => Some(Verdict::refused(
+            Some(ReplicaDiagnostics { role: Role::Offline, offline_because, .. }) => Some(Verdict::refused(
                 Cause::ReplicaOffline,
                 ErrorCode::KafkaStorageError,
                 format!(
@@ -283,7 +282,7 @@ impl ClusterView<'_> {
 
     fn isr_too_small(&self) -> Option<Verdict> {
         let leader = self.leader()?;
-        if self.question.acks != Acks::All || leader.isr.len() >= leader.needed {
+        if self.query.acks != Acks::All || leader.isr.len() >= leader.needed {
             return None;
         }
         let missing: Vec<String> = leader
@@ -311,7 +310,7 @@ impl ClusterView<'_> {
 
     /// Checks the batch size and the producer's epoch and sequence.
     fn batch(&self) -> Option<Verdict> {
-        let (size, limits) = (self.question.size.unwrap_or(0), self.limits()?);
+        let (size, limits) = (self.query.size.unwrap_or(0), self.limits()?);
         for (limit, code, key) in [
             (limits.batch, ErrorCode::MessageTooLarge, "max.message.bytes"),
             (limits.segment, ErrorCode::RecordListTooLarge, "segment.bytes"),
@@ -331,7 +330,7 @@ impl ClusterView<'_> {
         let (leader, replica) = (self.partition?.leader?, self.leader()?);
         let (problem, then) = match self.heartbeat_problem(leader) {
             Some(problem) => (problem, "it loses the leadership"),
-            None if self.question.acks == Acks::All => (
+            None if self.query.acks == Acks::All => (
                 replica.isr.iter().find_map(|id| self.heartbeat_problem(*id))?,
                 if replica.isr.len() > replica.needed {
                     "it leaves the ISR"
@@ -348,14 +347,14 @@ impl ClusterView<'_> {
     /// Reports a real client's writes that fail for a reason that the hypothetical one lacks, such as its size.
     fn failed_writes(&self) -> Option<Verdict> {
         let all = self.brokers.values().flat_map(|broker| &broker.failed_writes);
-        let latest = all.filter(|it| it.partition == self.question.partition).min_by_key(|it| it.ms_ago)?;
+        let latest = all.filter(|it| it.partition == self.query.partition).min_by_key(|it| it.ms_ago)?;
         let text =
             format!("{latest} Replication is not the cause: another write to {} can succeed.", self.at());
         Some(Verdict::accepted(Cause::ClientWritesFail, None, text))
     }
 
     fn fine(&self) -> Verdict {
-        let waits = match (self.question.acks, self.leader()) {
+        let waits = match (self.query.acks, self.leader()) {
             (Acks::All, Some(leader)) => {
                 format!("the ISR has size {} and acks=all needs {}", leader.isr.len(), leader.needed)
             }
@@ -408,7 +407,7 @@ impl ClusterView<'_> {
 
     fn commands(&self) -> Vec<String> {
         vec![
-            format!("minikafka topic describe {}", self.question.topic),
+            format!("minikafka topic describe {}", self.query.topic),
             "minikafka topic describe --under-min-isr".to_owned(),
             "minikafka quorum status".to_owned(),
         ]

@@ -3,7 +3,7 @@
 use minikafka_model::ErrorCode;
 use serde::Serialize;
 
-use crate::facts::NodeReport;
+use crate::report::NodeReport;
 
 /// The cause of a write's outcome, or of the state of a group or the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -14,7 +14,6 @@ pub enum Cause {
     Nothing,
     /// There is no such topic or partition.
     Unknown,
-    /// The topic is internal.
     InternalTopic,
     /// The write exceeds the request, batch or segment size limit.
     TooLarge,
@@ -98,7 +97,6 @@ pub enum Outcome {
 /// A node that was queried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Source {
-    /// The node.
     pub node: String,
     /// The maximum age of its report, or `None` if the query failed.
     pub age_ms: Option<u64>,
@@ -133,7 +131,6 @@ pub struct Problem {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Diagnosis {
-    /// The cause.
     pub cause: Cause,
     /// The explanation for the user.
     pub text: String,
@@ -146,7 +143,6 @@ pub struct Diagnosis {
 /// What would happen to a write now, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Explanation {
-    /// The cause.
     pub cause: Cause,
     /// The predicted outcome.
     #[serde(flatten)]

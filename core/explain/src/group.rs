@@ -11,8 +11,8 @@ use minikafka_model::{BrokerId, WallMs};
 use serde::{Deserialize, Serialize};
 
 use crate::explanation::{Cause, Diagnosis, Outcome, Source};
-use crate::facts::NodeReport;
-use crate::question::Question;
+use crate::query::PartitionQuery;
+use crate::report::NodeReport;
 use crate::view::{ClusterView, some_names};
 
 /// The number of members that the details describe.
@@ -39,8 +39,7 @@ const WAITS: [(WaitKind, Cause, &str); 7] = [
 
 /// What one broker knows about a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CoordinatorFacts {
-    /// The broker id.
+pub struct CoordinatorDiagnostics {
     pub broker: BrokerId,
     /// The time of the report on that broker's clock.
     pub now: WallMs,
@@ -51,24 +50,29 @@ pub struct CoordinatorFacts {
 }
 
 /// Returns the coordinator's write to the group's partition. [`diagnose_group`] needs the reports on it.
-pub fn offsets_question(coordinators: &[CoordinatorFacts]) -> Question {
-    let question = |facts: &CoordinatorFacts| {
-        Some(Question {
-            timeout_ms: facts.write_timeout_ms,
-            ..Question::new(OFFSETS_TOPIC, facts.status.partition?.0)
+pub fn offsets_query(coordinators: &[CoordinatorDiagnostics]) -> PartitionQuery {
+    let query = |diagnostics: &CoordinatorDiagnostics| {
+        Some(PartitionQuery {
+            timeout_ms: diagnostics.write_timeout_ms,
+            ..PartitionQuery::new(OFFSETS_TOPIC, diagnostics.status.partition?.0)
         })
     };
-    coordinators.iter().find_map(question).unwrap_or_else(Question::without_partition)
+    coordinators.iter().find_map(query).unwrap_or_else(PartitionQuery::without_partition)
 }
 
-/// Explains the state of a group from each broker's facts and the reports on [`offsets_question`].
-pub fn diagnose_group(id: &str, coordinators: &[CoordinatorFacts], reports: &[NodeReport]) -> Diagnosis {
-    let question = offsets_question(coordinators);
-    let view = ClusterView::of(&question, reports);
-    let coordinator =
-        coordinators.iter().find(|facts| view.partition.is_none_or(|it| it.leader == Some(facts.broker)));
+/// Explains the state of a group from each broker's facts and the reports on [`offsets_query`].
+pub fn diagnose_group(
+    id: &str,
+    coordinators: &[CoordinatorDiagnostics],
+    reports: &[NodeReport],
+) -> Diagnosis {
+    let query = offsets_query(coordinators);
+    let view = ClusterView::of(&query, reports);
+    let coordinator = coordinators
+        .iter()
+        .find(|diagnostics| view.partition.is_none_or(|it| it.leader == Some(diagnostics.broker)));
     let (cause, state) = match coordinator {
-        Some(facts) => coordinator_state(facts, &view),
+        Some(diagnostics) => coordinator_state(diagnostics, &view),
         None => (Cause::BrokerSilent, "has no coordinator that responds.".to_owned()),
     };
     let at = view.at();
@@ -99,17 +103,17 @@ pub fn diagnose_group(id: &str, coordinators: &[CoordinatorFacts], reports: &[No
     }
 }
 
-fn coordinator_state(facts: &CoordinatorFacts, view: &ClusterView<'_>) -> (Cause, String) {
-    if let Some(group) = &facts.status.group {
+fn coordinator_state(diagnostics: &CoordinatorDiagnostics, view: &ClusterView<'_>) -> (Cause, String) {
+    if let Some(group) = &diagnostics.status.group {
         let (cause, text) = rebalance_wait(group).unwrap_or_else(|| membership(group));
         return match group.rebalances.last() {
-            Some(last) => (cause, format!("{text} The last change was {}", change(last, facts.now))),
+            Some(last) => (cause, format!("{text} The last change was {}", change(last, diagnostics.now))),
             None => (cause, text),
         };
     }
-    let waits = format!("waits for its coordinator, broker {}, to load {}", facts.broker, view.at());
+    let waits = format!("waits for its coordinator, broker {}, to load {}", diagnostics.broker, view.at());
     let no_topic = format!("has no coordinator, because {OFFSETS_TOPIC} cannot be created.");
-    match (&facts.status.state, view.quorum_problem()) {
+    match (&diagnostics.status.state, view.quorum_problem()) {
         (CoordinatorState::NoTopic { .. }, Some(problem)) => {
             (problem.cause, format!("{no_topic} {}", problem.text))
         }
@@ -204,14 +208,14 @@ fn change(rebalance: &Rebalance, now: WallMs) -> String {
     format!("{} ms ago: {what}{reason}.", (now.0 - rebalance.at.0).max(0))
 }
 
-fn details(facts: &CoordinatorFacts) -> Vec<String> {
-    let Some(group) = &facts.status.group else { return Vec::new() };
+fn details(diagnostics: &CoordinatorDiagnostics) -> Vec<String> {
+    let Some(group) = &diagnostics.status.group else { return Vec::new() };
     let mut details = vec![format!(
         "Coordinator: broker {}. Protocol: {}. State: {}. Generation: {}.",
-        facts.broker, group.group_type, group.state, group.epoch
+        diagnostics.broker, group.group_type, group.state, group.epoch
     )];
     if let CoordinatorState::Active { uncommitted_records: records @ 1.., stalled_ms, .. } =
-        facts.status.state
+        diagnostics.status.state
     {
         details
             .push(format!("{records} records of the coordinator have been uncommitted for {stalled_ms} ms."));
@@ -220,6 +224,6 @@ fn details(facts: &CoordinatorFacts) -> Vec<String> {
     if group.members.len() > MAX_MEMBERS {
         details.push(format!("{} more members are not listed.", group.members.len() - MAX_MEMBERS));
     }
-    details.extend(group.rebalances.iter().map(|rebalance| change(rebalance, facts.now)));
+    details.extend(group.rebalances.iter().map(|rebalance| change(rebalance, diagnostics.now)));
     details
 }

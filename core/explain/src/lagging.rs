@@ -3,8 +3,8 @@
 use minikafka_model::BrokerId;
 
 use crate::explanation::{Cause, Verdict};
-use crate::facts::{Fetching, FollowerFacts, ReplicaFacts, Role, StreamFacts};
-use crate::question::{Acks, DEFAULT_TIMEOUT_MS};
+use crate::query::{Acks, DEFAULT_TIMEOUT_MS};
+use crate::report::{Fetching, FollowerDiagnostics, ReplicaDiagnostics, Role, StreamDiagnostics};
 use crate::view::{ClusterView, SLOW_APPEND_MS, names};
 
 /// A follower whose next request takes longer than this is slow.
@@ -40,9 +40,9 @@ impl LaggingReplica {
 impl ClusterView<'_> {
     /// An accepted write waits for the leader's disk and, with acks=all, for every in-sync replica.
     pub(crate) fn delayed(&self) -> Option<Verdict> {
-        let (leader, timeout) = (self.leader()?, self.question.timeout_ms);
+        let (leader, timeout) = (self.leader()?, self.query.timeout_ms);
         let members =
-            leader.followers.iter().filter(|it| self.question.acks == Acks::All && is_awaited(leader, it.id));
+            leader.followers.iter().filter(|it| self.query.acks == Acks::All && is_awaited(leader, it.id));
         let lagging: Vec<_> = members.filter_map(|member| self.lagging_replica(leader, member)).collect();
         let disk = self.leader_disk_problem().map(|problem| problem.text);
         let text =
@@ -77,7 +77,7 @@ impl ClusterView<'_> {
             );
             return Some(Verdict::times_out(cause, text));
         }
-        if waits > timeout && self.question.acks != Acks::None {
+        if waits > timeout && self.query.acks != Acks::None {
             let routine =
                 stuck.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
             let cause = if routine && waits <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
@@ -118,14 +118,14 @@ impl ClusterView<'_> {
         ))
     }
 
-    fn replica_of(&self, broker: BrokerId) -> Option<&ReplicaFacts> {
+    fn replica_of(&self, broker: BrokerId) -> Option<&ReplicaDiagnostics> {
         self.brokers.get(&broker)?.replica.as_ref()
     }
 
     pub(crate) fn lagging_replica(
         &self,
-        leader: &ReplicaFacts,
-        member: &FollowerFacts,
+        leader: &ReplicaDiagnostics,
+        member: &FollowerDiagnostics,
     ) -> Option<LaggingReplica> {
         let fetching = self.replica_of(member.id).and_then(|replica| replica.fetching.as_ref());
         let stream = member.stream.filter(|it| it.open);
@@ -171,7 +171,7 @@ impl ClusterView<'_> {
             return Some((Cause::FollowerSilent, self.silent(broker)));
         }
         let replica = self.replica_of(broker);
-        if let Some(ReplicaFacts { role: Role::Offline, offline_because: Some(why), .. }) = replica {
+        if let Some(ReplicaDiagnostics { role: Role::Offline, offline_because: Some(why), .. }) = replica {
             return Some((Cause::FollowerSlow, format!("is not fetching because its log is offline: {why}")));
         }
         let is_behind = replica.and_then(|it| it.log_end) < self.leader().and_then(|it| it.log_end);
@@ -188,13 +188,18 @@ impl ClusterView<'_> {
     }
 
     pub(crate) fn silent(&self, broker: BrokerId) -> String {
-        let heard = self.liveness(broker).and_then(|liveness| liveness.heard_ms_ago);
-        let heard = heard.map_or_else(String::new, |ms| format!(" (last heartbeat {ms} ms ago)"));
-        format!("is not responding{heard}: it is down, paused or unreachable")
+        let last_contact = self.liveness(broker).and_then(|liveness| liveness.heard_ms_ago);
+        let last_contact =
+            last_contact.map_or_else(String::new, |ms| format!(" (last heartbeat {ms} ms ago)"));
+        format!("is not responding{last_contact}: it is down, paused or unreachable")
     }
 
     /// Describes why a replica is outside the ISR and when it last caught up.
-    pub(crate) fn out_of_sync(&self, leader: &ReplicaFacts, follower: &FollowerFacts) -> (Cause, String) {
+    pub(crate) fn out_of_sync(
+        &self,
+        leader: &ReplicaDiagnostics,
+        follower: &FollowerDiagnostics,
+    ) -> (Cause, String) {
         let id = follower.id;
         let since = follower.caught_up_ms_ago.map_or_else(
             || "not caught up in this leader epoch".to_owned(),
@@ -222,18 +227,22 @@ impl ClusterView<'_> {
 }
 
 /// Whether the follower is in the maximal ISR, which includes proposed members (KIP-497).
-fn is_awaited(leader: &ReplicaFacts, follower: BrokerId) -> bool {
+fn is_awaited(leader: &ReplicaDiagnostics, follower: BrokerId) -> bool {
     leader.isr.contains(&follower)
         || leader.isr_change.as_ref().is_some_and(|it| it.wanted.contains(&follower))
 }
 
 /// A turn that is longer than the time since the last request has completed, so requests still arrive.
-fn is_progressing(stream: StreamFacts) -> bool {
+fn is_progressing(stream: StreamDiagnostics) -> bool {
     stream.open && (stream.turn_ms < STOPPED_MS || stream.turn_ms > stream.asked_ms_ago)
 }
 
 /// Determines why a running follower lags, from the state at both ends of its fetch stream.
-fn why(member: &FollowerFacts, leader: &ReplicaFacts, fetching: Option<&Fetching>) -> (Cause, String) {
+fn why(
+    member: &FollowerDiagnostics,
+    leader: &ReplicaDiagnostics,
+    fetching: Option<&Fetching>,
+) -> (Cause, String) {
     let behind = match (leader.log_end, member.log_end) {
         (Some(leader), Some(own)) => format!("{} records behind", (leader.0 - own.0).max(0)),
         _ => "with an unknown log end".to_owned(),
@@ -264,20 +273,20 @@ fn why(member: &FollowerFacts, leader: &ReplicaFacts, fetching: Option<&Fetching
 }
 
 /// Describes the direction in which the link is broken, if it is.
-fn cut(stream: Option<StreamFacts>, fetching: &Fetching) -> Option<&'static str> {
-    let asked = fetching.asked_ms_ago?;
+fn cut(stream: Option<StreamDiagnostics>, fetching: &Fetching) -> Option<&'static str> {
+    let requested = fetching.asked_ms_ago?;
     // A stream that is open but never got a request has no turns either.
     let progressing =
-        stream.is_some_and(|it| is_progressing(it) && it.asked_ms_ago <= asked + it.turn_ms + STOPPED_MS);
-    let waits = fetching.unheard_ms.is_some() && asked >= STOPPED_MS && !progressing;
+        stream.is_some_and(|it| is_progressing(it) && it.asked_ms_ago <= requested + it.turn_ms + STOPPED_MS);
+    let waits = fetching.unheard_ms.is_some() && requested >= STOPPED_MS && !progressing;
     if fetching.trouble.is_none() && !waits {
         return None;
     }
-    if stream.is_none_or(|it| it.asked_ms_ago > asked + SAME_MS) {
+    if stream.is_none_or(|it| it.asked_ms_ago > requested + SAME_MS) {
         return Some("its requests do not reach the leader");
     }
     // The leader received a recent request. That shows the direction only once the follower has retried.
-    Some(if fetching.unheard_ms.is_some_and(|first| first >= asked + SAME_MS) {
+    Some(if fetching.unheard_ms.is_some_and(|first| first >= requested + SAME_MS) {
         "the leader's responses do not reach it, though its requests reach the leader"
     } else if fetching.trouble.is_some() {
         "it has just lost its connection to the leader"

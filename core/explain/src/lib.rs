@@ -2,20 +2,21 @@
 //!
 //! No single node has the full picture. The leader knows its log and its followers' progress, a follower
 //! knows the state of its fetcher, and the controllers know broker liveness and whether they have a quorum.
-//! Each node reports its state as [`Facts`], and [`diagnose`] combines the reports into an [`Explanation`].
+//! Each node reports its state as [`NodeDiagnostics`], and [`diagnose`] combines the reports into an [`Explanation`].
 //! The crate does no I/O and reads no clock.
 //!
 //! Causes are checked in the order of the produce path: rejections come before delays.
 
 mod client_activity;
 mod clients;
+mod deprecated;
 mod diagnose;
 mod explanation;
-mod facts;
 mod group;
 mod lagging;
 mod problems;
-mod question;
+mod query;
+mod report;
 mod risks;
 mod stability;
 mod trace;
@@ -28,27 +29,21 @@ pub use client_activity::{
 };
 pub use diagnose::diagnose;
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
-pub use facts::{
-    AutoCreation, BrokerFacts, BrokerLiveness, ControllerFacts, Facts, Fetching, FollowerFacts, IsrChange,
-    Limits, Node, NodeReport, PartitionFacts, Recent, ReplicaFacts, Role, StreamFacts,
-};
-pub use group::{CoordinatorFacts, diagnose_group, offsets_question};
+pub use group::{CoordinatorDiagnostics, diagnose_group, offsets_query};
 pub use problems::{diagnose_cluster, problems};
-pub use question::{Acks, ProducerParams, Query, Question};
+pub use query::{Acks, PartitionQuery, ProducerParams, Query};
+pub use report::{
+    AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Fetching, FollowerDiagnostics,
+    IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, Recent, ReplicaDiagnostics,
+    Role, StreamDiagnostics,
+};
 pub use risks::{quorum_risk, setting_risk};
 pub use stability::{
-    BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetFacts,
-    TransactionFacts, TransactionStatus, diagnose_stability,
+    BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetDiagnostics,
+    TransactionDiagnostics, TransactionStatus, diagnose_stability,
 };
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::SLOW_APPEND_MS;
 pub use worst_partition::{representative_partitions, severity, troubled_partitions};
 
-// Earlier names, kept for compatibility.
-#[doc(hidden)]
-pub use self::{
-    diagnose::diagnose as judge,
-    facts::{BrokerLiveness as BrokerLife, NodeReport as Witness},
-    question::ProducerParams as ProducerAsk,
-    trace::{StepKind as What, Trace as Story, TraceEntry as Told, merge_trace as tell},
-};
+pub use deprecated::*;

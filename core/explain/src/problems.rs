@@ -3,19 +3,19 @@
 use minikafka_model::BrokerId;
 
 use crate::explanation::{Cause, Diagnosis, Problem, Source};
-use crate::facts::{Node, NodeReport};
-use crate::question::Question;
+use crate::query::PartitionQuery;
+use crate::report::{Node, NodeReport};
 use crate::view::{ClusterView, names, some_names};
 
 /// Lists the problems of the quorum, the partition's replicas and the other nodes, in that order.
-pub fn problems(question: &Question, reports: &[NodeReport]) -> Vec<Problem> {
-    ClusterView::of(question, reports).problems()
+pub fn problems(query: &PartitionQuery, reports: &[NodeReport]) -> Vec<Problem> {
+    ClusterView::of(query, reports).problems()
 }
 
 /// Describes the health of the nodes. `leaderless` names the partitions without a leader.
 pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagnosis {
-    let question = Question::without_partition();
-    let view = ClusterView::of(&question, reports);
+    let query = PartitionQuery::without_partition();
+    let view = ClusterView::of(&query, reports);
     let mut problems = view.problems();
     for (id, broker) in view.brokers.iter().filter(|(_, broker)| !broker.blocked_repairs.is_empty()) {
         let text = format!(
@@ -85,13 +85,13 @@ impl ClusterView<'_> {
             (Node::Broker(id), Err(_)) => {
                 vec![on_broker(*id, Cause::BrokerSilent, format!("Broker {id} {}.", self.silent(*id)))]
             }
-            (Node::Controller(name), Ok(facts)) => {
+            (Node::Controller(name), Ok(diagnostics)) => {
                 let problem = |why| Problem {
                     cause: Cause::DiskFull,
                     node: Some(report.node.to_string()),
                     text: format!("Controller {name} is short of storage: {why}."),
                 };
-                facts.controller.iter().flat_map(|it| &it.shortage).map(problem).collect()
+                diagnostics.controller.iter().flat_map(|it| &it.shortage).map(problem).collect()
             }
             (Node::Controller(name), Err(_)) => vec![Problem {
                 cause: Cause::ControllerSilent,

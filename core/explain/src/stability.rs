@@ -11,11 +11,10 @@ const MIN_HANGING_MS: i64 = 5000;
 
 /// What one broker knows about the transactions of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TransactionFacts {
-    /// The broker id.
+pub struct TransactionDiagnostics {
     pub broker: BrokerId,
     /// Set if it leads the partition.
-    pub leader: Option<StableOffsetFacts>,
+    pub leader: Option<StableOffsetDiagnostics>,
     /// The unfinished transactions that it coordinates and that include the partition.
     pub coordinated: Vec<CoordinatedTransaction>,
     /// The number of partitions of `__transaction_state` for which that list is complete.
@@ -26,12 +25,9 @@ pub struct TransactionFacts {
 
 /// A partition's last stable offset, as its leader sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StableOffsetFacts {
-    /// The leader epoch.
+pub struct StableOffsetDiagnostics {
     pub leader_epoch: LeaderEpoch,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The last stable offset.
     pub last_stable_offset: Offset,
     /// The transaction that keeps it below the high watermark.
     pub oldest: Option<LoggedTransaction>,
@@ -40,7 +36,6 @@ pub struct StableOffsetFacts {
 /// A transaction in a leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoggedTransaction {
-    /// Its producer.
     pub producer_id: ProducerId,
     /// The offset of its first record.
     pub first_offset: Offset,
@@ -53,9 +48,7 @@ pub struct LoggedTransaction {
 /// A transaction as its coordinator sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoordinatedTransaction {
-    /// The transactional id.
     pub transactional_id: String,
-    /// Its producer.
     pub producer_id: ProducerId,
     /// The time until the coordinator aborts it, or `None` once its outcome is decided.
     pub times_out_in_ms: Option<u64>,
@@ -89,7 +82,6 @@ pub struct BlockingTransaction {
     pub logged: LoggedTransaction,
     /// Its transactional id, if its coordinator responded.
     pub transactional_id: Option<String>,
-    /// That coordinator.
     pub coordinator: Option<BrokerId>,
     /// The time until an open transaction is aborted.
     pub times_out_in_ms: Option<u64>,
@@ -99,9 +91,7 @@ pub struct BlockingTransaction {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Stability {
-    /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
     /// Set if the two differ.
     pub transaction: Option<BlockingTransaction>,
@@ -110,10 +100,14 @@ pub struct Stability {
 }
 
 /// Combines the facts of the brokers that responded. Returns `None` if no leader is among them.
-pub fn diagnose_stability(topic: &str, partition: i32, facts: &[TransactionFacts]) -> Option<Stability> {
-    let leader = facts.iter().filter_map(|it| it.leader).max_by_key(|it| it.leader_epoch)?;
-    let StableOffsetFacts { high_watermark, last_stable_offset, oldest, .. } = leader;
-    let transaction = oldest.map(|logged| find_coordinator(logged, facts));
+pub fn diagnose_stability(
+    topic: &str,
+    partition: i32,
+    diagnostics: &[TransactionDiagnostics],
+) -> Option<Stability> {
+    let leader = diagnostics.iter().filter_map(|it| it.leader).max_by_key(|it| it.leader_epoch)?;
+    let StableOffsetDiagnostics { high_watermark, last_stable_offset, oldest, .. } = leader;
+    let transaction = oldest.map(|logged| find_coordinator(logged, diagnostics));
     let reason = match &transaction {
         None => "the high watermark: no transaction holds back read_committed consumers.".to_owned(),
         Some(it) => format!(
@@ -125,18 +119,23 @@ pub fn diagnose_stability(topic: &str, partition: i32, facts: &[TransactionFacts
     Some(Stability { last_stable_offset, high_watermark, transaction, text })
 }
 
-fn find_coordinator(logged: LoggedTransaction, facts: &[TransactionFacts]) -> BlockingTransaction {
-    let (coordinator, known) = facts
+fn find_coordinator(
+    logged: LoggedTransaction,
+    diagnostics: &[TransactionDiagnostics],
+) -> BlockingTransaction {
+    let (coordinator, known) = diagnostics
         .iter()
         .find_map(|of| {
             Some((of.broker, of.coordinated.iter().find(|it| it.producer_id == logged.producer_id)?))
         })
         .unzip();
-    let listed: usize = facts.iter().map(|it| it.listed_shards).sum();
+    let listed: usize = diagnostics.iter().map(|it| it.listed_shards).sum();
     let status = match known {
         _ if logged.marker_offset.is_some() => TransactionStatus::Replicating,
         Some(it) if it.times_out_in_ms.is_some() => TransactionStatus::Open,
-        None if facts.iter().any(|it| it.total_shards != listed) => TransactionStatus::CoordinatorUnavailable,
+        None if diagnostics.iter().any(|it| it.total_shards != listed) => {
+            TransactionStatus::CoordinatorUnavailable
+        }
         None if logged.idle_ms >= MIN_HANGING_MS => TransactionStatus::Hanging,
         _ => TransactionStatus::Ending,
     };
@@ -198,28 +197,29 @@ mod tests {
                 marker_offset: marker,
                 idle_ms,
             });
-            let current = StableOffsetFacts {
+            let current = StableOffsetDiagnostics {
                 leader_epoch: LeaderEpoch(1),
                 high_watermark: Offset(9),
                 last_stable_offset: Offset(3),
                 oldest,
             };
-            let deposed = StableOffsetFacts { leader_epoch: LeaderEpoch(0), oldest: None, ..current };
+            let deposed = StableOffsetDiagnostics { leader_epoch: LeaderEpoch(0), oldest: None, ..current };
             let known = CoordinatedTransaction {
                 transactional_id: "a\nb".into(),
                 producer_id: ProducerId(producer),
                 times_out_in_ms: timeout,
             };
-            let facts = [(1, current, vec![]), (2, deposed, vec![known])].map(|(id, leader, coordinated)| {
-                TransactionFacts {
-                    broker: BrokerId(id),
-                    leader: Some(leader),
-                    coordinated,
-                    listed_shards,
-                    total_shards: 2,
-                }
-            });
-            let result = diagnose_stability("t", 1, &facts).unwrap();
+            let diagnostics =
+                [(1, current, vec![]), (2, deposed, vec![known])].map(|(id, leader, coordinated)| {
+                    TransactionDiagnostics {
+                        broker: BrokerId(id),
+                        leader: Some(leader),
+                        coordinated,
+                        listed_shards,
+                        total_shards: 2,
+                    }
+                });
+            let result = diagnose_stability("t", 1, &diagnostics).unwrap();
             assert_eq!(result.transaction.unwrap().status, status);
             assert!(result.text.contains(text), "{}", result.text);
         }

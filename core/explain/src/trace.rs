@@ -15,7 +15,6 @@ pub struct Step {
     pub node: String,
     /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The kind of step and its details.
     #[serde(flatten)]
@@ -53,23 +52,18 @@ pub enum StepKind {
     },
     /// The leader sent the batch to a follower.
     FetchedBy {
-        /// The follower.
         follower: BrokerId,
         /// The fetch offset.
         position: Offset,
     },
     /// It is in a follower's log.
     Replicated {
-        /// The follower.
         follower: BrokerId,
         /// Its log end after that.
         log_end: Offset,
     },
     /// The leader learned that a follower has the batch.
-    AcknowledgedBy {
-        /// The follower.
-        follower: BrokerId,
-    },
+    AcknowledgedBy { follower: BrokerId },
     /// The high watermark passed it.
     Committed {
         /// The new high watermark.
@@ -133,7 +127,6 @@ pub struct TraceEntry {
     pub after_us: i64,
     /// The description.
     pub text: String,
-    /// The step.
     #[serde(flatten)]
     pub step: Step,
 }

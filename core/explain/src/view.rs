@@ -5,11 +5,11 @@ use std::fmt::Display;
 
 use minikafka_model::BrokerId;
 
-use crate::facts::{
-    BrokerFacts, BrokerLiveness, ControllerFacts, IsrChange, Node, NodeReport, PartitionFacts, ReplicaFacts,
-    Role,
+use crate::query::PartitionQuery;
+use crate::report::{
+    BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, IsrChange, Node, NodeReport,
+    PartitionDiagnostics, ReplicaDiagnostics, Role,
 };
-use crate::question::Question;
 
 /// An append that takes this many milliseconds or more indicates a slow disk.
 pub const SLOW_APPEND_MS: u64 = 100;
@@ -20,14 +20,14 @@ const STUCK_ISR_CHANGE_MS: u64 = 1000;
 
 /// The node reports, indexed for the checks.
 pub(crate) struct ClusterView<'a> {
-    pub(crate) question: &'a Question,
-    pub(crate) brokers: BTreeMap<BrokerId, &'a BrokerFacts>,
+    pub(crate) query: &'a PartitionQuery,
+    pub(crate) brokers: BTreeMap<BrokerId, &'a BrokerDiagnostics>,
     pub(crate) reports: &'a [NodeReport],
-    pub(crate) controllers: Vec<&'a ControllerFacts>,
+    pub(crate) controllers: Vec<&'a ControllerDiagnostics>,
     /// The number of controllers queried, which is all voters.
     voters: usize,
     /// The partition according to the newest metadata.
-    pub(crate) partition: Option<&'a PartitionFacts>,
+    pub(crate) partition: Option<&'a PartitionDiagnostics>,
 }
 
 /// Formats a list as `1, 2 and 3`, or `none` if it is empty.
@@ -52,17 +52,17 @@ pub(crate) fn some_names<T: Display>(list: &[T]) -> String {
 }
 
 impl<'a> ClusterView<'a> {
-    pub(crate) fn of(question: &'a Question, reports: &'a [NodeReport]) -> ClusterView<'a> {
-        let facts = || reports.iter().filter_map(|report| report.said.as_ref().ok());
+    pub(crate) fn of(query: &'a PartitionQuery, reports: &'a [NodeReport]) -> ClusterView<'a> {
+        let diagnostics = || reports.iter().filter_map(|report| report.said.as_ref().ok());
         let brokers: BTreeMap<_, _> =
-            facts().filter_map(|it| it.broker.as_ref()).map(|it| (it.id, it)).collect();
-        let controllers: Vec<_> = facts().filter_map(|it| it.controller.as_ref()).collect();
+            diagnostics().filter_map(|it| it.broker.as_ref()).map(|it| (it.id, it)).collect();
+        let controllers: Vec<_> = diagnostics().filter_map(|it| it.controller.as_ref()).collect();
         let by_brokers = brokers.values().map(|it| (it.metadata_offset, it.partition.as_ref()));
         let by_controllers = controllers.iter().map(|it| (it.metadata_offset, it.partition.as_ref()));
         // The newest metadata wins, even if the partition was deleted in it.
         let newest = by_brokers.chain(by_controllers).max_by_key(|(offset, _)| *offset);
         ClusterView {
-            question,
+            query,
             reports,
             partition: newest.and_then(|(_, partition)| partition),
             voters: reports.iter().filter(|it| matches!(it.node, Node::Controller(_))).count(),
@@ -80,7 +80,7 @@ impl<'a> ClusterView<'a> {
         format!("{} of {} controllers are reachable", self.controllers.len(), self.voters)
     }
 
-    pub(crate) fn active(&self) -> Option<&'a ControllerFacts> {
+    pub(crate) fn active(&self) -> Option<&'a ControllerDiagnostics> {
         self.controllers.iter().copied().filter(|it| it.active).max_by_key(|it| it.term)
     }
 
@@ -88,26 +88,26 @@ impl<'a> ClusterView<'a> {
         self.active()?.brokers.iter().find(|it| it.id == broker)
     }
 
-    pub(crate) fn leading(&self) -> Option<(&'a BrokerFacts, &'a ReplicaFacts)> {
+    pub(crate) fn leading(&self) -> Option<(&'a BrokerDiagnostics, &'a ReplicaDiagnostics)> {
         let leader = *self.brokers.get(&self.partition?.leader?)?;
         Some((leader, leader.replica.as_ref()?))
     }
 
     /// The leader's replica, if it has taken the leader role.
-    pub(crate) fn leader(&self) -> Option<&'a ReplicaFacts> {
+    pub(crate) fn leader(&self) -> Option<&'a ReplicaDiagnostics> {
         self.leading().map(|(_, replica)| replica).filter(|replica| replica.role == Role::Leader)
     }
 
     /// The name of the partition.
     pub(crate) fn at(&self) -> String {
-        format!("{}-{}", self.question.topic, self.question.partition)
+        format!("{}-{}", self.query.topic, self.query.partition)
     }
 
     /// Returns the broker's session if at least half of it has passed without a heartbeat.
     pub(crate) fn missed_heartbeats(&self, broker: BrokerId) -> Option<&'a BrokerLiveness> {
         self.liveness(broker).filter(|it| match (it.heard_ms_ago, it.session_left_ms) {
             _ if !self.has_quorum() => false,
-            (Some(heard), Some(left)) => heard > left,
+            (Some(last_contact), Some(left)) => last_contact > left,
             _ => it.fenced && it.session_left_ms.is_none(),
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::explanation::{Cause, Explanation, Outcome};
-use crate::facts::{NodeReport, PartitionFacts};
+use crate::report::{NodeReport, PartitionDiagnostics};
 
 const MAX_REPRESENTATIVES: usize = 12;
 const MAX_TROUBLED: usize = 4;
@@ -12,8 +12,8 @@ const MAX_TROUBLED: usize = 4;
 ///
 /// Those without a leader and those with the smallest ISR come first. Most other faults belong to a broker or
 /// a link, so one partition stands for all that have the same leader and followers.
-pub fn representative_partitions(partitions: impl Iterator<Item = PartitionFacts>) -> Vec<i32> {
-    let mut partitions: Vec<(i32, PartitionFacts)> = (0..).zip(partitions).collect();
+pub fn representative_partitions(partitions: impl Iterator<Item = PartitionDiagnostics>) -> Vec<i32> {
+    let mut partitions: Vec<(i32, PartitionDiagnostics)> = (0..).zip(partitions).collect();
     partitions.sort_by_key(|(_, it)| (it.leader.is_some(), it.isr.len() == it.replicas.len(), it.isr.len()));
     // Leaders are covered before links, because a large cluster has more links than representatives.
     let (mut chosen, mut leaders, mut links) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
@@ -58,9 +58,9 @@ mod tests {
 
     use super::*;
 
-    fn partition(isr: &[i32]) -> PartitionFacts {
+    fn partition(isr: &[i32]) -> PartitionDiagnostics {
         let isr: Vec<_> = isr.iter().copied().map(BrokerId).collect();
-        PartitionFacts {
+        PartitionDiagnostics {
             replicas: [1, 2, 3].map(BrokerId).to_vec(),
             leader: isr.first().copied(),
             isr,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
-use minikafka_model::config::{Dynamic, GroupKey, Resolved};
+use minikafka_model::config::{Dynamic, GroupKey, Resolved, keys};
 
 /// A server-side assignor (KIP-848).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,18 +59,18 @@ pub struct GroupConfig {
 impl GroupConfig {
     /// Reads the settings from a broker's configuration.
     pub fn new(broker: BrokerId, values: Arc<Resolved>) -> GroupConfig {
-        let policy = values.text("group.consumer.migration.policy").unwrap_or_default().to_lowercase();
+        let policy = values.get(keys::GROUP_CONSUMER_MIGRATION_POLICY).unwrap_or_default().to_lowercase();
         let assignors: Vec<_> =
-            values.list("group.consumer.assignors").into_iter().filter_map(Assignor::parse).collect();
+            values.get(keys::GROUP_CONSUMER_ASSIGNORS).into_iter().filter_map(Assignor::parse).collect();
         GroupConfig {
             broker,
-            classic_session_timeouts: values.int("group.min.session.timeout.ms")
-                ..=values.int("group.max.session.timeout.ms"),
-            initial_rebalance_delay: values.millis("group.initial.rebalance.delay.ms"),
-            classic_max_size: values.size("group.max.size"),
-            consumer_max_size: values.size("group.consumer.max.size"),
+            classic_session_timeouts: values.get(keys::GROUP_MIN_SESSION_TIMEOUT_MS)
+                ..=values.get(keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+            initial_rebalance_delay: values.get(keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+            classic_max_size: values.get(keys::GROUP_MAX_SIZE),
+            consumer_max_size: values.get(keys::GROUP_CONSUMER_MAX_SIZE),
             has_authorizer: values.has_authorizer(),
-            consumer_enabled: values.list("group.coordinator.rebalance.protocols").contains(&"consumer"),
+            consumer_enabled: values.get(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS).contains(&"consumer"),
             assignors: if assignors.is_empty() {
                 vec![Assignor::Uniform, Assignor::Range]
             } else {
@@ -78,9 +78,9 @@ impl GroupConfig {
             },
             may_upgrade: matches!(policy.as_str(), "upgrade" | "bidirectional"),
             may_downgrade: matches!(policy.as_str(), "downgrade" | "bidirectional"),
-            max_offset_metadata: values.size("offset.metadata.max.bytes"),
-            retention_ms: values.int("offsets.retention.minutes") * 60_000,
-            retention_check_interval: values.millis("offsets.retention.check.interval.ms"),
+            max_offset_metadata: values.get(keys::OFFSET_METADATA_MAX_BYTES),
+            retention_ms: values.get(keys::OFFSETS_RETENTION_MINUTES) * 60_000,
+            retention_check_interval: values.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
             values,
         }
     }

@@ -63,7 +63,6 @@ pub enum Body {
     Join(JoinGroupRequest),
     /// SyncGroup.
     Sync(SyncGroupRequest),
-    /// Heartbeat.
     Heartbeat(HeartbeatRequest),
     /// LeaveGroup.
     Leave(Vec<LeavingMember>),

@@ -4,8 +4,6 @@
 //! what an [`Action`] will cause, and [`check`] compares that with later views. [`scenarios`] lists the
 //! guided scenarios. All times are milliseconds on the caller's clock.
 
-#![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
-
 mod action;
 mod observed;
 mod operation;

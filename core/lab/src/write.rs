@@ -1,6 +1,6 @@
 //! The settings and the results of the built-in producer.
 
-use minikafka_explain::{Cause, Question};
+use minikafka_explain::{Cause, PartitionQuery};
 use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
 
@@ -47,13 +47,22 @@ impl ProducerConfig {
         1000 / self.per_second.max(1)
     }
 
+    #[deprecated(note = "renamed to `query`")]
+    pub fn question(&self) -> PartitionQuery {
+        self.query()
+    }
+
     /// Describes this producer's next write to `explain`.
-    pub fn question(&self) -> Question {
+    pub fn query(&self) -> PartitionQuery {
         let acks = match self.acks {
             Acks::All => minikafka_explain::Acks::All,
             Acks::Leader => minikafka_explain::Acks::Leader,
         };
-        Question { acks, timeout_ms: self.timeout_ms, ..Question::new(&self.topic, self.partition) }
+        PartitionQuery {
+            acks,
+            timeout_ms: self.timeout_ms,
+            ..PartitionQuery::new(&self.topic, self.partition)
+        }
     }
 }
 

@@ -10,7 +10,6 @@ use minikafka_replication::ReplicaConfig;
 /// Settings of a [`LogManager`](crate::LogManager).
 #[derive(Debug, Clone)]
 pub struct LogManagerConfig {
-    /// This broker.
     pub broker: BrokerId,
     /// The broker's static configuration, which supplies the defaults of topic keys.
     pub defaults: Arc<Resolved>,

@@ -9,7 +9,6 @@ use serde::Serialize;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the Display text shows the meaning of each field")]
 pub enum LogEvent {
     /// The logs were opened at start-up.
     Recovery { logs: usize, recovered: usize, clean: bool, took_ms: u64 },

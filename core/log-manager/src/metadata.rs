@@ -83,8 +83,8 @@ impl Unelectable {
     }
 
     /// A proof without grounds, for a seeded bug.
-    pub(crate) fn forged(seeded: bool) -> Option<Self> {
-        (cfg!(feature = "seeded-bugs") && seeded).then_some(Self(()))
+    pub(crate) fn forged() -> Option<Self> {
+        cfg!(feature = "seeded-bugs").then_some(Self(()))
     }
 }
 

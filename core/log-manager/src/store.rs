@@ -28,7 +28,6 @@ const MALFORMED: &str = "malformed";
 pub struct DirectoryIdentity {
     /// The cluster that the directory belongs to.
     pub cluster: ClusterId,
-    /// The directory id.
     pub directory: DirectoryId,
     /// The broker epoch of the last process, if it shut down cleanly.
     pub previous_epoch: Option<BrokerEpoch>,

@@ -6,6 +6,8 @@ use std::time::Duration;
 use minikafka_metadata::ConfigResource;
 use minikafka_model::TopicId;
 use minikafka_model::batch::{CheckRules, Compression, CompressionType, TimestampType};
+use minikafka_model::config::TopicKey;
+use minikafka_model::config::keys::{self, topic};
 use minikafka_replication::ReplicaConfig;
 use minikafka_storage::{CompactionConfig, LogConfig};
 
@@ -44,75 +46,76 @@ impl TopicSettings {
         let nothing = BTreeMap::new();
         let own = image.configs(ConfigResource::Topic(topic)).map_or(&nothing, |own| &**own);
         let dynamic = image.dynamic_configs(config.broker);
-        let text = |key: &str| config.defaults.topic_value(key, own, dynamic).and_then(|it| it.value);
+        let text =
+            |key: TopicKey| config.defaults.topic_value(key.name(), own, dynamic).and_then(|it| it.value);
         // The values were checked where they came in; one that cannot be read all the same falls back to the widest meaning.
-        let number = |key: &str| text(key).and_then(|value| value.trim().parse::<i64>().ok());
-        let limit = |key: &str| number(key).filter(|value| *value >= 0);
-        let unsigned = |key: &str| limit(key).and_then(|value| u64::try_from(value).ok());
-        let policy = text("cleanup.policy").unwrap_or_default();
+        let number = |key: TopicKey| text(key).and_then(|value| value.trim().parse::<i64>().ok());
+        let limit = |key: TopicKey| number(key).filter(|value| *value >= 0);
+        let unsigned = |key: TopicKey| limit(key).and_then(|value| u64::try_from(value).ok());
+        let policy = text(topic::CLEANUP_POLICY).unwrap_or_default();
         let cleans = |wanted: &str| policy.split(',').any(|word| word.trim() == wanted);
-        let narrow = |key: &str, default: u32| {
+        let narrow = |key: TopicKey, default: u32| {
             number(key).and_then(|value| u32::try_from(value).ok()).unwrap_or(default)
         };
-        let segment_bytes = number("internal.segment.bytes")
+        let segment_bytes = number(topic::INTERNAL_SEGMENT_BYTES)
             .and_then(|value| u32::try_from(value).ok())
-            .unwrap_or_else(|| narrow("segment.bytes", u32::MAX >> 1));
-        let log_append_time = text("message.timestamp.type").as_deref() == Some("LogAppendTime");
-        let codec = text("compression.type").and_then(|name| match name.trim() {
+            .unwrap_or_else(|| narrow(topic::SEGMENT_BYTES, u32::MAX >> 1));
+        let log_append_time = text(topic::MESSAGE_TIMESTAMP_TYPE).as_deref() == Some("LogAppendTime");
+        let codec = text(topic::COMPRESSION_TYPE).and_then(|name| match name.trim() {
             "uncompressed" => Some(CompressionType::None),
             // `producer` is no codec.
             name => name.parse().ok(),
         });
         let producer_expiration_ms = [dynamic.broker, dynamic.all]
             .into_iter()
-            .find_map(|values| values?.get("producer.id.expiration.ms")?.trim().parse().ok())
+            .find_map(|values| values?.get(keys::PRODUCER_ID_EXPIRATION_MS.name())?.trim().parse().ok())
             .unwrap_or(i64::try_from(config.producer_id_expiration.as_millis()).unwrap_or(i64::MAX));
         TopicSettings {
             rules: CheckRules {
-                max_message_bytes: narrow("max.message.bytes", u32::MAX >> 1) as usize,
+                max_message_bytes: narrow(topic::MAX_MESSAGE_BYTES, u32::MAX >> 1) as usize,
                 compacted: cleans("compact"),
                 timestamp_type: if log_append_time {
                     TimestampType::LogAppendTime
                 } else {
                     TimestampType::CreateTime
                 },
-                timestamp_before_max_ms: number("message.timestamp.before.max.ms").unwrap_or(i64::MAX),
-                timestamp_after_max_ms: number("message.timestamp.after.max.ms").unwrap_or(i64::MAX),
+                timestamp_before_max_ms: number(topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS).unwrap_or(i64::MAX),
+                timestamp_after_max_ms: number(topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS).unwrap_or(i64::MAX),
                 compression: codec.map(|codec| Compression {
                     codec,
                     level: level_key(codec).and_then(number).and_then(|level| i32::try_from(level).ok()),
                 }),
             },
             replica: ReplicaConfig {
-                min_insync_replicas: narrow("min.insync.replicas", 1) as usize,
+                min_insync_replicas: narrow(topic::MIN_INSYNC_REPLICAS, 1) as usize,
                 log_append_time,
                 ..config.replica.clone()
             },
-            segment_jitter_ms: limit("segment.jitter.ms").unwrap_or(0),
-            flush_after: Duration::from_millis(unsigned("flush.ms").unwrap_or(NEVER)),
-            unclean_elections: text("unclean.leader.election.enable")
+            segment_jitter_ms: limit(topic::SEGMENT_JITTER_MS).unwrap_or(0),
+            flush_after: Duration::from_millis(unsigned(topic::FLUSH_MS).unwrap_or(NEVER)),
+            unclean_elections: text(topic::UNCLEAN_LEADER_ELECTION_ENABLE)
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
             compaction: cleans("compact").then(|| CompactionConfig {
-                min_dirty_ratio: text("min.cleanable.dirty.ratio")
+                min_dirty_ratio: text(topic::MIN_CLEANABLE_DIRTY_RATIO)
                     .and_then(|value| value.trim().parse().ok())
                     .filter(|ratio| (0.0..=1.0).contains(ratio))
                     .unwrap_or(1.0),
-                delete_retention_ms: limit("delete.retention.ms").unwrap_or(i64::MAX),
-                min_lag_ms: limit("min.compaction.lag.ms").unwrap_or(i64::MAX),
-                max_lag_ms: limit("max.compaction.lag.ms").unwrap_or(i64::MAX),
+                delete_retention_ms: limit(topic::DELETE_RETENTION_MS).unwrap_or(i64::MAX),
+                min_lag_ms: limit(topic::MIN_COMPACTION_LAG_MS).unwrap_or(i64::MAX),
+                max_lag_ms: limit(topic::MAX_COMPACTION_LAG_MS).unwrap_or(i64::MAX),
             }),
             log: LogConfig {
                 segment_bytes,
-                segment_ms: number("segment.ms").unwrap_or(i64::MAX),
-                index_interval_bytes: narrow("index.interval.bytes", 4096),
-                segment_index_bytes: narrow("segment.index.bytes", 10 << 20),
-                retention_ms: limit("retention.ms"),
-                retention_bytes: unsigned("retention.bytes"),
+                segment_ms: number(topic::SEGMENT_MS).unwrap_or(i64::MAX),
+                index_interval_bytes: narrow(topic::INDEX_INTERVAL_BYTES, 4096),
+                segment_index_bytes: narrow(topic::SEGMENT_INDEX_BYTES, 10 << 20),
+                retention_ms: limit(topic::RETENTION_MS),
+                retention_bytes: unsigned(topic::RETENTION_BYTES),
                 delete: cleans("delete"),
                 compact: cleans("compact"),
-                file_delete_delay_ms: unsigned("file.delete.delay.ms").unwrap_or(60_000),
-                flush_messages: unsigned("flush.messages").filter(|records| *records < NEVER),
-                preallocate: text("preallocate").as_deref() == Some("true"),
+                file_delete_delay_ms: unsigned(topic::FILE_DELETE_DELAY_MS).unwrap_or(60_000),
+                flush_messages: unsigned(topic::FLUSH_MESSAGES).filter(|records| *records < NEVER),
+                preallocate: text(topic::PREALLOCATE).as_deref() == Some("true"),
                 producer_expiration_ms,
             },
         }
@@ -132,10 +135,10 @@ impl TopicSettings {
 }
 
 /// The key of a codec's level, for the codecs that have one here.
-const fn level_key(codec: CompressionType) -> Option<&'static str> {
+const fn level_key(codec: CompressionType) -> Option<TopicKey> {
     match codec {
-        CompressionType::Gzip => Some("compression.gzip.level"),
-        CompressionType::Zstd => Some("compression.zstd.level"),
+        CompressionType::Gzip => Some(topic::COMPRESSION_GZIP_LEVEL),
+        CompressionType::Zstd => Some(topic::COMPRESSION_ZSTD_LEVEL),
         CompressionType::None | CompressionType::Snappy | CompressionType::Lz4 => None,
     }
 }

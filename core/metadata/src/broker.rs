@@ -19,7 +19,6 @@ pub struct Listener {
 /// A broker's current registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
-    /// The broker.
     pub id: BrokerId,
     /// The broker epoch, which increases with each incarnation.
     pub epoch: BrokerEpoch,

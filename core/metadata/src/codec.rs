@@ -40,7 +40,6 @@ pub enum CodecError {
     NewerVersion {
         /// The type.
         name: &'static str,
-        /// Its version.
         version: u8,
         /// The byte position of the record.
         position: usize,

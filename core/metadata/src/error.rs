@@ -93,7 +93,6 @@ pub enum ApplyError {
         offset: MetadataOffset,
         /// The record's type.
         record: &'static str,
-        /// The broker.
         broker: BrokerId,
     },
     /// A record about a registration that is over, or one that would turn back time.
@@ -106,7 +105,6 @@ pub enum ApplyError {
         offset: MetadataOffset,
         /// The record's type.
         record: &'static str,
-        /// The broker.
         broker: BrokerId,
         /// In the record.
         epoch: BrokerEpoch,
@@ -118,9 +116,7 @@ pub enum ApplyError {
     TopicExists {
         /// Of the entry.
         offset: MetadataOffset,
-        /// Its id.
         id: TopicId,
-        /// Its name.
         name: String,
     },
     /// A record about a topic that does not exist.
@@ -130,7 +126,6 @@ pub enum ApplyError {
         offset: MetadataOffset,
         /// The record's type.
         record: &'static str,
-        /// The topic.
         id: TopicId,
     },
     /// A change of a partition that does not exist.
@@ -138,7 +133,6 @@ pub enum ApplyError {
     UnknownPartition {
         /// Of the entry.
         offset: MetadataOffset,
-        /// The partition.
         at: TopicPartition,
     },
     /// Partitions are numbered from 0 without a gap.
@@ -146,7 +140,6 @@ pub enum ApplyError {
     PartitionOutOfTurn {
         /// Of the entry.
         offset: MetadataOffset,
-        /// The partition.
         at: TopicPartition,
         /// The next index of this topic.
         expected: PartitionIndex,
@@ -156,7 +149,6 @@ pub enum ApplyError {
     Partition {
         /// Of the entry.
         offset: MetadataOffset,
-        /// The partition.
         at: TopicPartition,
         /// The rule.
         violation: Violation,

@@ -27,9 +27,7 @@ pub struct Position {
 /// A topic with its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicImage {
-    /// Its id.
     pub id: TopicId,
-    /// Its name.
     pub name: Arc<str>,
     /// Its partitions; numbered from 0 without a gap.
     pub partitions: BTreeMap<PartitionIndex, Arc<PartitionState>>,
@@ -134,7 +132,6 @@ impl Image {
         self.topics.get(&id)
     }
 
-    /// A topic by its name.
     pub fn topic_by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.names.get(name).and_then(|id| self.topics.get(id))
     }
@@ -149,7 +146,6 @@ impl Image {
         self.topics.get(&id).map(|topic| &topic.name)
     }
 
-    /// One partition.
     pub fn partition(&self, at: TopicPartition) -> Option<&Arc<PartitionState>> {
         self.topics.get(&at.topic)?.partitions.get(&at.partition)
     }

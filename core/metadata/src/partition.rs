@@ -135,7 +135,6 @@ fn distinct(ids: &[BrokerId]) -> Option<BTreeSet<BrokerId>> {
 /// A partition change: the new epochs and the updated fields. Absent fields keep their values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionChange {
-    /// The partition.
     pub at: TopicPartition,
     /// The partition epoch after the change: one more than before.
     pub partition_epoch: PartitionEpoch,

@@ -14,7 +14,6 @@ use crate::partition::PartitionState;
 pub struct LocalReplica {
     /// The name of its topic.
     pub topic: Arc<str>,
-    /// The state of its partition.
     pub state: Arc<PartitionState>,
     /// This broker had no replica of the partition before.
     pub is_new: bool,

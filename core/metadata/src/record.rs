@@ -24,16 +24,13 @@ pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 pub enum ConfigResource {
     /// All brokers that have no value of their own (Kafka: the broker resource with an empty name).
     ClusterDefault,
-    /// One broker.
     Broker(BrokerId),
-    /// One topic.
     Topic(TopicId),
 }
 
 /// A broker registers, or amends its registration under the same incarnation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterBroker {
-    /// The broker.
     pub broker: BrokerId,
     /// The epoch of this registration.
     pub epoch: BrokerEpoch,
@@ -41,7 +38,6 @@ pub struct RegisterBroker {
     pub incarnation: IncarnationId,
     /// The broker's endpoints.
     pub listeners: Vec<Listener>,
-    /// Its rack.
     pub rack: Option<String>,
     /// Its log directories.
     pub log_dirs: Vec<DirectoryId>,
@@ -54,7 +50,6 @@ pub struct RegisterBroker {
 /// A registered broker changes its state. A field that is absent stays.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerChange {
-    /// The broker.
     pub broker: BrokerId,
     /// The epoch of the registration that is meant.
     pub epoch: BrokerEpoch,
@@ -69,50 +64,39 @@ pub struct BrokerChange {
 /// One fact of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
-    /// A broker registers.
     RegisterBroker(RegisterBroker),
     /// A broker is fenced or unfenced, begins its controlled shutdown, or loses a log directory.
     BrokerChange(BrokerChange),
     /// A broker is removed.
     UnregisterBroker {
-        /// The broker.
         broker: BrokerId,
         /// The epoch of the removed registration.
         epoch: BrokerEpoch,
     },
     /// Creates a topic. Its partition records follow.
     Topic {
-        /// Its id.
         id: TopicId,
-        /// Its name.
         name: String,
     },
     /// Creates a partition.
     Partition {
-        /// The partition.
         at: TopicPartition,
-        /// Its state.
         state: PartitionState,
     },
-    /// A partition changes.
     PartitionChange(PartitionChange),
     /// A topic is deleted, with its partitions and its configuration.
     RemoveTopic {
-        /// Its id.
         id: TopicId,
     },
     /// A dynamic configuration value is set, or removed where `value` is absent.
     Config {
         /// The configured resource.
         resource: ConfigResource,
-        /// The key.
         key: String,
-        /// The value.
         value: Option<String>,
     },
     /// A feature has this level from now on.
     FeatureLevel {
-        /// Its name.
         name: String,
         /// The level; 0 is off.
         level: u16,
@@ -121,7 +105,6 @@ pub enum Record {
     ProducerIds {
         /// The broker that got the block.
         broker: BrokerId,
-        /// Its epoch.
         epoch: BrokerEpoch,
         /// The first id of the next block.
         next: ProducerId,

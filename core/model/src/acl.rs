@@ -142,7 +142,6 @@ pub enum InvalidAcl {
          the principal name)"
     )]
     Principal(String),
-    /// The host is empty.
     #[error("Host pattern cannot be null or empty")]
     EmptyHost,
     /// The host has a slash but is not a subnet.
@@ -262,7 +261,6 @@ impl AclFilter {
 
 /// An ACL or a filter as the protocols carry it, with unchecked codes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the fields are those of `Acl`")]
 pub struct RawAcl {
     pub resource_type: i8,
     pub pattern_type: i8,

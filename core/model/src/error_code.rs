@@ -4,8 +4,7 @@
 macro_rules! error_codes {
     ($($variant:ident = $code:literal $name:literal,)*) => {
         /// A Kafka error code. `None` is success.
-        #[allow(missing_docs, reason = "the names are Kafka's; `name()` gives them as users know them")]
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+                #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ErrorCode { $($variant = $code,)* }
 

@@ -108,7 +108,6 @@ impl fmt::Display for GroupState {
 pub struct GroupStatus {
     /// The rebalance protocol.
     pub group_type: GroupType,
-    /// The state.
     pub state: GroupState,
     /// The generation or group epoch.
     pub epoch: i32,
@@ -125,15 +124,12 @@ pub struct GroupStatus {
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// The member id.
     pub member_id: String,
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The client id.
     pub client_id: String,
     /// The client's address, such as `/127.0.0.1`.
     pub client_host: String,
-    /// The session timeout.
     pub session_timeout_ms: u64,
     /// The rebalance timeout, which consumers take from `max.poll.interval.ms`.
     pub rebalance_timeout_ms: u64,

@@ -207,7 +207,6 @@ impl fmt::Display for ClusterId {
 /// One partition of one topic, by id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
-    /// The topic.
     pub topic: TopicId,
     /// The partition within it.
     pub partition: PartitionIndex,

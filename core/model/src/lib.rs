@@ -15,6 +15,7 @@ pub mod metric;
 pub mod properties;
 mod reason;
 pub mod scram;
+mod seeded_bug;
 mod steady_clock;
 mod time;
 mod trace;
@@ -25,6 +26,7 @@ pub use ids::{
     Offset, ParseUuidError, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Term,
     Ticket, TopicId, TopicPartition, Uuid,
 };
+pub use seeded_bug::SeededBugs;
 pub use steady_clock::SteadyClock;
 pub use time::{Mono, Now, WallMs};
 pub use trace::{ParseTraceIdError, TraceId};

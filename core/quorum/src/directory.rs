@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use minikafka_model::{ClusterId, DirectoryId, MetadataOffset, Uuid, WallMs};
+use minikafka_model::{ClusterId, DirectoryId, MetadataOffset, Uuid, WallMs, seeded_bug};
 use minikafka_raft::{HardState, Payload, RaftLog};
 use minikafka_storage::{Disk, DiskOp, LogDirectory, LogError, META_PROPERTIES, MetaProperties};
 use rand::RngExt;
@@ -132,8 +132,10 @@ impl Directory {
             None if scan.end() > MetadataOffset::ZERO => return Err(missing(VOTE_FILE)),
             vote => vote.unwrap_or_default(),
         };
+        let verify = true;
+        seeded_bug!(self.bug, DamageCutAsTornTail => let verify = false);
         let (checkpoint, scan) = match checkpoint {
-            Some(checkpoint) if SeededBug::DamageCutAsTornTail.is(self.bug) => (checkpoint, scan),
+            Some(checkpoint) if !verify => (checkpoint, scan),
             Some(checkpoint) => {
                 if meta != checkpoint.meta() {
                     let lines = checkpoint.meta().to_text().trim_end().replace('\n', ", ");

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use minikafka_control::{Command, Control, HeartbeatReply, Response};
 use minikafka_metadata::{Delta, Image, Position, encode_snapshot};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Now, Ticket,
+    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Now,
+    Ticket, seeded_bug,
 };
 use minikafka_raft::{
     self as raft, Broken, Effect, Entry, Message, Payload, Raft, RaftConfig, RaftLog, RoleName, SnapshotInfo,
@@ -55,7 +56,6 @@ pub enum Input<R> {
     Message {
         /// The sender.
         from: ControllerId,
-        /// The message.
         message: Message,
     },
     /// A connection to this voter was established.
@@ -75,7 +75,6 @@ pub enum Output<R> {
     Send {
         /// The receiver.
         to: ControllerId,
-        /// The message.
         message: Message,
     },
     /// The response to a command.
@@ -89,7 +88,6 @@ pub enum Output<R> {
     Event(ControllerEvent),
     /// A committed entry was applied.
     Applied {
-        /// The entry.
         entry: Entry,
         /// What it changed; `None` for Raft's own entries and for those replayed after a start.
         delta: Option<Delta>,
@@ -205,7 +203,8 @@ impl<R> Engine<R> {
     }
 
     fn start(mut directory: Directory, seed: u128, now: Now) -> Result<Self, QuorumError> {
-        let bytes = if SeededBug::NoReserve.is(directory.bug) { 0 } else { directory.config.reserve_bytes };
+        let bytes = directory.config.reserve_bytes;
+        seeded_bug!(directory.bug, NoReserve => let bytes = 0);
         let reserve = Reserve::for_metadata(directory.disk, &directory.config.directory, bytes);
         directory.disk = reserve.disk();
         let mut rng = StdRng::from_seed(std::array::from_fn(|index| seed.to_le_bytes()[index % 16]));

@@ -7,7 +7,6 @@ use minikafka_model::ControllerId;
 use minikafka_raft::RaftEvent;
 use serde::Serialize;
 
-/// An event of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum ControllerEvent {
@@ -25,7 +24,6 @@ pub struct QuorumEvent {
     pub kind: &'static str,
     /// A short word that programs may compare.
     pub reason: &'static str,
-    /// This controller.
     pub controller: ControllerId,
     /// The text for the log.
     #[serde(skip)]

@@ -48,7 +48,6 @@ pub type Outcome = Result<Response, CommandError>;
 /// A command and its caller.
 #[derive(Debug)]
 pub struct Request<R> {
-    /// The command.
     pub command: Command,
     /// When the caller stops waiting.
     pub deadline: Mono,
@@ -61,7 +60,7 @@ struct Pending<R> {
     /// The response is released when the entries before this offset are committed.
     end: MetadataOffset,
     deadline: Mono,
-    answer: Response,
+    response: Response,
     reply: R,
 }
 
@@ -162,7 +161,7 @@ impl<R> EventQueue<R> {
 
     pub(crate) fn committed(&mut self, end: MetadataOffset) {
         while let Some(pending) = self.pending.pop_front_if(|pending| pending.end <= end) {
-            self.replies.push((pending.reply, Ok(pending.answer)));
+            self.replies.push((pending.reply, Ok(pending.response)));
         }
     }
 
@@ -204,7 +203,7 @@ impl<R> EventQueue<R> {
         {
             let Some(Request { command, deadline, reply }) = self.waiting.pop_front() else { break };
             let before = batch.bytes;
-            let answer = batch.add(self.control.handle(&moment(batch.next, Some(deadline)), command));
+            let response = batch.add(self.control.handle(&moment(batch.next, Some(deadline)), command));
             let (end, size, limit) = (batch.next.offset, batch.bytes - before, self.max_entry_bytes);
             if size > limit {
                 // Raft refuses the proposal. The other callers retry, but this one never could succeed.
@@ -214,9 +213,9 @@ impl<R> EventQueue<R> {
                 batch.events.clear();
                 break;
             } else if end <= committed {
-                self.replies.push((reply, Ok(answer)));
+                self.replies.push((reply, Ok(response)));
             } else {
-                self.pending.push_back(Pending { end, deadline, answer, reply });
+                self.pending.push_back(Pending { end, deadline, response, reply });
             }
         }
         batch

@@ -12,9 +12,4 @@ pub enum SeededBug {
 impl SeededBug {
     /// Every bug.
     pub const ALL: &[SeededBug] = &[SeededBug::DamageCutAsTornTail, SeededBug::NoReserve];
-
-    /// Whether this is the planted bug. Without the feature this is the constant `false`.
-    pub(crate) fn is(self, planted: Option<SeededBug>) -> bool {
-        cfg!(feature = "seeded-bugs") && planted == Some(self)
-    }
 }

@@ -26,19 +26,29 @@ impl Span {
 pub struct Timers {
     /// The longest interval between the leader's messages to each follower.
     pub heartbeat: Duration,
-    /// A follower starts a pre-vote after a random time from this range without leader contact. Until the
-    /// lower bound has passed, it rejects other candidates.
+    /// Election timeout: a follower starts a pre-vote after a random time from this range without leader
+    /// contact. Until the lower bound has passed, it rejects other candidates.
     pub patience: Span,
     /// A failed election is retried after a random time from this range.
     pub retry: Span,
-    /// The delay before a pre-vote at start-up, after a split vote, when the leader closes its connection, or
-    /// when a leaderless voter connects to another voter. It can be short because a pre-vote changes no
-    /// state.
+    /// Backoff: the delay before a pre-vote at start-up, after a split vote, when the leader closes its
+    /// connection, or when a leaderless voter connects to another voter. It can be short because a pre-vote
+    /// changes no state.
     pub hurry: Span,
     /// A leader that had no contact with a majority for this long steps down.
     pub check_quorum: Duration,
     /// A leadership transfer that has not happened by then is given up, and the leader takes proposals again.
     pub transfer: Duration,
+}
+
+impl Timers {
+    pub(crate) fn election_timeout(&self) -> Span {
+        self.patience
+    }
+
+    pub(crate) fn backoff(&self) -> Span {
+        self.hurry
+    }
 }
 
 impl Default for Timers {

@@ -149,7 +149,6 @@ impl fmt::Display for VoterSet {
 pub struct VotersAt {
     /// Offset of its entry.
     pub offset: MetadataOffset,
-    /// The voters.
     pub voters: VoterSet,
 }
 

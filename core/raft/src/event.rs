@@ -16,14 +16,12 @@ pub enum RaftEvent {
     },
     /// This node started an election.
     ElectionStarted {
-        /// The term.
         term: Term,
-        /// Whether the old leader asked for it.
+        /// Whether the old leader requested it.
         transfer: bool,
     },
     /// This node leads.
     Elected {
-        /// The term.
         term: Term,
         /// Its voters.
         votes: Vec<ControllerId>,
@@ -36,17 +34,10 @@ pub enum RaftEvent {
         why: StepDown,
     },
     /// This node follows a leader.
-    Following {
-        /// The leader.
-        leader: ControllerId,
-        /// Its term.
-        term: Term,
-    },
+    Following { leader: ControllerId, term: Term },
     /// The leader went silent, or its process closed the connection.
     LeaderLost {
-        /// The leader.
         leader: ControllerId,
-        /// The term.
         term: Term,
         /// Closed by its process, as opposed to silent.
         closed: bool,
@@ -55,7 +46,7 @@ pub enum RaftEvent {
     VoteRefused {
         /// The rejected candidate.
         candidate: ControllerId,
-        /// Term asked for.
+        /// The requested term.
         term: Term,
         /// Whether it was a pre-vote.
         pre_vote: bool,
@@ -68,23 +59,15 @@ pub enum RaftEvent {
         from: MetadataOffset,
         /// New end.
         to: MetadataOffset,
-        /// The leader.
         leader: ControllerId,
     },
     /// A voter set was committed.
-    VotersCommitted {
-        /// Its offset.
-        offset: MetadataOffset,
-        /// The voters.
-        voters: crate::VoterSet,
-    },
+    VotersCommitted { offset: MetadataOffset, voters: crate::VoterSet },
     /// The leader met a voter with a new directory and proposes to admit it.
     AdmittingVoter {
-        /// The voter.
         voter: ControllerId,
         /// Its former directory.
         old: DirectoryId,
-        /// Its new one.
         new: DirectoryId,
     },
     /// Leadership is being transferred.
@@ -101,14 +84,12 @@ pub enum RaftEvent {
     SendingSnapshot {
         /// The voter that receives the snapshot.
         to: ControllerId,
-        /// Its end.
         end: MetadataOffset,
         /// Its bytes.
         size: u64,
     },
     /// The state was replaced by a snapshot of the leader.
     InstalledSnapshot {
-        /// Its end.
         end: MetadataOffset,
         /// Term of its last entry.
         last_term: Term,
@@ -122,7 +103,6 @@ pub enum StepDown {
     NewerTerm {
         /// The peer that reported the term.
         peer: ControllerId,
-        /// The term.
         term: Term,
     },
     /// No contact with a majority for the check-quorum time.

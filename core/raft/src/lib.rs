@@ -13,15 +13,21 @@
 //! Positions follow Kafka's conventions: an *end* is exclusive, entry 0 is the first one, and "committed end"
 //! is what Kafka calls the high watermark of the metadata log. The rules for voters whose directory was
 //! wiped, and for the very first start, are in `membership.rs`.
+//!
+//! The paper's rules are in `election.rs`, `leader.rs` and `follower.rs`. Lines with
+//! [`seeded_bug!`](minikafka_model::seeded_bug) break a rule for a test, and can be skipped.
 
 mod config;
+mod election;
 mod entry;
 mod event;
-mod follow;
-mod lead;
+mod follower;
+mod inspect;
+mod leader;
 mod log;
 mod membership;
 mod message;
+mod node;
 mod progress;
 mod raft;
 mod random;
@@ -30,7 +36,6 @@ mod snapshot;
 mod status;
 mod step;
 mod view;
-mod vote;
 
 pub use config::{ConfigError, Limits, RaftConfig, Span, Timers};
 pub use entry::{Entry, HardState, Payload, PayloadError, VoterSet, VotersAt};

@@ -8,15 +8,17 @@
 //! the log. A voter whose directory is not the trusted one was wiped: it neither votes nor campaigns, and its
 //! acknowledgements do not count, until a set with its new directory is committed by a majority without it.
 
-use minikafka_model::{ControllerId, DirectoryId};
+use minikafka_model::{ControllerId, DirectoryId, seeded_bug};
 
-use crate::{Effect, HardState, RaftEvent, VoterSet, VotersAt};
+use crate::entry::{VoterSet, VotersAt};
+use crate::event::RaftEvent;
+use crate::message::VoteRequest;
+use crate::node::Node;
+use crate::seeded::SeededBug;
+use crate::step::Effect;
 
-use super::raft::Raft;
-use super::seeded::SeededBug;
-
-impl Raft {
-    pub(crate) fn trusted(&self) -> Option<&VotersAt> {
+impl Node {
+    pub(crate) fn trusted_voters(&self) -> Option<&VotersAt> {
         self.hard.voters.as_ref().or_else(|| self.view.first_voters())
     }
 
@@ -24,28 +26,42 @@ impl Raft {
         self.config.voters.len() / 2 + 1
     }
 
-    /// Keeps this node out of the first election of a cluster. For a node whose log is empty because it was
-    /// damaged: if every voter is in that state, they must not replace the cluster by an empty one.
-    pub fn forbid_bootstrap(&mut self) {
-        self.may_bootstrap = false;
+    pub(crate) fn votes_needed(&self) -> usize {
+        seeded_bug!(self.faults, FoundsWithMajority => return self.majority());
+        if self.trusted_voters().is_none() { self.config.voters.len() } else { self.majority() }
     }
 
     /// Whether this node may campaign.
-    pub fn is_admitted(&self) -> bool {
+    pub(crate) fn is_admitted(&self) -> bool {
         let has_own_directory =
             |set: &VotersAt| set.voters.directory(self.config.id) == Some(self.config.directory);
-        self.trusted().map_or(self.may_bootstrap, has_own_directory)
+        self.trusted_voters().map_or(self.may_bootstrap, has_own_directory)
     }
 
-    /// Whether this voter's votes and acknowledgements count.
+    /// Whether this voter's votes and acknowledgements count. Raft assumes that a voter keeps its disk:
+    ///
+    /// 1. Voters 1 and 2 commit an entry that voter 3 has not received.
+    /// 2. Voter 2 returns with an empty disk, and votes for 3.
+    /// 3. Voter 3 leads, and removes the committed entry from voter 1.
     pub(crate) fn counts(&self, voter: ControllerId, directory: DirectoryId) -> bool {
-        self.faults.has(SeededBug::WipedVoterCounts)
-            || self.trusted().is_none_or(|set| set.voters.directory(voter) == Some(directory))
+        seeded_bug!(self.faults, WipedVoterCounts => return true);
+        self.trusted_voters().is_none_or(|set| set.voters.directory(voter) == Some(directory))
+    }
+
+    /// Whether this voter and the candidate belong to the same quorum, neither having been wiped.
+    pub(crate) fn may_vote_for(&self, candidate: ControllerId, request: &VoteRequest) -> bool {
+        let is_expected = request.expected.is_none_or(|directory| directory == self.config.directory);
+        // A candidate with an empty log bootstraps a cluster, so the voter's log must be empty too.
+        let would_bootstrap_again = request.log.is_empty() && !self.view.log_end().is_empty();
+        // A node without a log may vote for a candidate whose voter set already has its directory.
+        let is_admitted =
+            self.is_admitted() || (self.trusted_voters().is_none() && request.expected.is_some());
+        is_expected && is_admitted && self.counts(candidate, request.directory) && !would_bootstrap_again
     }
 
     /// The directory that this node trusts the voter to have.
-    pub(crate) fn expected(&self, voter: ControllerId) -> Option<DirectoryId> {
-        self.trusted().and_then(|set| set.voters.directory(voter))
+    pub(crate) fn expected_directory(&self, voter: ControllerId) -> Option<DirectoryId> {
+        self.trusted_voters().and_then(|set| set.voters.directory(voter))
     }
 
     /// A newer voter set may have been committed.
@@ -59,7 +75,7 @@ impl Raft {
             offset: set.offset,
             voters: set.voters.clone(),
         }));
-        self.hard = HardState { voters: Some(set), ..self.hard.clone() };
+        self.hard.voters = Some(set);
         out.push(Effect::SaveVote(self.hard.clone()));
     }
 

@@ -37,7 +37,7 @@ pub enum Message {
     SnapshotRequest(SnapshotRequest),
     /// The follower's progress in a snapshot transfer.
     SnapshotResponse(SnapshotResponse),
-    /// The leader asks the receiver to campaign at once (leadership transfer).
+    /// The leader makes the receiver campaign at once (leadership transfer).
     TimeoutNow {
         /// The leader's term.
         term: Term,
@@ -59,7 +59,6 @@ impl Message {
     }
 }
 
-/// A vote request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteRequest {
     /// The term the candidate would lead.
@@ -146,7 +145,6 @@ pub struct AppendRequest {
     pub start: MetadataOffset,
     /// Term of the entry just before `start`; `Term(0)` if there is none.
     pub start_term: Term,
-    /// The entries.
     pub entries: Vec<Entry>,
     /// What the leader knows to be committed (exclusive end).
     pub committed: MetadataOffset,
@@ -193,7 +191,6 @@ pub struct SnapshotRequest {
     pub info: SnapshotInfo,
     /// The byte position of this chunk within the snapshot.
     pub position: u64,
-    /// The bytes of the chunk.
     pub chunk: Bytes,
     /// As in [`AppendRequest`].
     pub sequence: u64,

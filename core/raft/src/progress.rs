@@ -4,20 +4,20 @@ use std::collections::VecDeque;
 
 use minikafka_model::{DirectoryId, MetadataOffset, Mono};
 
-use crate::SnapshotInfo;
+use crate::log::SnapshotInfo;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
-    /// The next entry to send.
+    /// The paper's `nextIndex`: the next entry to send.
     pub(crate) next: MetadataOffset,
-    /// The end offset that the voter has acknowledged as durable.
+    /// The paper's `matchIndex`: the end offset that the voter has acknowledged as durable.
     pub(crate) matched: MetadataOffset,
     /// Equal to ours up to here, durable or not.
     pub(crate) received: MetadataOffset,
     /// Sequence numbers of the non-empty append requests in flight.
     pub(crate) in_flight: VecDeque<u64>,
-    /// Whether the voter's log position is known, so that appends may be pipelined.
-    pub(crate) found: bool,
+    /// The voter's log position is unknown, so only one append is in flight at a time.
+    pub(crate) probing: bool,
     pub(crate) directory: Option<DirectoryId>,
     /// The send time of the newest acknowledged request.
     pub(crate) contact: Option<Mono>,
@@ -40,7 +40,7 @@ impl Progress {
             matched: MetadataOffset::ZERO,
             received: MetadataOffset::ZERO,
             in_flight: VecDeque::new(),
-            found: false,
+            probing: true,
             directory: None,
             contact: None,
             caught_up: None,
@@ -57,7 +57,7 @@ impl Progress {
         self.directory = Some(directory);
     }
 
-    pub(crate) fn answered(&mut self, sequence: u64, sent_at: Mono) {
+    pub(crate) fn record_response(&mut self, sequence: u64, sent_at: Mono) {
         self.contact = Some(self.contact.map_or(sent_at, |known| known.max(sent_at)));
         while self.in_flight.front().is_some_and(|first| *first <= sequence) {
             self.in_flight.pop_front();
@@ -67,7 +67,7 @@ impl Progress {
     /// Starts again from `next`, one message at a time until the position is found.
     pub(crate) fn probe(&mut self, next: MetadataOffset) {
         self.next = next;
-        self.found = false;
+        self.probing = true;
         self.in_flight.clear();
     }
 }

@@ -1,77 +1,50 @@
-//! One node of the quorum.
+//! One node of the quorum: it passes each input to its current role.
 
 use std::collections::BTreeMap;
 
-use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Mono, Term};
+use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Mono, Term, seeded_bug};
 
-use crate::progress::Progress;
+use crate::config::{ConfigError, RaftConfig};
+use crate::entry::HardState;
+use crate::event::{RaftEvent, StepDown};
+use crate::follower::Follower;
+use crate::leader::Leader;
+use crate::log::RaftLog;
+use crate::message::{AppendRequest, Message, SnapshotRequest};
+use crate::node::Node;
 use crate::random::Random;
 use crate::seeded::{Faults, SeededBug};
+use crate::status::RoleName;
+use crate::step::{Broken, Effect, Input, RefusedProposal};
 use crate::view::View;
-use crate::{
-    Broken, ConfigError, Effect, HardState, Input, Message, RaftConfig, RaftEvent, RaftLog, RefusedProposal,
-    RoleName, SnapshotInfo, Span, Status, StepDown, VoteRefusal, VoterStatus, VotersAt, Waiting,
-};
 
 #[derive(Debug, Clone)]
 pub(crate) enum Role {
-    Follower,
-    /// A pre-vote (`pre`) or an election, with the granting voters and their directory ids.
-    Campaign {
-        pre: bool,
-        transfer: bool,
-        granted: BTreeMap<ControllerId, DirectoryId>,
-        answered: BTreeMap<ControllerId, Option<VoteRefusal>>,
-    },
+    /// A follower that knows no leader (Kafka's unattached state).
+    Unattached,
+    Follower(Follower),
+    Candidate(Candidate),
     Leader(Leader),
 }
 
+/// A node that collects pre-votes or votes.
 #[derive(Debug, Clone)]
-pub(crate) struct Leader {
-    pub(crate) progress: BTreeMap<ControllerId, Progress>,
-    pub(crate) sequence: u64,
-    pub(crate) elected: Mono,
-    pub(crate) uncommitted_bytes: usize,
-    pub(crate) transfer: Option<Transfer>,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Transfer {
-    pub(crate) to: ControllerId,
-    pub(crate) until: Mono,
-    pub(crate) asked: bool,
-}
-
-/// What a follower remembers of its leader's stream.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Following {
-    pub(crate) leader: ControllerId,
-    pub(crate) heard: Mono,
-    /// Up to here the log equals the leader's.
-    pub(crate) verified: MetadataOffset,
-    /// The highest commit offset that the leader has announced.
-    pub(crate) leader_committed: Option<MetadataOffset>,
-    pub(crate) sequence: u64,
-    pub(crate) sent_at: Mono,
+pub(crate) struct Candidate {
+    pub(crate) pre_vote: bool,
+    /// The voters that have granted theirs, with their directory ids.
+    pub(crate) granted: BTreeMap<ControllerId, DirectoryId>,
+    /// The voters whose last response said that they voted for another candidate.
+    pub(crate) voted_for_others: Vec<ControllerId>,
 }
 
 /// A Raft node. See the crate documentation for how to drive it.
 #[derive(Debug, Clone)]
 pub struct Raft {
-    pub(crate) config: RaftConfig,
-    pub(crate) hard: HardState,
-    pub(crate) view: View,
+    pub(crate) node: Node,
     pub(crate) role: Role,
-    pub(crate) following: Option<Following>,
-    pub(crate) committed: MetadataOffset,
-    pub(crate) durable: MetadataOffset,
-    pub(crate) receiving: Option<(SnapshotInfo, u64)>,
-    pub(crate) deadline: Mono,
-    pub(crate) random: Random,
-    told: (RoleName, Term, Option<ControllerId>),
+    /// What the last [`Effect::RoleChanged`] said.
+    reported_role: (RoleName, Term, Option<ControllerId>),
     halted: bool,
-    pub(crate) may_bootstrap: bool,
-    pub(crate) faults: Faults,
 }
 
 impl Raft {
@@ -103,24 +76,20 @@ impl Raft {
             });
         }
         let mut random = Random::new(config.seed);
-        let deadline = now.after(random.draw(config.timers.hurry));
-        let told = (RoleName::Follower, hard.term, None);
-        Ok(Raft {
+        let election_deadline = now.after(random.draw(config.timers.backoff()));
+        let reported_role = (RoleName::Follower, hard.term, None);
+        let node = Node {
             committed: view.start(),
             durable: view.end(),
             config,
             hard,
             view,
-            role: Role::Follower,
-            following: None,
-            receiving: None,
-            deadline,
+            election_deadline,
             random,
-            told,
-            halted: false,
             may_bootstrap: true,
             faults: Faults::default(),
-        })
+        };
+        Ok(Raft { node, role: Role::Unattached, reported_role, halted: false })
     }
 
     /// Handles one input. The effects are to be performed in order.
@@ -134,51 +103,12 @@ impl Raft {
             out.push(Effect::Halt(broken));
             return out;
         }
-        let current = (self.role_name(), self.hard.term, self.leader());
-        if current != self.told {
-            self.told = current;
+        let current = (self.role_name(), self.term(), self.leader());
+        if current != self.reported_role {
+            self.reported_role = current;
             out.push(Effect::RoleChanged { role: current.0, term: current.1, leader: current.2 });
         }
         out
-    }
-
-    /// When `step` wants a `Tick` at the latest.
-    pub fn deadline(&self) -> Mono {
-        match &self.role {
-            Role::Leader(leader) => {
-                let heartbeat = leader.progress.values().map(|p| p.last_sent).min();
-                heartbeat.map_or(self.deadline, |sent| sent.after(self.config.timers.heartbeat))
-            }
-            Role::Follower | Role::Campaign { .. } => self.deadline,
-        }
-    }
-
-    /// The leader, if known.
-    pub fn leader(&self) -> Option<ControllerId> {
-        match &self.role {
-            Role::Leader(_) => Some(self.config.id),
-            Role::Follower => self.following.map(|f| f.leader),
-            Role::Campaign { .. } => None,
-        }
-    }
-
-    /// The newest term this node has seen.
-    pub fn term(&self) -> Term {
-        self.hard.term
-    }
-
-    /// The end of the entries known to be committed (exclusive).
-    pub fn committed(&self) -> MetadataOffset {
-        self.committed
-    }
-
-    fn role_name(&self) -> RoleName {
-        match &self.role {
-            Role::Follower => RoleName::Follower,
-            Role::Campaign { pre: true, .. } => RoleName::PreCandidate,
-            Role::Campaign { .. } => RoleName::Candidate,
-            Role::Leader(_) => RoleName::Leader,
-        }
     }
 
     fn handle(
@@ -188,35 +118,72 @@ impl Raft {
         input: Input,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        match input {
-            Input::Tick => self.tick(now, log, out),
-            Input::Message { from, message } => self.message(now, log, from, message, out),
-            Input::Propose { ticket, payloads } => self.propose(now, log, ticket, payloads, out),
-            Input::Persisted { end, last_term } => self.persisted(end, last_term, out),
-            Input::PeerClosed(peer) => {
-                self.peer_closed(now, peer, out);
-                Ok(())
-            }
-            Input::PeerOpened(peer) => self.peer_opened(now, log, peer, out),
-            Input::TransferLeadership { to } => self.transfer(now, to, out),
-            Input::Trimmed { start } => {
-                self.view.trim(start);
-                Ok(())
-            }
-            Input::SnapshotInstalled(info) => {
-                self.snapshot_installed(&info, out);
-                Ok(())
-            }
-            Input::SnapshotRejected(info) => {
-                if self.receiving.as_ref().is_some_and(|(known, _)| *known == info) {
-                    self.receiving = None;
-                }
-                Ok(())
-            }
+        if matches!(input, Input::Tick | Input::Propose { .. }) {
+            self.check_quorum(now, out);
         }
+        let not_leader = RefusedProposal::NotLeader { leader: self.leader() };
+        let node = &mut self.node;
+        match (input, &mut self.role) {
+            (Input::Message { from, message }, _) => self.handle_message(now, log, from, message, out)?,
+            (Input::Trimmed { start }, _) => node.view.trim(start),
+
+            (Input::Tick, Role::Leader(leader)) => leader.tick(node, now, log, out)?,
+            (Input::Tick, _) if now >= node.election_deadline => {
+                self.handle_election_timeout(now, log, out)?
+            }
+
+            (Input::Propose { ticket, payloads }, Role::Leader(leader)) => {
+                leader.propose(node, now, log, ticket, payloads, out)?;
+            }
+            (Input::Propose { ticket, .. }, _) => out.push(Effect::Refused { ticket, why: not_leader }),
+
+            (Input::Persisted { end, last_term }, _) => self.handle_persisted(end, last_term, out),
+
+            (Input::PeerClosed(peer), Role::Leader(leader)) => leader.peer_closed(peer),
+            (Input::PeerClosed(peer), Role::Follower(follower)) if follower.leader == peer => {
+                out.push(Effect::Event(RaftEvent::LeaderLost {
+                    leader: peer,
+                    term: node.term(),
+                    closed: true,
+                }));
+                node.reset_election_timer(now, node.config.timers.backoff());
+                self.role = Role::Unattached;
+            }
+
+            (Input::PeerOpened(peer), Role::Leader(leader)) => {
+                leader.replicate_to(node, now, log, peer, true, out)?
+            }
+            // The new connection may complete a majority. A running election is left alone.
+            (Input::PeerOpened(_), Role::Unattached | Role::Candidate(Candidate { pre_vote: true, .. })) => {
+                node.campaign_soon(now);
+            }
+
+            (Input::TransferLeadership { to }, Role::Leader(leader)) => {
+                leader.start_transfer(node, now, to, out)
+            }
+
+            (Input::SnapshotInstalled(info), role) if info.end > node.committed => {
+                node.install_snapshot(&info, out);
+                if let Role::Follower(follower) = role {
+                    follower.acknowledge_snapshot(node, &info, out);
+                }
+            }
+            (Input::SnapshotRejected(info), Role::Follower(follower)) => follower.discard_snapshot(&info),
+
+            (
+                Input::Tick
+                | Input::PeerClosed(_)
+                | Input::PeerOpened(_)
+                | Input::TransferLeadership { .. }
+                | Input::SnapshotInstalled(_)
+                | Input::SnapshotRejected(_),
+                _,
+            ) => {}
+        }
+        Ok(())
     }
 
-    fn message(
+    fn handle_message(
         &mut self,
         now: Mono,
         log: &dyn RaftLog,
@@ -224,233 +191,190 @@ impl Raft {
         message: Message,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        if !self.config.voters.contains(&from) || from == self.config.id {
+        if !self.node.config.voters.contains(&from) || from == self.node.config.id {
             return Ok(());
         }
         match message {
-            Message::VoteRequest(request) => {
-                self.vote_request(now, from, &request, out);
-                Ok(())
-            }
-            Message::VoteResponse(response) => self.vote_response(now, log, from, &response, out),
-            Message::AppendRequest(request) => self.append_request(now, from, request, out),
-            Message::AppendResponse(response) => self.append_response(now, log, from, &response, out),
-            Message::SnapshotRequest(request) => {
-                self.snapshot_request(now, from, request, out);
-                Ok(())
-            }
-            Message::SnapshotResponse(response) => self.snapshot_response(now, log, from, &response, out),
-            Message::TimeoutNow { term } => {
-                if term == self.hard.term
-                    && self.following.is_some_and(|f| f.leader == from)
-                    && self.is_admitted()
-                {
-                    return self.campaign(now, log, false, true, out);
+            Message::VoteRequest(request) => self.handle_vote_request(now, from, &request, out),
+            Message::VoteResponse(response) => self.handle_vote_response(now, log, from, &response, out)?,
+            Message::AppendRequest(request) => self.handle_append_request(now, from, request, out)?,
+            Message::SnapshotRequest(request) => self.handle_snapshot_request(now, from, request, out),
+            Message::AppendResponse(response) => {
+                if let Some((leader, node)) = self.leader_of_term(now, response.term, from, out) {
+                    leader.handle_append_response(node, now, log, from, &response, out)?;
                 }
-                Ok(())
             }
-        }
-    }
-
-    fn tick(&mut self, now: Mono, log: &dyn RaftLog, out: &mut Vec<Effect>) -> Result<(), Broken> {
-        if matches!(self.role, Role::Leader(_)) {
-            return self.leader_tick(now, log, out);
-        }
-        if now < self.deadline {
-            return Ok(());
-        }
-        if let Some(following) = self.following.take() {
-            let (leader, term) = (following.leader, self.hard.term);
-            out.push(Effect::Event(RaftEvent::LeaderLost { leader, term, closed: false }));
-        }
-        if self.is_admitted() {
-            let asks_first = !self.faults.has(SeededBug::SkipsPreVote);
-            self.campaign(now, log, asks_first, false, out)
-        } else {
-            self.role = Role::Follower;
-            self.wait(now, self.config.timers.retry);
-            Ok(())
-        }
-    }
-
-    pub(crate) fn wait(&mut self, now: Mono, span: Span) {
-        self.deadline = now.after(self.random.draw(span));
-    }
-
-    /// A newer term ends every role.
-    pub(crate) fn adopt_term(&mut self, now: Mono, term: Term, peer: ControllerId, out: &mut Vec<Effect>) {
-        if term <= self.hard.term {
-            return;
-        }
-        if matches!(self.role, Role::Leader(_)) {
-            let why = StepDown::NewerTerm { peer, term };
-            out.push(Effect::Event(RaftEvent::SteppedDown { term: self.hard.term, why }));
-        }
-        self.hard = HardState { term, voted_for: None, voters: self.hard.voters.take() };
-        out.push(Effect::SaveVote(self.hard.clone()));
-        self.become_follower(now);
-    }
-
-    pub(crate) fn become_follower(&mut self, now: Mono) {
-        self.role = Role::Follower;
-        self.following = None;
-        self.receiving = None;
-        self.wait(now, self.config.timers.patience);
-    }
-
-    fn peer_closed(&mut self, now: Mono, peer: ControllerId, out: &mut Vec<Effect>) {
-        if let Role::Leader(leader) = &mut self.role {
-            if let Some(progress) = leader.progress.get_mut(&peer) {
-                progress.probe(progress.received);
+            Message::SnapshotResponse(response) => {
+                if let Some((leader, node)) = self.leader_of_term(now, response.term, from, out) {
+                    leader.handle_snapshot_response(node, now, log, from, &response, out)?;
+                }
             }
-        } else if self.following.is_some_and(|f| f.leader == peer) {
-            self.following = None;
-            out.push(Effect::Event(RaftEvent::LeaderLost {
-                leader: peer,
-                term: self.hard.term,
-                closed: true,
-            }));
-            self.wait(now, self.config.timers.hurry);
-        }
-    }
-
-    fn peer_opened(
-        &mut self,
-        now: Mono,
-        log: &dyn RaftLog,
-        peer: ControllerId,
-        out: &mut Vec<Effect>,
-    ) -> Result<(), Broken> {
-        if matches!(self.role, Role::Leader(_)) {
-            return self.replicate_to(now, log, peer, true, out);
-        }
-        // Leaves a running election alone. Otherwise schedules an early pre-vote.
-        let candidate = matches!(self.role, Role::Campaign { pre: false, .. });
-        if self.leader().is_none() && !candidate {
-            let soon = now.after(self.random.draw(self.config.timers.hurry));
-            self.deadline = self.deadline.min(soon);
+            Message::TimeoutNow { term } => {
+                if term == self.term() && self.leader() == Some(from) && self.is_admitted() {
+                    self.start_election(now, log, true, out)?;
+                }
+            }
         }
         Ok(())
     }
 
-    /// Advances the commit offset. It never decreases.
-    pub(crate) fn commit(&mut self, end: MetadataOffset, out: &mut Vec<Effect>) {
-        if end <= self.committed {
+    fn handle_append_request(
+        &mut self,
+        now: Mono,
+        from: ControllerId,
+        request: AppendRequest,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Broken> {
+        if self.leads() && request.term == self.term() {
+            return Err(Broken::TwoLeaders { other: from, term: request.term });
+        }
+        match self.follow(now, from, request.term, out) {
+            Some((follower, node)) => follower.append_entries(node, request, out)?,
+            // The response carries this node's term, which deposes the sender.
+            None => {
+                let message =
+                    self.node.append_response(MetadataOffset::ZERO, None, request.sequence, request.sent_at);
+                out.push(Effect::Send { to: from, message });
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_snapshot_request(
+        &mut self,
+        now: Mono,
+        from: ControllerId,
+        request: SnapshotRequest,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.leads() && request.term <= self.term() {
             return;
         }
-        self.committed = end;
-        out.push(Effect::Committed { end });
-        self.view.forget_tail_below(end.min(self.durable));
-        self.learn_committed_voters(out);
+        let (next_position, done) = match self.follow(now, from, request.term, out) {
+            Some((follower, node)) => follower.receive_snapshot(node, &request, out),
+            None => (0, false),
+        };
+        let message = self.node.snapshot_response(
+            &request.info,
+            next_position,
+            done,
+            request.sequence,
+            request.sent_at,
+        );
+        out.push(Effect::Send { to: from, message });
     }
 
-    /// Returns the current status of this node.
-    pub fn status(&self) -> Status {
-        let leader = match &self.role {
-            Role::Leader(leader) => Some(leader),
-            Role::Follower | Role::Campaign { .. } => None,
-        };
-        let voter = |id: &ControllerId| {
-            let progress = leader.and_then(|l| l.progress.get(id));
-            let me = *id == self.config.id;
-            let directory = if me {
-                Some(self.config.directory)
-            } else {
-                progress.and_then(|p| p.directory).or(self.expected(*id))
-            };
-            VoterStatus {
-                id: *id,
-                directory,
-                match_end: if me {
-                    Some(self.durable)
-                } else {
-                    progress.filter(|p| p.contact.is_some()).map(|p| p.matched)
-                },
-                last_contact: progress.and_then(|p| p.contact),
-                last_caught_up: progress.and_then(|p| p.caught_up),
-                counts: directory.is_some_and(|d| self.counts(*id, d)),
-                snapshot: progress.is_some_and(|p| p.snapshot.is_some()),
-            }
-        };
-        Status {
-            id: self.config.id,
-            role: self.role_name(),
-            term: self.hard.term,
-            leader: self.leader(),
-            committed: self.committed,
-            log_start: self.view.start(),
-            log_end: self.view.end(),
-            durable: self.durable,
-            voters: self.config.voters.iter().map(voter).collect(),
-            waiting: self.waiting(),
-            transferring_to: leader.and_then(|l| l.transfer).map(|t| t.to),
+    /// A report from before a truncation is recognised by its term, and ignored.
+    fn handle_persisted(&mut self, end: MetadataOffset, last_term: Term, out: &mut Vec<Effect>) {
+        let node = &mut self.node;
+        if end > node.view.end() || node.view.term_before(end) != Some(last_term) || end <= node.durable {
+            return;
+        }
+        node.durable = end;
+        node.view.forget_tail_below(node.committed.min(end));
+        match &mut self.role {
+            Role::Leader(leader) => leader.advance_commit(node, out),
+            Role::Follower(follower) => follower.acknowledge(node, out),
+            Role::Unattached | Role::Candidate(_) => {}
         }
     }
 
-    fn waiting(&self) -> Option<Waiting> {
-        if self.leader().is_some() {
+    fn handle_election_timeout(
+        &mut self,
+        now: Mono,
+        log: &dyn RaftLog,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Broken> {
+        if let Some(leader) = self.leader() {
+            out.push(Effect::Event(RaftEvent::LeaderLost { leader, term: self.term(), closed: false }));
+        }
+        if !self.is_admitted() {
+            self.role = Role::Unattached;
+            self.node.reset_election_timer(now, self.node.config.timers.retry);
+            return Ok(());
+        }
+        seeded_bug!(self.node.faults, SkipsPreVote => return self.start_election(now, log, false, out));
+        self.start_pre_vote(now, log, out)
+    }
+
+    /// A newer term ends every role: this node has missed an election, or one is under way.
+    pub(crate) fn adopt_term(&mut self, now: Mono, term: Term, peer: ControllerId, out: &mut Vec<Effect>) {
+        if term <= self.term() {
+            return;
+        }
+        if self.leads() {
+            let why = StepDown::NewerTerm { peer, term };
+            out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why }));
+        }
+        self.node.enter_term(term, None, out);
+        self.become_unattached(now);
+    }
+
+    pub(crate) fn become_unattached(&mut self, now: Mono) {
+        self.role = Role::Unattached;
+        self.node.reset_election_timer(now, self.node.config.timers.election_timeout());
+    }
+
+    /// Follows the sender of a request, unless its term is stale.
+    fn follow(
+        &mut self,
+        now: Mono,
+        leader: ControllerId,
+        term: Term,
+        out: &mut Vec<Effect>,
+    ) -> Option<(&mut Follower, &mut Node)> {
+        if term < self.term() {
             return None;
         }
-        if let Some(set) = self.trusted()
-            && !self.is_admitted()
-        {
-            let known = set.voters.directory(self.config.id)?;
-            return Some(Waiting::Admission { known, own: self.config.directory });
+        self.adopt_term(now, term, leader, out);
+        if self.leader() != Some(leader) {
+            self.role = Role::Follower(Follower::new(leader, now));
+            out.push(Effect::Event(RaftEvent::Following { leader, term }));
         }
-        let helped = |id: &ControllerId| match &self.role {
-            Role::Campaign { granted, .. } => granted.contains_key(id),
-            Role::Follower | Role::Leader(_) => false,
-        };
-        let missing =
-            self.config.voters.iter().filter(|id| **id != self.config.id && !helped(id)).copied().collect();
-        Some(if self.trusted().is_none() && self.may_bootstrap {
-            Waiting::FirstStart { missing }
-        } else {
-            Waiting::Majority { missing }
-        })
+        self.node.reset_election_timer(now, self.node.config.timers.election_timeout());
+        let Role::Follower(follower) = &mut self.role else { unreachable!("another node leads") };
+        follower.last_contact = now;
+        Some((follower, &mut self.node))
     }
-}
 
-impl Raft {
-    /// Whether a proposal would be appended now.
+    /// The leader for which a response of `term` is meant, if this node still is that leader.
+    fn leader_of_term(
+        &mut self,
+        now: Mono,
+        term: Term,
+        peer: ControllerId,
+        out: &mut Vec<Effect>,
+    ) -> Option<(&mut Leader, &mut Node)> {
+        self.adopt_term(now, term, peer, out);
+        match &mut self.role {
+            Role::Leader(leader) if term == self.node.term() => Some((leader, &mut self.node)),
+            _ => None,
+        }
+    }
+
+    /// Steps down if a majority is unreachable (KAFKA-15489). Such a leader can commit
+    /// nothing, but brokers would keep sending it their heartbeats while another is elected.
     ///
-    /// # Errors
-    /// The reason it would be rejected.
-    pub fn accepts_proposals(&self) -> Result<(), RefusedProposal> {
-        match &self.role {
-            Role::Leader(Leader { transfer: Some(transfer), .. }) => {
-                Err(RefusedProposal::Transferring { to: transfer.to })
-            }
-            Role::Leader(leader) if leader.uncommitted_bytes >= self.config.limits.uncommitted_bytes => {
-                Err(RefusedProposal::Busy)
-            }
-            Role::Leader(_) => Ok(()),
-            Role::Follower | Role::Campaign { .. } => {
-                Err(RefusedProposal::NotLeader { leader: self.leader() })
-            }
-        }
+    /// It also runs before each proposal: after a pause of the process, the last tick may be long ago.
+    fn check_quorum(&mut self, now: Mono, out: &mut Vec<Effect>) {
+        seeded_bug!(self.node.faults, StaysLeaderAlone => return);
+        let needed = self.node.majority();
+        let reachable = self.as_leader().map(|leader| leader.reachable_voters(&self.node, now));
+        let Some(reachable) = reachable.filter(|reachable| *reachable < needed) else { return };
+        let why = StepDown::NoMajority { reachable, needed };
+        out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why }));
+        self.become_unattached(now);
     }
 
-    /// Whether this node has a leader and has committed everything that the leader is known to have.
-    pub fn is_caught_up(&self) -> bool {
-        let announced = self.following.and_then(|following| following.leader_committed);
-        // A new leader's commit offset is stale until it has committed an entry of its own term.
-        self.view.term_before(self.committed) == Some(self.hard.term)
-            && (self.leads() || announced.is_some_and(|end| end <= self.committed))
+    /// Keeps this node out of the first election of a cluster. For a node whose log is empty because it was
+    /// damaged: if every voter is in that state, they must not replace the cluster by an empty one.
+    pub fn forbid_bootstrap(&mut self) {
+        self.node.may_bootstrap = false;
     }
 
-    /// The offset of the next entry.
-    pub fn log_end(&self) -> MetadataOffset {
-        self.view.end()
-    }
-
-    /// Whether this node leads.
-    pub fn leads(&self) -> bool {
-        matches!(self.role, Role::Leader(_))
-    }
-
-    /// The newest voter set known to be committed: what a snapshot of the committed state carries.
-    pub fn committed_voters(&self) -> Option<&VotersAt> {
-        self.hard.voters.as_ref()
+    /// Enables a seeded bug, to check that the tests catch it.
+    #[cfg(feature = "seeded-bugs")]
+    pub fn plant(&mut self, bug: SeededBug) {
+        self.node.faults.planted = Some(bug);
     }
 }

@@ -61,7 +61,7 @@ impl SeededBug {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Faults {
     #[cfg(feature = "seeded-bugs")]
-    planted: Option<SeededBug>,
+    pub(crate) planted: Option<SeededBug>,
 }
 
 impl Faults {
@@ -76,13 +76,5 @@ impl Faults {
     #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
     pub(crate) const fn has(self, _bug: SeededBug) -> bool {
         false
-    }
-}
-
-#[cfg(feature = "seeded-bugs")]
-impl crate::Raft {
-    /// Enables a seeded bug, to check that the tests catch it.
-    pub fn plant(&mut self, bug: SeededBug) {
-        self.faults = Faults { planted: Some(bug) };
     }
 }

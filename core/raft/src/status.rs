@@ -40,9 +40,7 @@ impl fmt::Display for RoleName {
 pub struct Status {
     /// This node.
     pub id: ControllerId,
-    /// Its role.
     pub role: RoleName,
-    /// Its term.
     pub term: Term,
     /// The leader, if known.
     pub leader: Option<ControllerId>,
@@ -50,7 +48,6 @@ pub struct Status {
     pub committed: MetadataOffset,
     /// First offset of the log.
     pub log_start: MetadataOffset,
-    /// Log end offset.
     pub log_end: MetadataOffset,
     /// The end of the durable part of the log.
     pub durable: MetadataOffset,

@@ -14,7 +14,6 @@ pub enum Input {
     Message {
         /// The sender.
         from: ControllerId,
-        /// The message.
         message: Message,
     },
     /// Proposes one entry per payload, in order. The same step returns `Proposed` or `Refused`.
@@ -69,7 +68,6 @@ pub enum Effect {
     Send {
         /// The recipient.
         to: ControllerId,
-        /// The message.
         message: Message,
     },
     /// Everything before `end` is committed and may be applied.
@@ -112,7 +110,6 @@ pub enum Effect {
         info: SnapshotInfo,
         /// The byte position within the snapshot.
         position: u64,
-        /// The bytes.
         chunk: Bytes,
     },
     /// All bytes of the snapshot were written: check it, make it durable, replace the log and the state by
@@ -149,19 +146,13 @@ pub enum Broken {
     CommittedConflict {
         /// The leader that sent the conflicting entry.
         leader: ControllerId,
-        /// Its term.
         term: Term,
         /// The offset of the committed entry.
         offset: MetadataOffset,
     },
     /// Two leaders in one term.
     #[error("controller {other} acts as leader of term {term}, which this node leads")]
-    TwoLeaders {
-        /// The other one.
-        other: ControllerId,
-        /// The term.
-        term: Term,
-    },
+    TwoLeaders { other: ControllerId, term: Term },
     /// A peer has committed entries beyond the end of the leader's log.
     #[error("controller {peer} holds {end} committed entries, more than the log of the leader")]
     LostCommitted {

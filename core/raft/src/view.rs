@@ -39,12 +39,12 @@ impl View {
             if entries.is_empty() {
                 return Err(LogReadError(format!("no entry at {} of {}", view.end, log.end())));
             }
-            entries.iter().for_each(|entry| view.note(entry));
+            entries.iter().for_each(|entry| view.track(entry));
         }
         Ok(view)
     }
 
-    fn note(&mut self, entry: &Entry) {
+    fn track(&mut self, entry: &Entry) {
         debug_assert_eq!(entry.offset, self.end, "entries come in order");
         if self.spans.back().is_none_or(|(_, term)| *term != entry.term) {
             self.spans.push_back((entry.offset, entry.term));
@@ -59,12 +59,18 @@ impl View {
 
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         for entry in entries {
-            self.note(entry);
+            self.track(entry);
             self.tail.push_back(entry.clone());
         }
     }
 
     pub(crate) fn truncate(&mut self, to: MetadataOffset) {
+        assert!(
+            (self.start..=self.end).contains(&to),
+            "{to} is outside the log from {} to {}",
+            self.start,
+            self.end
+        );
         self.end = to;
         self.spans.retain(|(first, _)| *first < to);
         self.voters.retain(|set| set.offset < to);
@@ -185,9 +191,7 @@ impl View {
         };
         Ok(self.tail.iter().skip(skip).take_while(fits).cloned().collect())
     }
-}
 
-impl View {
     /// Payload bytes of the entries at the end that are still in memory, from `from` on.
     pub(crate) fn entries_bytes_from(&self, from: MetadataOffset) -> usize {
         self.tail.iter().filter(|entry| entry.offset >= from).map(|entry| entry.payload.len()).sum()

@@ -33,7 +33,7 @@ impl BatchCacheBudget {
         self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.left.fetch_add(bytes, Ordering::Relaxed);
     }
 }
@@ -53,16 +53,15 @@ impl PartialEq for BatchCacheBudget {
 
 impl Eq for BatchCacheBudget {}
 
-/// One batch.
 #[derive(Debug)]
-struct Kept {
+struct CachedBatch {
     base: Offset,
     next: Offset,
     bytes: Bytes,
 }
 
-impl Kept {
-    fn counted(&self) -> usize {
+impl CachedBatch {
+    fn charged(&self) -> usize {
         self.bytes.len().max(MIN_BATCH_CHARGE)
     }
 }
@@ -71,54 +70,55 @@ impl Kept {
 #[derive(Debug)]
 pub(crate) struct BatchCache {
     epoch: LeaderEpoch,
-    batches: VecDeque<Kept>,
-    counted: usize,
+    batches: VecDeque<CachedBatch>,
+    charged: usize,
     budget: BatchCacheBudget,
 }
 
 impl BatchCache {
     pub(crate) fn new(epoch: LeaderEpoch, budget: &BatchCacheBudget) -> BatchCache {
-        BatchCache { epoch, batches: VecDeque::new(), counted: 0, budget: budget.clone() }
+        BatchCache { epoch, batches: VecDeque::new(), charged: 0, budget: budget.clone() }
     }
 
     /// Caches an appended batch. If it does not fit, the cache is cleared and reads fall back to the log.
     pub(crate) fn appended(&mut self, batch: Batch<Assigned>) {
         let header = batch.header();
-        let kept = Kept { base: header.base_offset, next: header.next_offset(), bytes: batch.into_bytes() };
-        let bytes = kept.counted();
-        if self.counted + bytes > MAX_PARTITION_BYTES || !self.budget.take(bytes) {
+        let cached =
+            CachedBatch { base: header.base_offset, next: header.next_offset(), bytes: batch.into_bytes() };
+        let bytes = cached.charged();
+        if self.charged + bytes > MAX_PARTITION_BYTES || !self.budget.take(bytes) {
             self.drop_below(Offset(i64::MAX));
             return;
         }
-        self.counted += bytes;
-        self.batches.push_back(kept);
+        self.charged += bytes;
+        self.batches.push_back(cached);
     }
 
     /// Evicts the batches below an offset that is fully replicated.
     pub(crate) fn drop_below(&mut self, offset: Offset) {
-        while let Some(kept) = self.batches.pop_front_if(|kept| kept.next <= offset) {
-            let bytes = kept.counted();
-            self.counted -= bytes;
-            self.budget.give_back(bytes);
+        while let Some(cached) = self.batches.pop_front_if(|cached| cached.next <= offset) {
+            let bytes = cached.charged();
+            self.charged -= bytes;
+            self.budget.release(bytes);
         }
     }
 
     /// Returns the same batches as a log read at `from`, or `None` on a cache miss.
     pub(crate) fn read(&self, from: Offset, limit: ReadLimit) -> Option<ReadBatches> {
-        let first = self.batches.partition_point(|kept| kept.next <= from);
+        let first = self.batches.partition_point(|cached| cached.next <= from);
         if self.batches.get(first)?.base > from {
             return None;
         }
         let mut read = ReadBatches::default();
         let mut left = limit.max_bytes;
-        for kept in self.batches.range(first..) {
-            let fits = kept.bytes.len() <= left || (limit.at_least_one && read.batches.is_empty());
+        for cached in self.batches.range(first..) {
+            let fits = cached.bytes.len() <= left || (limit.at_least_one && read.batches.is_empty());
             if !fits {
                 break;
             }
-            left = left.saturating_sub(kept.bytes.len());
-            read.batches.push(kept.bytes.clone());
-            (read.end, read.last_epoch) = (Some(kept.next), Some(self.epoch));
+            left = left.saturating_sub(cached.bytes.len());
+            read.batches.push(cached.bytes.clone());
+            (read.end, read.last_epoch) = (Some(cached.next), Some(self.epoch));
         }
         Some(read)
     }
@@ -126,7 +126,7 @@ impl BatchCache {
 
 impl Drop for BatchCache {
     fn drop(&mut self) {
-        self.budget.give_back(self.counted);
+        self.budget.release(self.charged);
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::BatchCacheBudget;
+use crate::batch_cache::BatchCacheBudget;
+use crate::seeded::SeededBug;
 
 /// The settings of one replica: broker keys, with the topic's overrides already applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub struct ReplicaConfig {
     pub recent: BatchCacheBudget,
     /// The seeded bug to enable, if any.
     #[cfg(feature = "seeded-bugs")]
-    pub seeded: Option<crate::SeededBug>,
+    pub seeded: Option<SeededBug>,
 }
 
 impl Default for ReplicaConfig {
@@ -41,5 +42,18 @@ impl ReplicaConfig {
     /// How often a leader checks for lagging ISR members: half of `replica.lag.time.max.ms`.
     pub fn isr_check_interval(&self) -> Duration {
         self.lag_time_max / 2
+    }
+
+    /// Whether this bug is enabled.
+    #[cfg(feature = "seeded-bugs")]
+    pub(crate) fn has(&self, bug: SeededBug) -> bool {
+        self.seeded == Some(bug)
+    }
+
+    /// Always false without the `seeded-bugs` feature.
+    #[cfg(not(feature = "seeded-bugs"))]
+    #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
+    pub(crate) const fn has(&self, _bug: SeededBug) -> bool {
+        false
     }
 }

@@ -1,11 +1,12 @@
-//! Consumer requests: Fetch, ListOffsets and OffsetForLeaderEpoch.
+//! A consumer's fetch.
 
-use minikafka_model::{LeaderEpoch, Offset, Ticket, WallMs};
+use minikafka_model::{LeaderEpoch, Offset, Ticket, seeded_bug};
 
-use crate::follower_fetch::Place;
-use crate::read::Plan;
-use crate::replica::{Online, Role};
-use crate::{Bounds, Divergence, NotServed, OffsetLookup, ReadLimit, ReadPlan, SeededBug};
+use crate::outcome::{Bounds, Divergence, NotServed};
+use crate::read::{Plan, ReadLimit, ReadPlan};
+use crate::replica::Replica;
+use crate::seeded::{SeededBug, TransactionBug};
+use crate::state::{FetchPosition, ReplicaState};
 
 /// A consumer's `isolation.level`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +33,6 @@ pub struct ConsumerFetch {
     pub limit: ReadLimit,
 }
 
-/// The result of a consumer fetch.
 #[derive(Debug)]
 pub enum ConsumerFetchResult {
     /// Committed records are available. Run the plan after releasing the lock.
@@ -55,156 +55,71 @@ pub enum ConsumerFetchResult {
     Refused(NotServed),
 }
 
-/// The offset that a ListOffsets request looks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OffsetSpec {
-    /// -2 and -4: the log start offset.
-    Earliest,
-    /// -1: the high watermark, or the last stable offset for `read_committed`.
-    Latest,
-    /// -3: the record with the largest timestamp.
-    MaxTimestamp,
-    /// The first record with a timestamp not below this one.
-    AtOrAfter(WallMs),
-}
-
-/// The result of ListOffsets.
-#[derive(Debug, Clone)]
-pub enum ListOffsetsResult {
-    /// The log must be searched. Run the lookup without the lock; it returns one of the other variants.
-    Lookup(OffsetLookup),
-    /// A matching offset was found.
-    At {
-        /// The offset.
-        offset: Offset,
-        /// The record's timestamp, for the lookups by time.
-        timestamp: Option<WallMs>,
-        /// The leader epoch at that offset.
-        leader_epoch: Option<LeaderEpoch>,
-    },
-    /// No committed record matches.
-    NotFound,
-    /// OFFSET_NOT_AVAILABLE (78): the high watermark has not reached the start of this leader's epoch, so the
-    /// result could be lower than one the previous leader returned (KIP-207).
-    NotAvailable,
-    /// The replica cannot serve the request.
-    Refused(NotServed),
-}
-
-/// The result of OffsetForLeaderEpoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EpochEndResult {
-    /// The largest epoch not above the requested one, and its end offset. The latest epoch ends at the log
-    /// end, not at the high watermark.
-    Found(Divergence),
-    /// The epoch is not in the epoch history.
-    Unknown,
-    /// The replica cannot serve the request.
-    Refused(NotServed),
-}
-
-impl Online {
-    fn readable_end(&self, isolation: Isolation) -> Offset {
-        match isolation {
-            Isolation::ReadUncommitted => self.high_watermark,
-            Isolation::ReadCommitted => self.last_stable_offset(),
-        }
+impl Replica {
+    /// One partition of a `read_uncommitted` consumer's fetch.
+    pub fn consumer_fetch(&self, fetch: &ConsumerFetch) -> ConsumerFetchResult {
+        self.consumer_fetch_with(fetch, Isolation::ReadUncommitted)
     }
 
-    /// Plans a consumer fetch on a leader or, if the request allows it, on a follower.
-    pub(crate) fn consumer_fetch(&self, ask: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
-        if let Err(refused) = self.fence(ask.leader_epoch) {
-            return ConsumerFetchResult::Refused(refused);
-        }
-        if !matches!(self.role, Role::Leader(_)) && !ask.follower_may_serve {
-            return ConsumerFetchResult::Refused(NotServed::NotLeader);
-        }
-        let bounds = self.bounds();
-        match self.place(ask.position, ask.last_epoch) {
-            Place::Within => {}
+    /// Plans a consumer's fetch on a leader or, if the request allows it, on a follower.
+    pub fn consumer_fetch_with(&self, fetch: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
+        let replica = match self.readable_state(fetch.leader_epoch, fetch.follower_may_serve) {
+            Ok(replica) => replica,
+            Err(error) => return ConsumerFetchResult::Refused(error),
+        };
+        let bounds = replica.bounds();
+        match replica.validate_fetch_position(fetch.position, fetch.last_epoch) {
+            FetchPosition::Valid => {}
             // The consumer's position is right and this log is wrong: it must not reset its offset.
-            _ if self.has_lost_tail() && ask.position >= bounds.log_start => {
+            _ if replica.has_lost_tail() && fetch.position >= bounds.log_start => {
                 return ConsumerFetchResult::Refused(NotServed::Offline);
             }
-            Place::Diverging(divergence) => return ConsumerFetchResult::Diverging(divergence, bounds),
-            Place::OutOfRange => return ConsumerFetchResult::OutOfRange(bounds),
+            FetchPosition::Diverging(divergence) => {
+                return ConsumerFetchResult::Diverging(divergence, bounds);
+            }
+            FetchPosition::OutOfRange => return ConsumerFetchResult::OutOfRange(bounds),
         }
-        let upto = if self.context.config.has(SeededBug::ReadAboveHighWatermark) {
-            bounds.log_end
-        } else {
-            self.readable_end(isolation)
-        };
-        if ask.position < upto {
-            let plan =
-                Plan::Consumer { reader: self.log.reader(), from: ask.position, upto, limit: ask.limit };
-            ConsumerFetchResult::Read { plan: ReadPlan(plan), bounds }
-        } else {
-            ConsumerFetchResult::Empty { bounds }
+        let upto = replica.readable_end(isolation);
+        seeded_bug!(replica.config, ReadAboveHighWatermark => let upto = bounds.log_end);
+        if fetch.position >= upto {
+            return ConsumerFetchResult::Empty { bounds };
         }
+        let plan =
+            Plan::Consumer { reader: replica.log.reader(), from: fetch.position, upto, limit: fetch.limit };
+        ConsumerFetchResult::Read { plan: ReadPlan(plan), bounds }
     }
 
-    /// Parks the caller until the high watermark passes `position`. Returns false if it already has.
-    pub(crate) fn park(&mut self, ticket: Ticket, position: Offset) -> bool {
-        if position < self.high_watermark {
+    /// Parks a consumer fetch until the high watermark passes `position` or the role changes, signalled by
+    /// [`Effect::WakeFetch`](crate::Effect::WakeFetch). Returns false if the caller should retry immediately.
+    pub fn park(&mut self, ticket: Ticket, position: Offset) -> bool {
+        let Some(online) = self.online_mut().filter(|online| position >= online.state.high_watermark) else {
             return false;
-        }
-        self.parked_consumers.insert((position, ticket));
+        };
+        online.state.parked_consumers.insert((position, ticket));
         true
     }
 
-    pub(crate) fn list_offsets(
+    /// Checks the leader epoch and then the role for a consumer's request.
+    pub(crate) fn readable_state(
         &self,
         leader_epoch: Option<LeaderEpoch>,
-        spec: OffsetSpec,
-        any_role: bool,
-        isolation: Isolation,
-    ) -> ListOffsetsResult {
-        if let Err(refused) = self.fence(leader_epoch) {
-            return ListOffsetsResult::Refused(refused);
-        }
-        let leader = match &self.role {
-            Role::Leader(leader) => Some(leader),
-            _ if any_role => None,
-            _ => return ListOffsetsResult::Refused(NotServed::NotLeader),
-        };
-        let behind_epoch_start = leader.is_some_and(|leader| self.high_watermark < leader.epoch_start);
-        let upto = self.readable_end(isolation);
-        let at_or_after = match spec {
-            OffsetSpec::Earliest => {
-                let offset = self.log.start_offset();
-                let leader_epoch = self.log.epochs().epoch_at(offset);
-                return ListOffsetsResult::At { offset, timestamp: None, leader_epoch };
-            }
-            OffsetSpec::Latest if behind_epoch_start => return ListOffsetsResult::NotAvailable,
-            OffsetSpec::Latest => {
-                let leader_epoch = Some(self.leader_epoch());
-                return ListOffsetsResult::At { offset: upto, timestamp: None, leader_epoch };
-            }
-            OffsetSpec::MaxTimestamp => None,
-            OffsetSpec::AtOrAfter(time) => Some(time),
-        };
-        ListOffsetsResult::Lookup(OffsetLookup {
-            reader: self.log.reader(),
-            at_or_after,
-            upto,
-            behind_epoch_start,
-        })
+        follower_may_serve: bool,
+    ) -> Result<&ReplicaState, NotServed> {
+        let replica = self.state().ok_or_else(|| self.unavailable_error())?;
+        replica.check_leader_epoch(leader_epoch)?;
+        if self.is_leader() || follower_may_serve { Ok(replica) } else { Err(NotServed::NotLeader) }
     }
+}
 
-    pub(crate) fn end_of_epoch(
-        &self,
-        leader_epoch: Option<LeaderEpoch>,
-        epoch: LeaderEpoch,
-    ) -> EpochEndResult {
-        if let Err(refused) = self.fence(leader_epoch) {
-            return EpochEndResult::Refused(refused);
+impl ReplicaState {
+    /// Consumers stop at the high watermark. An election can remove a record above it and give its offset to
+    /// another. A consumer that had read the first would have seen a write that never happened, and would
+    /// skip the second.
+    pub(crate) fn readable_end(&self, isolation: Isolation) -> Offset {
+        seeded_bug!(self, TransactionBug::ReadAboveLastStableOffset => return self.high_watermark);
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.log.last_stable_offset(self.high_watermark),
         }
-        if !matches!(self.role, Role::Leader(_)) {
-            return EpochEndResult::Refused(NotServed::NotLeader);
-        }
-        if self.has_lost_tail() {
-            return EpochEndResult::Refused(NotServed::Offline);
-        }
-        self.log_end_offset_for(epoch).map_or(EpochEndResult::Unknown, EpochEndResult::Found)
     }
 }

@@ -2,8 +2,9 @@
 
 use minikafka_model::Offset;
 
-use crate::replica::{Replica, Role};
-use crate::{Effect, NotServed};
+use crate::effect::Effect;
+use crate::outcome::NotServed;
+use crate::replica::Replica;
 
 /// The result of a DeleteRecords request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,21 +24,21 @@ impl Replica {
     /// Deletes the records below an offset, which must not exceed the high watermark. `None` deletes all
     /// committed records.
     pub fn delete_records(&mut self, below: Option<Offset>, out: &mut Vec<Effect>) -> Deletion {
-        self.run(out, |online, out| {
-            if online.is_read_only() {
+        self.run(out, |role, replica, out| {
+            if replica.is_read_only() {
                 return Ok(Deletion::Refused(NotServed::Offline));
             }
-            let Role::Leader(leader) = &mut online.role else {
+            let Some(leader) = role.as_leader_mut() else {
                 return Ok(Deletion::Refused(NotServed::NotLeader));
             };
-            if !online.log.config().delete {
+            if !replica.log.config().delete {
                 return Ok(Deletion::Compacted);
             }
-            let below = below.unwrap_or(online.high_watermark);
-            if below < Offset::ZERO || below > online.high_watermark {
+            let below = below.unwrap_or(replica.high_watermark);
+            if below < Offset::ZERO || below > replica.high_watermark {
                 return Ok(Deletion::OutOfRange);
             }
-            out.extend(online.log.advance_start(below)?.map(Effect::SaveEpochs));
+            out.extend(replica.log.advance_start(below)?.map(Effect::SaveEpochs));
             leader.wake_streams(out);
             Ok(Deletion::Begun(below))
         })
@@ -47,13 +48,11 @@ impl Replica {
     /// The lowest log start offset among the leader and its live followers. `None` if this replica is not the
     /// leader or a live follower has not reported its offset.
     pub fn low_watermark(&self) -> Option<Offset> {
-        let online = self.online()?;
-        let Role::Leader(leader) = &online.role else { return None };
-        let lives = |id| online.context.brokers.get(id).is_some_and(|broker| broker.eligible);
+        let (leader, replica) = self.as_leader()?;
         leader
-            .progress
+            .followers
             .iter()
-            .filter(|(id, _)| lives(*id))
-            .try_fold(online.log.start_offset(), |low, (_, progress)| Some(low.min(progress.log_start?)))
+            .filter(|(id, _)| replica.is_eligible(**id))
+            .try_fold(replica.log.start_offset(), |low, (_, progress)| Some(low.min(progress.log_start?)))
     }
 }

@@ -6,7 +6,8 @@ use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEp
 
 use minikafka_storage::{EpochCheckpoint, Reach, Removal, SyncUpto};
 
-use crate::{ProduceDone, ReplicaEvent};
+use crate::event::ReplicaEvent;
+use crate::outcome::ProduceDone;
 
 /// Identifies a follower's stream to this broker. The runtime assigns ids and never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,11 +29,9 @@ pub enum Effect {
         ticket: Ticket,
     },
     /// Mark this partition ready in the stream's [`LeaderSession`](crate::LeaderSession).
-    WakeStream {
-        /// The stream.
-        stream: StreamId,
-    },
-    /// Send AlterPartition and pass the response to [`Replica::isr_answered`](crate::Replica::isr_answered).
+    WakeStream { stream: StreamId },
+    /// Send AlterPartition and pass the response to
+    /// [`Replica::handle_isr_response`](crate::Replica::handle_isr_response).
     ProposeIsr(IsrProposal),
     /// Forget a proposal that has not been sent yet.
     WithdrawIsr,
@@ -51,8 +50,9 @@ pub enum Effect {
     /// Sync the log, after a segment roll or because of `flush.messages`. With group commit, then call
     /// [`Replica::log_synced`](crate::Replica::log_synced).
     SyncDue(SyncUpto),
-    /// The fetch state changed other than through a fetch response. Add [`Replica::ask`](crate::Replica::ask)
-    /// to the fetcher's session, or remove the partition if it returns `None`.
+    /// The fetch state changed other than through a fetch response. Add the result of
+    /// [`Replica::restart_fetch`](crate::Replica::restart_fetch) to the fetcher's session, or remove the
+    /// partition if there is none.
     AskChanged,
     /// Record and log this event.
     Emit(ReplicaEvent),

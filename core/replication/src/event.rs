@@ -6,7 +6,9 @@ use std::fmt;
 use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use serde::Serialize;
 
-use crate::{Behind, Isr, IsrState, Late, Reason, TooFewReplicas};
+use crate::isr::{Isr, IsrState};
+use crate::outcome::TooFewReplicas;
+use crate::reason::{LaggingReplica, Reason, UncommittedWrite};
 
 /// A state change or failure of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -16,9 +18,7 @@ pub enum ReplicaEvent {
     Election {
         /// The kind of election.
         reason: Reason,
-        /// The leader epoch.
         leader_epoch: LeaderEpoch,
-        /// The partition epoch.
         partition_epoch: PartitionEpoch,
         /// The first offset of the epoch: the log end offset at the election.
         epoch_start: Offset,
@@ -34,9 +34,7 @@ pub enum ReplicaEvent {
     Following {
         /// The leader, if there is one.
         leader: Option<BrokerId>,
-        /// The leader epoch.
         leader_epoch: LeaderEpoch,
-        /// Its log end.
         log_end: Offset,
     },
     /// The leader proposed to shrink the ISR.
@@ -49,10 +47,9 @@ pub enum ReplicaEvent {
         to: BTreeSet<BrokerId>,
         /// The leader's log end.
         log_end: Offset,
-        /// The high watermark.
         high_watermark: Offset,
         /// The members that leave.
-        behind: Vec<Behind>,
+        behind: Vec<LaggingReplica>,
     },
     /// The leader proposed to add a follower to the ISR.
     IsrExpand {
@@ -64,7 +61,6 @@ pub enum ReplicaEvent {
         to: BTreeSet<BrokerId>,
         /// The joining follower's log end.
         follower_log_end: Offset,
-        /// The high watermark.
         high_watermark: Offset,
     },
     /// The controller committed a new ISR.
@@ -73,7 +69,6 @@ pub enum ReplicaEvent {
         reason: IsrDecision,
         /// The members.
         isr: BTreeSet<BrokerId>,
-        /// The partition epoch.
         partition_epoch: PartitionEpoch,
         /// Whether the ISR is below the effective minimum, which stops the high watermark.
         below_min_isr: bool,
@@ -93,11 +88,9 @@ pub enum ReplicaEvent {
         reason: Reason,
         /// The broker that sent the request.
         broker: BrokerId,
-        /// Its leader epoch.
         their_epoch: LeaderEpoch,
         /// This replica's leader epoch.
         our_epoch: LeaderEpoch,
-        /// Its broker epoch.
         broker_epoch: BrokerEpoch,
     },
     /// The log was truncated.
@@ -128,7 +121,6 @@ pub enum ReplicaEvent {
         code: i16,
         /// How the replica handles the error.
         reason: Reason,
-        /// The leader.
         leader: Option<BrokerId>,
         /// The leader epoch in the request.
         leader_epoch: LeaderEpoch,
@@ -149,7 +141,7 @@ pub enum ReplicaEvent {
         few: TooFewReplicas,
     },
     /// A write timed out waiting for replication.
-    Timeout(Late),
+    Timeout(UncommittedWrite),
     /// The replica is offline.
     Offline {
         /// The storage error message.
@@ -181,7 +173,7 @@ impl IsrDecision {
         }
     }
 
-    const fn words(self) -> &'static str {
+    const fn description(self) -> &'static str {
         match self {
             IsrDecision::ShrinkConfirmed | IsrDecision::ExpandConfirmed => "as proposed by this leader",
             IsrDecision::ByController => "initiated by the controller",
@@ -287,7 +279,7 @@ impl fmt::Display for ReplicaEvent {
                 f,
                 "ISR updated to {} and version updated to {partition_epoch}, {}{}",
                 Members(isr),
-                reason.words(),
+                reason.description(),
                 if *below_min_isr {
                     "; the ISR is below min.insync.replicas, so the high watermark cannot advance"
                 } else {

@@ -1,12 +1,18 @@
-//! Serves a follower's fetch: checks epochs and divergence, records progress, then reads or parks.
+//! The leader's side of a follower's fetch. The fetch doubles as the acknowledgement: a follower that fetches
+//! from offset N has everything below N.
 
-use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset};
+use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset, seeded_bug};
 
-use crate::read::Plan;
-use crate::replica::{Online, Role};
-use crate::{
-    Bounds, Divergence, Effect, NotServed, ReadLimit, ReadPlan, Reason, ReplicaEvent, SeededBug, StreamId,
-};
+use crate::effect::{Effect, StreamId};
+use crate::event::ReplicaEvent;
+use crate::follower::LeaderBounds;
+use crate::leader::Leader;
+use crate::outcome::{Bounds, Divergence, NotServed};
+use crate::read::{Plan, ReadLimit, ReadPlan};
+use crate::reason::Reason;
+use crate::replica::Replica;
+use crate::seeded::SeededBug;
+use crate::state::{FetchPosition, ReplicaState};
 
 /// A follower's fetch of one partition, as built by [`LeaderSession`](crate::LeaderSession).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,21 +31,19 @@ pub struct FollowerFetch {
     pub last_epoch: Option<LeaderEpoch>,
     /// The follower's log end offset. Present for a new request, absent for a wake-up.
     pub acknowledged: Option<Offset>,
-    /// Its log start.
     pub log_start: Offset,
     /// Its last append lacked disk space or file descriptors.
     pub cannot_append: bool,
     /// See [`FetchState::set_aside`](crate::FetchState::set_aside).
     pub set_aside: Option<(LeaderEpoch, Offset)>,
-    /// The high watermark and log start offset last sent on this stream.
+    /// Sent offsets: the high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
-    /// Whether a change to only those offsets may be delayed until there are records to send.
+    /// Whether a change to only the sent offsets may be delayed until there are records to send.
     pub marks_may_wait: bool,
     /// The read limit. Zero bytes only records the follower's progress.
     pub limit: ReadLimit,
 }
 
-/// The result of a follower fetch.
 #[derive(Debug)]
 pub enum FollowerFetchResult {
     /// Records are available. Run the plan after releasing the lock.
@@ -51,14 +55,14 @@ pub enum FollowerFetchResult {
     },
     /// There are records, and the limit was zero.
     Later,
-    /// No records, but the high watermark or the log start moved.
+    /// An offset update: no records, but the high watermark or the log start moved.
     News {
         /// The current log bounds.
         bounds: Bounds,
     },
     /// Nothing to send now: [`Effect::WakeStream`] will come.
     Parked {
-        /// The high watermark or the log start moved, and may wait.
+        /// Unsent offsets: the high watermark or the log start moved, and may wait.
         untold: bool,
     },
     /// The logs diverge: the follower must truncate and fetch again.
@@ -69,154 +73,163 @@ pub enum FollowerFetchResult {
     Refused(NotServed),
 }
 
-impl Online {
-    /// One partition of a follower's fetch.
-    pub(crate) fn follower_fetch(
+impl Replica {
+    /// Serves one partition of a follower's fetch.
+    pub fn follower_fetch(
         &mut self,
         now: Mono,
-        ask: &FollowerFetch,
+        fetch: &FollowerFetch,
         out: &mut Vec<Effect>,
     ) -> FollowerFetchResult {
-        if let Err(refused) = self.fence_follower(ask, out) {
-            return FollowerFetchResult::Refused(refused);
-        }
-        self.consider_successor(now, ask, out);
-        match self.place(ask.position, ask.last_epoch) {
-            // A follower may hold the only copy of records that this log has lost.
-            _ if self.has_lost_tail() => return FollowerFetchResult::Refused(NotServed::Offline),
-            Place::Within => {}
-            _ if self.is_read_only() => return FollowerFetchResult::Refused(NotServed::Offline),
-            Place::Diverging(divergence) => {
-                if self.context.config.has(SeededBug::DivergingCounts) {
-                    self.note_progress(now, ask, out);
-                }
-                return FollowerFetchResult::Diverging(divergence);
+        let served = self.run(out, |role, replica, out| {
+            let checked = replica.check_leader_epoch(Some(fetch.leader_epoch));
+            seeded_bug!(replica.config, FetchNotFenced => let checked = Ok(()));
+            if checked.is_err() {
+                out.push(fencing_event(replica, fetch, Reason::LeaderEpochsDiffer));
             }
-            Place::OutOfRange => return FollowerFetchResult::OutOfRange,
-        }
-        self.note_progress(now, ask, out);
-        if let Role::Leader(leader) = &mut self.role {
-            leader.throttled.remove(&ask.broker);
-        }
-        let bounds = self.bounds();
-        if ask.position < bounds.log_end {
-            if ask.limit.max_bytes == 0 && !ask.limit.at_least_one {
-                return FollowerFetchResult::Later;
-            }
-            let recent = match &self.role {
-                Role::Leader(leader) => leader.recent.read(ask.position, ask.limit),
-                Role::Follower(_) => None,
-            };
-            let plan = recent.map_or_else(
-                || self.plan_read(ask.position, bounds.log_end, ask.limit),
-                |read| ReadPlan(Plan::BatchCache(read)),
-            );
-            return FollowerFetchResult::Read { plan, bounds };
-        }
-        let untold = ask.told != Some((bounds.high_watermark, bounds.log_start));
-        if untold && !ask.marks_may_wait {
-            return FollowerFetchResult::News { bounds };
-        }
-        if let Role::Leader(leader) = &mut self.role {
-            leader.park_stream(ask.broker, ask.stream, out);
-        }
-        FollowerFetchResult::Parked { untold }
+            let leader = checked.and_then(|()| role.as_leader_mut().ok_or(NotServed::NotLeader));
+            Ok(leader.and_then(|leader| leader.serve_follower(replica, now, fetch, out)))
+        });
+        served.unwrap_or_else(|| Err(self.unavailable_error())).unwrap_or_else(FollowerFetchResult::Refused)
     }
 
-    /// Checks the leader epoch, leadership, assignment and broker epoch, in that order.
-    fn fence_follower(&mut self, ask: &FollowerFetch, out: &mut Vec<Effect>) -> Result<(), NotServed> {
-        let fencing = |reason, our_epoch| {
-            Effect::Emit(ReplicaEvent::Fencing {
-                reason,
-                broker: ask.broker,
-                their_epoch: ask.leader_epoch,
-                our_epoch,
-                broker_epoch: ask.broker_epoch,
-            })
-        };
-        let ours = self.leader_epoch();
-        if !self.context.config.has(SeededBug::FetchNotFenced)
-            && let Err(refused) = self.fence(Some(ask.leader_epoch))
-        {
-            out.push(fencing(Reason::LeaderEpochsDiffer, ours));
-            return Err(refused);
+    /// Returns the log start and end offsets together, for a follower that is out of range.
+    pub fn bounds_for_follower(&self, leader_epoch: LeaderEpoch) -> Result<LeaderBounds, NotServed> {
+        let replica = self.state().ok_or_else(|| self.unavailable_error())?;
+        replica.check_leader_epoch(Some(leader_epoch))?;
+        if replica.is_read_only() {
+            return Err(NotServed::Offline);
         }
-        let Role::Leader(leader) = &self.role else { return Err(NotServed::NotLeader) };
-        let Some(progress) = leader.progress.get(&ask.broker) else {
-            // The follower may have applied a newer assignment than this leader (KAFKA-13837).
-            return Err(NotServed::UnknownEpoch { ours });
-        };
-        let registered = self.context.brokers.get(&ask.broker).map(|facts| facts.epoch);
-        let earlier_life =
-            registered.max(progress.broker_epoch).is_some_and(|epoch| ask.broker_epoch < epoch);
-        if earlier_life && !self.context.config.has(SeededBug::JoinWithoutBrokerEpoch) {
-            out.push(fencing(Reason::EarlierLife, ours));
+        if !self.is_leader() {
+            return Err(NotServed::NotLeader);
+        }
+        Ok(LeaderBounds { log_start: replica.log.start_offset(), log_end: replica.log.end_offset() })
+    }
+}
+
+impl Leader {
+    /// The fetch offset counts only if the follower's log is a prefix of this one (KAFKA-13141). A follower
+    /// with a leftover tail from an old epoch has a high offset but not this leader's records. Counting it
+    /// would commit records that it does not have.
+    fn serve_follower(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        fetch: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) -> Result<FollowerFetchResult, NotServed> {
+        self.check_follower(replica, fetch, out)?;
+        self.consider_successor(replica, now, fetch, out);
+        let position = replica.validate_fetch_position(fetch.position, fetch.last_epoch);
+        // A damaged leader makes nobody truncate. The follower may hold the only copy of what it has lost.
+        if replica.has_lost_tail() || (replica.is_read_only() && position != FetchPosition::Valid) {
+            return Err(NotServed::Offline);
+        }
+        Ok(match position {
+            FetchPosition::Valid => {
+                self.update_follower_state(replica, now, fetch, out);
+                self.throttled.remove(&fetch.broker);
+                self.read_or_park(replica, fetch, out)
+            }
+            FetchPosition::Diverging(divergence) => {
+                seeded_bug!(replica.config, DivergingCounts => self.update_follower_state(replica, now, fetch, out));
+                FollowerFetchResult::Diverging(divergence)
+            }
+            FetchPosition::OutOfRange => FollowerFetchResult::OutOfRange,
+        })
+    }
+
+    /// The sender must be an assigned replica in its newest incarnation (KIP-903). A delayed fetch from before
+    /// a restart describes a log that may no longer exist.
+    fn check_follower(
+        &self,
+        replica: &ReplicaState,
+        fetch: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), NotServed> {
+        // The follower may have applied a newer assignment than this leader (KAFKA-13837).
+        let progress = self
+            .followers
+            .get(&fetch.broker)
+            .ok_or(NotServed::UnknownEpoch { ours: replica.leader_epoch })?;
+        seeded_bug!(replica.config, JoinWithoutBrokerEpoch => return Ok(()));
+        let registered = replica.brokers.get(&fetch.broker).map(|broker| broker.epoch);
+        if Some(fetch.broker_epoch) < registered.max(progress.broker_epoch) {
+            out.push(fencing_event(replica, fetch, Reason::EarlierLife));
             return Err(NotServed::NotLeader);
         }
         Ok(())
     }
 
-    /// Records the progress of a follower whose log is a verified prefix of this one.
-    fn note_progress(&mut self, now: Mono, ask: &FollowerFetch, out: &mut Vec<Effect>) {
-        let log_end = self.log.end_offset();
-        let Role::Leader(leader) = &mut self.role else { return };
-        leader.samples.take(now, log_end, self.context.config.lag_time_max);
-        let Some(acknowledged) = ask.acknowledged else { return };
-        let Some(progress) = leader.progress.get_mut(&ask.broker) else { return };
-        if progress.broker_epoch != Some(ask.broker_epoch) {
-            // The broker restarted, so the previous incarnation's progress no longer counts.
-            progress.acknowledged = None;
-            if progress.broker_epoch.is_some() {
-                progress.caught_up = None;
-            }
-        }
-        progress.broker_epoch = Some(ask.broker_epoch);
+    /// Records how far a follower has come, which may commit records and let it join the ISR.
+    fn update_follower_state(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        fetch: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) {
+        let log_end = replica.log.end_offset();
+        self.samples.record(now, log_end, replica.config.lag_time_max);
+        let Some(acknowledged) = fetch.acknowledged else { return };
+        let progress = self.followers.get_mut(&fetch.broker).expect("only assigned followers are served");
+        progress.set_broker_epoch(fetch.broker_epoch);
+        let before = *progress;
+        // Within one incarnation and leader epoch a valid log only grows. A late request from an old stream
+        // must not lower the offset.
+        progress.acknowledged = before.acknowledged.max(Some(acknowledged));
+        progress.log_start = Some(fetch.log_start);
         progress.asked = Some(now);
-        progress.cannot_append = ask.cannot_append && acknowledged < log_end;
-        let cannot_append = progress.cannot_append;
-        let begins_later = progress.log_start.replace(ask.log_start) != Some(ask.log_start);
-        // Within one incarnation and leader epoch a verified log only grows. A late request from an old
-        // stream must not lower the offset.
-        let before = progress.acknowledged;
-        progress.acknowledged = before.max(Some(acknowledged));
-        let moved = progress.acknowledged != before;
-        leader.refresh_caught_up(ask.broker);
-        if begins_later {
+        progress.cannot_append = fetch.cannot_append && acknowledged < log_end;
+        progress.refresh_caught_up(&self.samples);
+        let after = *progress;
+
+        if after.log_start != before.log_start {
             // A DeleteRecords request may be waiting for the low watermark.
-            self.wake_consumers(out);
+            replica.wake_all_consumers(out);
         }
-        if moved || cannot_append {
-            self.raise_high_watermark(now, out);
+        if after.acknowledged != before.acknowledged || after.cannot_append {
+            self.maybe_increment_high_watermark(replica, now, out);
         }
-        if cannot_append {
-            self.remove_unable_member(now, ask.broker, out);
+        if after.cannot_append {
+            self.maybe_remove_full_follower(replica, now, fetch.broker, out);
         }
-        self.maybe_expand(now, ask.broker, out);
+        self.maybe_expand_isr(replica, now, fetch.broker, out);
     }
 
-    /// Compares this log with that of a reader whose records end at `position` in `last_epoch`.
-    pub(crate) fn place(&self, position: Offset, last_epoch: Option<LeaderEpoch>) -> Place {
-        if let Some(last_epoch) = last_epoch {
-            let Some(found) = self.log_end_offset_for(last_epoch) else { return Place::OutOfRange };
-            if position < self.log.start_offset() {
-                return Place::OutOfRange;
+    /// Followers read up to the log end. With nothing to send, the fetch waits for the next append.
+    fn read_or_park(
+        &mut self,
+        replica: &ReplicaState,
+        fetch: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) -> FollowerFetchResult {
+        let (bounds, from, limit) = (replica.bounds(), fetch.position, fetch.limit);
+        if from < bounds.log_end {
+            if limit.max_bytes == 0 && !limit.at_least_one {
+                return FollowerFetchResult::Later;
             }
-            if found.epoch < last_epoch || found.end_offset < position {
-                return Place::Diverging(found);
-            }
+            let plan = match self.batch_cache.read(from, limit) {
+                Some(cached) => Plan::BatchCache(cached),
+                None => Plan::Log { reader: replica.log.reader(), from, upto: bounds.log_end, limit },
+            };
+            return FollowerFetchResult::Read { plan: ReadPlan(plan), bounds };
         }
-        if position < self.log.start_offset() || position > self.log.end_offset() {
-            Place::OutOfRange
-        } else {
-            Place::Within
+        let offsets_changed = fetch.told != Some((bounds.high_watermark, bounds.log_start));
+        if offsets_changed && !fetch.marks_may_wait {
+            return FollowerFetchResult::News { bounds };
         }
+        self.park_stream(fetch.broker, fetch.stream, out);
+        FollowerFetchResult::Parked { untold: offsets_changed }
     }
 }
 
-/// How a reader's position relates to the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
-    Within,
-    Diverging(Divergence),
-    OutOfRange,
+fn fencing_event(replica: &ReplicaState, fetch: &FollowerFetch, reason: Reason) -> Effect {
+    Effect::Emit(ReplicaEvent::Fencing {
+        reason,
+        broker: fetch.broker,
+        their_epoch: fetch.leader_epoch,
+        our_epoch: replica.leader_epoch,
+        broker_epoch: fetch.broker_epoch,
+    })
 }

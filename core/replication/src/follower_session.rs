@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use minikafka_model::{Mono, TopicPartition};
 
-use crate::{FetchState, Next, SessionRequest};
+use crate::follower::{FetchState, Next};
+use crate::invariant::invariant;
+use crate::leader_session::SessionRequest;
 
 /// Limits of one fetcher's requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,23 +36,23 @@ impl Default for FetchLimits {
 }
 
 #[derive(Debug)]
-enum Wanted {
+enum Entry {
     /// To be listed in the next request.
     New(FetchState),
     /// To be listed in the first request after the given time.
     NotBefore(FetchState, Mono),
     /// The leader has the current fetch state.
-    Asked { generation: u64 },
+    Sent { generation: u64 },
     /// Waits for something else: an epoch checkpoint, the leader's bounds, newer metadata.
     Idle,
 }
 
 /// The follower side of a fetch session. Each new stream needs a new session, to which every partition is
-/// added again with [`Replica::ask`](crate::Replica::ask).
+/// added again with [`Replica::restart_fetch`](crate::Replica::restart_fetch).
 #[derive(Debug)]
 pub struct FollowerSession {
     limits: FetchLimits,
-    wanted: BTreeMap<TopicPartition, Wanted>,
+    entries: BTreeMap<TopicPartition, Entry>,
     /// Includes every partition with an unsent fetch state, so that idle partitions cost nothing per request.
     unsent: BTreeSet<TopicPartition>,
     forgotten: BTreeSet<TopicPartition>,
@@ -66,7 +68,7 @@ impl FollowerSession {
     pub fn new(limits: FetchLimits) -> FollowerSession {
         FollowerSession {
             limits,
-            wanted: BTreeMap::new(),
+            entries: BTreeMap::new(),
             unsent: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             known: BTreeSet::new(),
@@ -77,15 +79,15 @@ impl FollowerSession {
     }
 
     /// Adds a partition or replaces its fetch state.
-    pub fn add(&mut self, partition: TopicPartition, ask: FetchState) {
+    pub fn add(&mut self, partition: TopicPartition, fetch: FetchState) {
         self.forgotten.remove(&partition);
-        self.wanted.insert(partition, Wanted::New(ask));
+        self.entries.insert(partition, Entry::New(fetch));
         self.unsent.insert(partition);
     }
 
     /// Stops fetching a partition.
     pub fn remove(&mut self, partition: TopicPartition) {
-        if self.wanted.remove(&partition).is_some() && self.known.remove(&partition) {
+        if self.entries.remove(&partition).is_some() && self.known.remove(&partition) {
             self.forgotten.insert(partition);
         }
     }
@@ -97,44 +99,45 @@ impl FollowerSession {
 
     /// Whether the session has no partitions left.
     pub fn is_empty(&self) -> bool {
-        self.wanted.is_empty()
+        self.entries.is_empty()
     }
 
     /// The partitions of the session.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        self.wanted.keys().copied()
+        self.entries.keys().copied()
     }
 
     /// Returns the next request, if one may be sent. While there are partitions a request is always in
     /// flight, so that the leader can send new data immediately. One extra request may update the fetch
     /// state; the leader then completes the oldest.
     pub fn next_request(&mut self, now: Mono) -> Option<SessionRequest> {
-        let most = self.limits.max_outstanding.max(1);
-        if self.outstanding > most || (self.outstanding == most && !self.amends(now)) {
+        let limit = self.limits.max_outstanding.max(1);
+        if self.outstanding > limit || (self.outstanding == limit && !self.has_changes(now)) {
             return None;
         }
         let mut partitions = Vec::new();
         self.unsent.retain(|partition| {
-            let Some(wanted) = self.wanted.get_mut(partition) else { return false };
-            let ask = match wanted {
-                Wanted::New(ask) => *ask,
-                Wanted::NotBefore(ask, at) if *at <= now => *ask,
-                Wanted::NotBefore(..) => return true,
-                Wanted::Asked { .. } | Wanted::Idle => return false,
+            let Some(entry) = self.entries.get_mut(partition) else { return false };
+            let fetch = match entry {
+                Entry::New(fetch) => *fetch,
+                Entry::NotBefore(fetch, at) if *at <= now => *fetch,
+                Entry::NotBefore(..) => return true,
+                Entry::Sent { .. } | Entry::Idle => return false,
             };
-            *wanted = Wanted::Asked { generation: ask.generation };
+            *entry = Entry::Sent { generation: fetch.generation };
             self.known.insert(*partition);
-            partitions.push((*partition, ask));
+            partitions.push((*partition, fetch));
             false
         });
         let forgotten: Vec<TopicPartition> = std::mem::take(&mut self.forgotten).into_iter().collect();
-        let asked = self.wanted.values().any(|wanted| matches!(wanted, Wanted::Asked { .. }));
-        if !asked && !self.keep_alive && forgotten.is_empty() {
+        let any_sent = self.entries.values().any(|entry| matches!(entry, Entry::Sent { .. }));
+        if !any_sent && !self.keep_alive && forgotten.is_empty() {
             return None;
         }
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.outstanding += 1;
+        invariant!("I10", self.outstanding <= limit + 1, "{} fetch requests are in flight", self.outstanding);
         Some(SessionRequest {
             sequence,
             partitions,
@@ -142,47 +145,47 @@ impl FollowerSession {
             max_wait: self.limits.max_wait,
             max_bytes: self.limits.max_bytes,
             max_partition_bytes: self.limits.max_partition_bytes,
-            max_outstanding: most,
+            max_outstanding: limit,
         })
     }
 
     /// Records that a response is complete.
-    pub fn answered(&mut self) {
+    pub fn handle_response(&mut self) {
         self.outstanding = self.outstanding.saturating_sub(1);
     }
 
     /// Whether a response matches the partition's fetch state. A preliminary check that needs no replica
     /// lock.
     pub fn expects(&self, partition: TopicPartition, generation: u64) -> bool {
-        match self.wanted.get(&partition) {
-            Some(Wanted::Asked { generation: asked }) => *asked == generation,
+        match self.entries.get(&partition) {
+            Some(Entry::Sent { generation: sent }) => *sent == generation,
             // The leader may pipeline responses beyond the last requested offset.
-            Some(Wanted::New(ask)) => ask.generation == generation && self.known.contains(&partition),
-            Some(Wanted::NotBefore(..) | Wanted::Idle) | None => false,
+            Some(Entry::New(fetch)) => fetch.generation == generation && self.known.contains(&partition),
+            Some(Entry::NotBefore(..) | Entry::Idle) | None => false,
         }
     }
 
-    fn amends(&self, now: Mono) -> bool {
-        let due = |wanted: &Wanted| match wanted {
-            Wanted::New(_) => true,
-            Wanted::NotBefore(_, at) => *at <= now,
-            Wanted::Asked { .. } | Wanted::Idle => false,
+    fn has_changes(&self, now: Mono) -> bool {
+        let due = |entry: &Entry| match entry {
+            Entry::New(_) => true,
+            Entry::NotBefore(_, at) => *at <= now,
+            Entry::Sent { .. } | Entry::Idle => false,
         };
         !self.forgotten.is_empty() || self.unsent().any(due)
     }
 
-    fn unsent(&self) -> impl Iterator<Item = &Wanted> {
-        self.unsent.iter().filter_map(|partition| self.wanted.get(partition))
+    fn unsent(&self) -> impl Iterator<Item = &Entry> {
+        self.unsent.iter().filter_map(|partition| self.entries.get(partition))
     }
 
     /// Applies the step that the replica returned. The runtime must perform [`Next::AskBounds`] itself.
     pub fn next(&mut self, partition: TopicPartition, next: Next) {
-        let Some(wanted) = self.wanted.get_mut(&partition) else { return };
+        let Some(entry) = self.entries.get_mut(&partition) else { return };
         self.unsent.insert(partition);
         match next {
-            Next::Ask(ask) => *wanted = Wanted::New(ask),
-            Next::AskAt(ask, at) => *wanted = Wanted::NotBefore(ask, at),
-            Next::Held | Next::AskBounds { .. } | Next::Stop => *wanted = Wanted::Idle,
+            Next::Ask(fetch) => *entry = Entry::New(fetch),
+            Next::AskAt(fetch, at) => *entry = Entry::NotBefore(fetch, at),
+            Next::Held | Next::AskBounds { .. } | Next::Stop => *entry = Entry::Idle,
             Next::Ignore => {}
         }
     }
@@ -190,9 +193,9 @@ impl FollowerSession {
     /// The earliest time at which a partition's backoff ends.
     pub fn next_wake(&self, now: Mono) -> Option<Mono> {
         self.unsent()
-            .filter_map(|wanted| match wanted {
-                Wanted::NotBefore(_, at) if *at > now => Some(*at),
-                Wanted::NotBefore(..) | Wanted::New(_) | Wanted::Asked { .. } | Wanted::Idle => None,
+            .filter_map(|entry| match entry {
+                Entry::NotBefore(_, at) if *at > now => Some(*at),
+                Entry::NotBefore(..) | Entry::New(_) | Entry::Sent { .. } | Entry::Idle => None,
             })
             .min()
     }

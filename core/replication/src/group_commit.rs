@@ -7,32 +7,54 @@
 use minikafka_model::{Mono, Offset};
 use minikafka_storage::{LogError, SyncUpto};
 
-use crate::replica::{Online, Replica, Role};
-use crate::{Effect, ProduceDone};
+use crate::effect::Effect;
+use crate::outcome::ProduceDone;
+use crate::replica::Replica;
+use crate::state::ReplicaState;
 
 impl Replica {
+    /// Enables group commit, for a runtime that calls [`Replica::log_synced`]. Without it, an append that
+    /// reaches `flush.messages` syncs before it returns.
+    #[must_use]
+    pub fn with_group_commit(mut self) -> Replica {
+        if let Some(online) = self.online_mut() {
+            online.state.group_commit = true;
+        }
+        self
+    }
+
     /// Completes the writes that waited for a sync. Call it after performing [`Effect::SyncDue`].
     pub fn log_synced(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        self.run(out, |online, out| {
-            online.log_synced(now, out);
-            Ok(())
+        self.run_as_leader(out, |leader, replica, out| {
+            let Some(awaited) = replica.awaiting_sync.take() else { return };
+            let rest = awaited.start.max(replica.log.recovery_point())..awaited.end;
+            replica.awaiting_sync = Some(rest).filter(|rest| !rest.is_empty());
+            for (ticket, written) in leader.purgatory.take_synced(replica.flushed_end()) {
+                out.push(Effect::Produced { ticket, done: ProduceDone::Committed(written) });
+            }
+            leader.maybe_increment_high_watermark(replica, now, out);
         });
     }
 }
 
-impl Online {
+impl ReplicaState {
     /// The offset below which no record waits for a sync.
     pub(crate) fn flushed_end(&self) -> Offset {
         self.awaiting_sync.as_ref().map_or(self.log.end_offset(), |range| range.start)
     }
 
     /// Ensures that the records from `from` to the log end are synced before they are acknowledged.
-    pub(crate) fn flush(&mut self, from: Offset, out: &mut Vec<Effect>) -> Result<(), LogError> {
-        if self.group_commit && matches!(self.role, Role::Leader(_)) {
-            self.awaiting_sync = Some(from.min(self.flushed_end())..self.log.end_offset());
-            out.push(Effect::SyncDue(SyncUpto::End));
-            return Ok(());
+    pub(crate) fn flush_as_leader(&mut self, from: Offset, out: &mut Vec<Effect>) -> Result<(), LogError> {
+        if !self.group_commit {
+            return self.flush(out);
         }
+        self.awaiting_sync = Some(from.min(self.flushed_end())..self.log.end_offset());
+        out.push(Effect::SyncDue(SyncUpto::End));
+        Ok(())
+    }
+
+    /// Syncs the log before it returns.
+    pub(crate) fn flush(&mut self, out: &mut Vec<Effect>) -> Result<(), LogError> {
         match self.log.sync() {
             // The append synced the directory, and the records are synced first. Only files that recovery can
             // rebuild remain.
@@ -40,18 +62,5 @@ impl Online {
             result => result?,
         }
         Ok(())
-    }
-
-    fn log_synced(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let Some(range) = self.awaiting_sync.take() else { return };
-        let rest = range.start.max(self.log.recovery_point())..range.end;
-        self.awaiting_sync = Some(rest).filter(|rest| !rest.is_empty());
-        let flushed = self.flushed_end();
-        if let Role::Leader(leader) = &mut self.role {
-            for (ticket, waiter) in leader.waiters.flushed(flushed) {
-                out.push(Effect::Produced { ticket, done: ProduceDone::Committed(waiter.written) });
-            }
-        }
-        self.raise_high_watermark(now, out);
     }
 }

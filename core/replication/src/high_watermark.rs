@@ -1,93 +1,84 @@
-//! Advances a leader's high watermark and wakes the requests that wait for it.
+//! When a record is committed: the leader's rule for the high watermark.
+//!
+//! The controller may elect any member of the ISR. A record is therefore committed only when every replica
+//! that the controller *might* regard as a member has it.
 
-use minikafka_model::{Mono, Offset};
+use minikafka_model::{Mono, Offset, seeded_bug};
 
-use crate::invariant::invariant;
-use crate::replica::{Online, Role, eligible};
-use crate::{Effect, ProduceDone, SeededBug};
+use crate::effect::Effect;
+use crate::leader::Leader;
+use crate::outcome::ProduceDone;
+use crate::seeded::SeededBug;
+use crate::state::ReplicaState;
 
-impl Online {
-    /// Advances the high watermark to the smallest log end offset among the maximal ISR and the caught-up
-    /// replicas that could join it. It never decreases on a leader, and does not advance while the committed
-    /// ISR is below the effective minimum.
-    pub(crate) fn raise_high_watermark(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let Some(candidate) = self.high_watermark_candidate(now) else { return };
-        if candidate <= self.high_watermark {
+impl Leader {
+    /// Advances the high watermark, and completes the writes and fetches that wait for it. On a leader it
+    /// never decreases.
+    ///
+    /// It stands still while the ISR is below `min.insync.replicas` (KIP-966). The controller relies on that
+    /// when it elects from the ELR, the replicas that left such an ISR. Otherwise:
+    ///
+    /// 1. Follower 2 leaves, so leader 1 is alone and below the minimum. Broker 2 is now in the ELR.
+    /// 2. Broker 1 commits record `x`, and a consumer reads it.
+    /// 3. Broker 1 dies. Broker 2 is elected from the ELR, without `x`.
+    pub(crate) fn maybe_increment_high_watermark(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        out: &mut Vec<Effect>,
+    ) {
+        let under_min_isr = self.is_under_min_isr(replica);
+        seeded_bug!(replica.config, HighWatermarkBelowMinIsr => let under_min_isr = false);
+        if under_min_isr {
             return;
         }
-        self.high_watermark = candidate;
-        self.log.forget_stable_transactions(candidate);
-        self.check_offset_order();
-        let Role::Leader(leader) = &mut self.role else { return };
-        leader.recent.drop_below(self.high_watermark);
-        let enough = leader.needed(&self.context) <= leader.isr.maximal_len();
-        for (ticket, waiter) in leader.waiters.below(self.high_watermark) {
-            let done = if waiter.leader_epoch != leader.epoch {
-                ProduceDone::LeadershipLost(waiter.written)
-            } else if enough {
-                ProduceDone::Committed(waiter.written)
-            } else {
-                ProduceDone::TooFewAfterAppend(waiter.written)
-            };
-            out.push(Effect::Produced { ticket, done });
+        if let Some(replicated) = self.replicated_offset(replica, now)
+            && replicated > replica.high_watermark
+        {
+            self.commit(replica, replicated, out);
         }
-        leader.wake_streams(out);
-        self.wake_consumers_below_high_watermark(out);
     }
 
-    fn high_watermark_candidate(&mut self, now: Mono) -> Option<Offset> {
-        let mut candidate = self.flushed_end();
-        let Role::Leader(leader) = &mut self.role else { return None };
-        let context = &self.context;
-        if leader.below_min_isr(context) && !context.config.has(SeededBug::HighWatermarkBelowMinIsr) {
-            return None;
-        }
-        let brokers: Vec<_> = leader.progress.keys().copied().collect();
-        for broker in brokers {
-            leader.refresh_caught_up(broker);
-            let progress = leader.progress[&broker];
-            let member = if context.config.has(SeededBug::HighWatermarkOverCommittedIsr) {
-                leader.isr.committed().contains(&broker)
-            } else {
-                leader.isr.may_contain(broker)
-            };
-            // Also wait for replicas that are about to join. Otherwise no follower could catch up with a busy
-            // leader that is alone in its ISR. Ineligible replicas do not count (KAFKA-15021).
-            let could_join = progress.caught_up_within(now, context.config.lag_time_max)
-                && eligible(&context.brokers, broker)
-                && !leader.throttled.contains(&broker)
-                && !progress.cannot_append
-                && !context.config.has(SeededBug::HighWatermarkOverCommittedIsr);
-            if member || could_join {
-                candidate = candidate.min(progress.acknowledged?);
+    /// The smallest log end offset in the maximal ISR, or `None` if a member has not fetched in this epoch.
+    ///
+    /// The maximal ISR is the committed one plus a replica whose addition is pending (KIP-497). The leader
+    /// learns of the controller's decision late, so waiting for the committed ISR alone loses data:
+    ///
+    /// 1. Leader 1 proposes to expand the ISR from {1, 2} to {1, 2, 3}. The controller commits that, and its
+    ///    response is delayed.
+    /// 2. Record `x` reaches brokers 1 and 2, and is acknowledged.
+    /// 3. Broker 1 dies. The controller elects broker 3 from its ISR, without `x`.
+    fn replicated_offset(&mut self, replica: &ReplicaState, now: Mono) -> Option<Offset> {
+        let mut smallest = replica.flushed_end();
+        for (follower, progress) in &mut self.followers {
+            progress.refresh_caught_up(&self.samples);
+            seeded_bug!(replica.config, HighWatermarkOverCommittedIsr => if !self.isr.committed().contains(follower) { continue });
+            // A follower joins by reaching the high watermark. If that ran ahead, no follower could catch up
+            // with a busy leader that is alone in its ISR. Ineligible replicas do not count (KAFKA-15021).
+            let is_about_to_join = progress.caught_up_within(now, replica.config.lag_time_max)
+                && replica.is_eligible(*follower)
+                && !self.throttled.contains(follower)
+                && !progress.cannot_append;
+            if self.isr.maximal_contains(*follower) || is_about_to_join {
+                smallest = smallest.min(progress.acknowledged?);
             }
         }
-        Some(candidate)
+        Some(smallest)
     }
 
-    /// Asserts log start <= high watermark <= log end (invariants I1 and I2) after any of them changes.
-    pub(crate) fn check_offset_order(&self) {
-        let (start, high_watermark, end) =
-            (self.log.start_offset(), self.high_watermark, self.log.end_offset());
-        invariant!(
-            "I1",
-            start <= high_watermark,
-            "log start {start} is above the high watermark {high_watermark}"
-        );
-        invariant!("I2", high_watermark <= end, "high watermark {high_watermark} is above the log end {end}");
-    }
+    fn commit(&mut self, replica: &mut ReplicaState, high_watermark: Offset, out: &mut Vec<Effect>) {
+        replica.high_watermark = high_watermark;
+        replica.assert_offset_order();
+        replica.log.forget_stable_transactions(high_watermark);
+        self.batch_cache.drop_below(high_watermark);
 
-    pub(crate) fn wake_consumers(&mut self, out: &mut Vec<Effect>) {
-        let parked = std::mem::take(&mut self.parked_consumers);
-        out.extend(parked.into_iter().map(|(_, ticket)| Effect::WakeFetch { ticket }));
-    }
-
-    pub(crate) fn wake_consumers_below_high_watermark(&mut self, out: &mut Vec<Effect>) {
-        while let Some((from, ticket)) = self.parked_consumers.first().copied()
-            && from < self.high_watermark
-        {
-            self.parked_consumers.remove(&(from, ticket));
-            out.push(Effect::WakeFetch { ticket });
+        // Kafka checks this too. It cannot fail while the high watermark stands still below the minimum.
+        let enough_replicas = self.isr.maximal_len() >= replica.effective_min_isr();
+        let outcome = if enough_replicas { ProduceDone::Committed } else { ProduceDone::TooFewAfterAppend };
+        for (ticket, written) in self.purgatory.take_below(high_watermark) {
+            out.push(Effect::Produced { ticket, done: outcome(written) });
         }
+        self.wake_streams(out);
+        replica.wake_consumers_below_high_watermark(out);
     }
 }

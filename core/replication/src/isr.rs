@@ -1,8 +1,18 @@
 //! A leader's committed ISR, and the maximal ISR that applies while a change is pending (KIP-497).
+//!
+//! While a change is pending, the leader does not know which ISR the controller has. It assumes the larger
+//! one for the high watermark:
+//!
+//! | Pending change      | Committed ISR | Maximal ISR |
+//! |---------------------|---------------|-------------|
+//! | Add 3 to {1, 2}     | {1, 2}        | {1, 2, 3}   |
+//! | Remove 2 from {1, 2}| {1, 2}        | {1, 2}      |
 
 use std::collections::BTreeSet;
 
 use minikafka_model::{BrokerId, PartitionEpoch};
+
+use crate::invariant::invariant;
 
 /// The in-sync replicas as the leader knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +84,7 @@ impl Isr {
     }
 
     /// Whether the replica is in the maximal ISR.
-    pub fn may_contain(&self, broker: BrokerId) -> bool {
+    pub fn maximal_contains(&self, broker: BrokerId) -> bool {
         self.committed.contains(&broker)
             || matches!(self.state, IsrState::Growing { joining, .. } if joining == broker)
     }
@@ -95,13 +105,21 @@ impl Isr {
 
     /// Starts adding a non-member. The state must be `Committed`.
     pub(crate) fn grow(&mut self, joining: BrokerId) {
-        assert!(!self.in_flight() && !self.committed.contains(&joining), "an ISR change on top of another");
+        invariant!(
+            "I3",
+            !self.in_flight() && !self.committed.contains(&joining),
+            "an ISR change on top of another"
+        );
         self.state = IsrState::Growing { joining, sendable: true };
     }
 
     /// Starts removing members. The state must be `Committed`.
     pub(crate) fn shrink(&mut self, leaving: BTreeSet<BrokerId>) {
-        assert!(!self.in_flight() && leaving.is_subset(&self.committed), "an ISR change on top of another");
+        invariant!(
+            "I3",
+            !self.in_flight() && leaving.is_subset(&self.committed),
+            "an ISR change on top of another"
+        );
         self.state = IsrState::Shrinking { leaving, sendable: true };
     }
 
@@ -111,7 +129,7 @@ impl Isr {
     }
 
     /// Keeps the change pending, without retries, until newer metadata resolves it.
-    pub(crate) fn leave_to_metadata(&mut self) {
+    pub(crate) fn await_metadata(&mut self) {
         match &mut self.state {
             IsrState::Committed => {}
             IsrState::Growing { sendable, .. } | IsrState::Shrinking { sendable, .. } => *sendable = false,
@@ -150,7 +168,7 @@ mod tests {
             (&set(&[1, 2]), set(&[1, 2]), set(&[1]))
         );
         assert!(isr.sendable());
-        isr.leave_to_metadata();
+        isr.await_metadata();
         assert!(isr.in_flight() && !isr.sendable());
     }
 

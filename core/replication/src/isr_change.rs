@@ -1,216 +1,306 @@
-//! Shrinks and expands a leader's ISR, and handles the controller's AlterPartition response.
+//! Shrinks and expands the ISR. The leader only proposes: a change counts once the controller has committed
+//! it (AlterPartition, KIP-497).
+//!
+//! A leader that could shrink the ISR by itself would be unsafe in a network partition. It would remove the
+//! followers that it cannot reach and acknowledge writes alone, while the controller elects one of them.
 
 use std::collections::BTreeSet;
 
-use minikafka_model::{BrokerId, Mono, Offset};
+use minikafka_model::{BrokerId, Mono, Offset, PartitionEpoch, seeded_bug};
 
+use crate::effect::{Effect, IsrProposal, IsrResponse};
+use crate::event::{IsrDecision, ReplicaEvent};
+use crate::invariant::invariant;
+use crate::isr::Isr;
 use crate::leader::Leader;
-use crate::replica::{Context, Online, Role, eligible};
-use crate::{Behind, Effect, Isr, IsrDecision, IsrProposal, IsrResponse, Reason, ReplicaEvent, SeededBug};
+use crate::metadata::PartitionMetadata;
+use crate::reason::{LaggingReplica, Reason};
+use crate::replica::Replica;
+use crate::seeded::SeededBug;
+use crate::state::ReplicaState;
 
-impl Leader {
-    /// Builds the pending proposal, with the broker epoch at which each member was in sync.
-    fn proposal(&self, context: &Context) -> IsrProposal {
-        let epoch_of = |broker: BrokerId| {
-            if broker == context.me {
-                context.brokers.get(&broker).map(|facts| facts.epoch)
-            } else {
-                self.progress.get(&broker).and_then(|progress| progress.broker_epoch)
-            }
-        };
-        IsrProposal {
-            leader_epoch: self.epoch,
-            partition_epoch: self.isr.partition_epoch(),
-            isr: self.isr.proposed().into_iter().map(|broker| (broker, epoch_of(broker))).collect(),
-        }
+impl Replica {
+    /// Handles the controller's response to an ISR proposal.
+    pub fn handle_isr_response(
+        &mut self,
+        now: Mono,
+        proposal: &IsrProposal,
+        response: IsrResponse,
+        out: &mut Vec<Effect>,
+    ) {
+        self.run_as_leader(out, |leader, replica, out| {
+            leader.handle_isr_response(replica, now, proposal, response, out);
+        });
     }
 }
 
-impl Online {
-    /// Proposes to remove lagging members; runs twice per `replica.lag.time.max.ms`. Keeps any member whose
-    /// log end equals the leader's, and does nothing while a change is pending.
-    pub(crate) fn check_isr(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let log_end = self.log.end_offset();
-        let Role::Leader(leader) = &mut self.role else { return };
-        if now < leader.next_isr_check {
+impl Leader {
+    /// Proposes to remove the members that have not caught up within `replica.lag.time.max.ms`, so that they
+    /// stop delaying writes. It runs twice per that time, so a removal takes 1 to 1.5 times as long.
+    ///
+    /// The high watermark keeps waiting for them until the controller has committed the change: until then it
+    /// may elect them. Without a controller, writes therefore time out.
+    pub(crate) fn maybe_shrink_isr(&mut self, replica: &ReplicaState, now: Mono, out: &mut Vec<Effect>) {
+        if now < self.next_isr_check {
             return;
         }
-        leader.next_isr_check = now.after(self.context.config.isr_check_interval());
-        if leader.isr.in_flight() {
+        self.next_isr_check = now.after(replica.config.isr_check_interval());
+        if self.isr.in_flight() {
             return;
         }
-        let limit = self.context.config.lag_time_max;
-        let mut leaving = BTreeSet::new();
-        for broker in leader.isr.committed().clone() {
-            leader.refresh_caught_up(broker);
-            if leader.progress.get(&broker).is_some_and(|progress| progress.out_of_sync(now, log_end, limit))
-            {
-                leaving.insert(broker);
+        let mut out_of_sync = BTreeSet::new();
+        for (follower, progress) in &mut self.followers {
+            if self.isr.committed().contains(follower) {
+                progress.refresh_caught_up(&self.samples);
+                if progress.is_out_of_sync(now, replica.log.end_offset(), replica.config.lag_time_max) {
+                    out_of_sync.insert(*follower);
+                }
             }
         }
-        if leaving.is_empty() {
-            self.expand_by_waiting(now, out);
+        if out_of_sync.is_empty() {
+            self.maybe_expand_isr_with_parked(replica, now, out);
+        } else {
+            self.propose_shrink(replica, now, out_of_sync, Reason::LagTime, out);
+        }
+    }
+
+    /// Proposes to add a follower that has every committed record, since it could then be elected.
+    pub(crate) fn maybe_expand_isr(
+        &mut self,
+        replica: &ReplicaState,
+        now: Mono,
+        follower: BrokerId,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.isr.in_flight() || self.isr.committed().contains(&follower) || !replica.is_eligible(follower)
+        {
             return;
         }
-        self.propose_shrink(now, leaving, Reason::LagTime, out);
+        // A parked stream can outlive its follower's assignment.
+        let Some(progress) = self.followers.get(&follower) else { return };
+        let Some(log_end) = progress.acknowledged else { return };
+
+        // The progress must be that of the running process (KIP-903). A broker that has restarted since its
+        // last fetch may have come back with an empty disk.
+        let is_current = progress.broker_epoch == replica.brokers.get(&follower).map(|broker| broker.epoch);
+        seeded_bug!(replica.config, JoinWithoutBrokerEpoch => let is_current = true);
+
+        // Reaching the high watermark is not enough, because a new leader's may be stale (KAFKA-7128):
+        //
+        // 1. Leader 1 commits up to offset 10 and dies. Broker 2 has those records, but a high watermark of 5.
+        // 2. Broker 2 is elected. Follower 3 reaches offset 5 and joins.
+        // 3. Broker 2 dies. Broker 3 is elected, without the offsets from 5 to 9.
+        //
+        // Everything that earlier leaders committed lies below the start of this epoch.
+        let has_earlier_epochs = log_end >= self.epoch_start;
+        seeded_bug!(replica.config, JoinWithoutEpochStart => let has_earlier_epochs = true);
+
+        // A follower that cannot append would leave again. It joins only to commit the records that it has, so
+        // that they can be deleted.
+        let is_useful =
+            !progress.cannot_append || (self.is_under_min_isr(replica) && log_end > replica.high_watermark);
+
+        if is_current && log_end >= replica.high_watermark && has_earlier_epochs && is_useful {
+            self.propose_expansion(replica, now, follower, log_end, out);
+        }
+    }
+
+    /// Rechecks parked followers for expansion, one proposal at a time. They are caught up and will not
+    /// report their offset again, so this runs whenever another condition for joining may have changed.
+    pub(crate) fn maybe_expand_isr_with_parked(
+        &mut self,
+        replica: &ReplicaState,
+        now: Mono,
+        out: &mut Vec<Effect>,
+    ) {
+        let parked: Vec<BrokerId> = self.parked_streams.keys().copied().collect();
+        for follower in parked {
+            self.maybe_expand_isr(replica, now, follower, out);
+        }
     }
 
     /// Proposes to remove a follower that cannot append without waiting for the lag time, if the others can
     /// commit without it.
-    pub(crate) fn remove_unable_member(&mut self, now: Mono, broker: BrokerId, out: &mut Vec<Effect>) {
-        let Role::Leader(leader) = &self.role else { return };
-        let isr = leader.isr.committed();
-        if !leader.isr.in_flight() && isr.contains(&broker) && isr.len() > leader.needed(&self.context) {
-            self.propose_shrink(now, [broker].into(), Reason::CannotAppend, out);
+    pub(crate) fn maybe_remove_full_follower(
+        &mut self,
+        replica: &ReplicaState,
+        now: Mono,
+        follower: BrokerId,
+        out: &mut Vec<Effect>,
+    ) {
+        let isr = self.isr.committed();
+        if !self.isr.in_flight() && isr.contains(&follower) && isr.len() > replica.effective_min_isr() {
+            self.propose_shrink(replica, now, [follower].into(), Reason::CannotAppend, out);
         }
     }
 
     fn propose_shrink(
         &mut self,
+        replica: &ReplicaState,
         now: Mono,
         leaving: BTreeSet<BrokerId>,
         reason: Reason,
         out: &mut Vec<Effect>,
     ) {
-        let log_end = self.log.end_offset();
-        let Role::Leader(leader) = &mut self.role else { return };
-        let from = leader.isr.committed().clone();
-        leader.isr.shrink(leaving.clone());
-        leader.isr_proposed_at = now;
+        invariant!(
+            "I5",
+            !leaving.contains(&replica.broker_id),
+            "the leader would remove itself from the ISR"
+        );
+        let behind = leaving.iter().map(|id| LaggingReplica::of(*id, &self.followers[id], now)).collect();
+        self.isr.shrink(leaving);
+        self.isr_proposed_at = now;
         out.push(Effect::Emit(ReplicaEvent::IsrShrink {
             reason,
-            from,
-            to: leader.isr.proposed(),
-            log_end,
-            high_watermark: self.high_watermark,
-            behind: leaving
-                .into_iter()
-                .map(|broker| Behind::of(broker, &leader.progress[&broker], now))
-                .collect(),
+            from: self.isr.committed().clone(),
+            to: self.isr.proposed(),
+            log_end: replica.log.end_offset(),
+            high_watermark: replica.high_watermark,
+            behind,
         }));
-        out.push(Effect::ProposeIsr(leader.proposal(&self.context)));
-    }
-
-    /// Proposes to add a follower that has reached both the high watermark and the start of the leader epoch.
-    /// It must be eligible (KIP-841) with a current broker epoch (KIP-903), and no change may be pending.
-    pub(crate) fn maybe_expand(&mut self, now: Mono, broker: BrokerId, out: &mut Vec<Effect>) {
-        let Role::Leader(leader) = &mut self.role else { return };
-        let context = &self.context;
-        if leader.isr.in_flight() || leader.isr.committed().contains(&broker) {
-            return;
-        }
-        if !eligible(&context.brokers, broker) {
-            return;
-        }
-        let Some(progress) = leader.progress.get(&broker) else { return };
-        let registered = context.brokers.get(&broker).map(|facts| facts.epoch);
-        if progress.broker_epoch != registered && !context.config.has(SeededBug::JoinWithoutBrokerEpoch) {
-            return;
-        }
-        let Some(acknowledged) = progress.acknowledged else { return };
-        let has_epoch_start =
-            acknowledged >= leader.epoch_start || context.config.has(SeededBug::JoinWithoutEpochStart);
-        if acknowledged < self.high_watermark || !has_epoch_start {
-            return;
-        }
-        // A follower that cannot append would leave again. It joins only to commit the records that it has, so
-        // that they can be deleted.
-        if progress.cannot_append && !(leader.below_min_isr(context) && acknowledged > self.high_watermark) {
-            return;
-        }
-        self.propose_expansion(now, broker, acknowledged, out);
+        out.push(Effect::ProposeIsr(self.pending_proposal(replica)));
     }
 
     pub(crate) fn propose_expansion(
         &mut self,
+        replica: &ReplicaState,
         now: Mono,
-        broker: BrokerId,
-        acknowledged: Offset,
+        follower: BrokerId,
+        follower_log_end: Offset,
         out: &mut Vec<Effect>,
     ) {
-        let (Role::Leader(leader), context) = (&mut self.role, &self.context) else { return };
-        let from = leader.isr.committed().clone();
-        leader.isr.grow(broker);
-        leader.isr_proposed_at = now;
+        invariant!(
+            "I5",
+            self.followers.contains_key(&follower),
+            "broker {follower} is not an assigned follower"
+        );
+        self.isr.grow(follower);
+        self.isr_proposed_at = now;
         out.push(Effect::Emit(ReplicaEvent::IsrExpand {
             reason: Reason::CaughtUp,
-            from,
-            to: leader.isr.proposed(),
-            follower_log_end: acknowledged,
-            high_watermark: self.high_watermark,
+            from: self.isr.committed().clone(),
+            to: self.isr.proposed(),
+            follower_log_end,
+            high_watermark: replica.high_watermark,
         }));
-        out.push(Effect::ProposeIsr(leader.proposal(context)));
+        out.push(Effect::ProposeIsr(self.pending_proposal(replica)));
     }
 
-    /// Rechecks parked followers for expansion, one proposal at a time. They are caught up and will not
-    /// report their offset again, so this runs whenever another condition for joining may have changed.
-    pub(crate) fn expand_by_waiting(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let Role::Leader(leader) = &self.role else { return };
-        let waiting: Vec<BrokerId> = leader.parked_streams.keys().copied().collect();
-        waiting.into_iter().for_each(|broker| self.maybe_expand(now, broker, out));
+    /// The pending change, with the broker epoch at which each member was in sync.
+    fn pending_proposal(&self, replica: &ReplicaState) -> IsrProposal {
+        invariant!("I3", self.isr.in_flight(), "no ISR change is pending");
+        let broker_epoch = |member: BrokerId| {
+            if member == replica.broker_id {
+                replica.brokers.get(&member).map(|broker| broker.epoch)
+            } else {
+                self.followers.get(&member).and_then(|progress| progress.broker_epoch)
+            }
+        };
+        IsrProposal {
+            leader_epoch: replica.leader_epoch,
+            partition_epoch: self.isr.partition_epoch(),
+            isr: self.isr.proposed().into_iter().map(|member| (member, broker_epoch(member))).collect(),
+        }
     }
 
-    /// Handles the AlterPartition response, unless the state it refers to has been replaced.
-    pub(crate) fn isr_answered(
+    /// A pending change ends only on proof of what the controller did. After a timeout it may have been
+    /// committed, so going back to the old ISR could drop a replica that the controller can elect.
+    fn handle_isr_response(
         &mut self,
+        replica: &mut ReplicaState,
         now: Mono,
-        asked: &IsrProposal,
-        answer: IsrResponse,
+        proposal: &IsrProposal,
+        response: IsrResponse,
         out: &mut Vec<Effect>,
     ) {
-        let Role::Leader(leader) = &mut self.role else { return };
-        let wanted: BTreeSet<BrokerId> = asked.isr.keys().copied().collect();
-        let current = leader.epoch == asked.leader_epoch
-            && leader.isr.partition_epoch() == asked.partition_epoch
-            && leader.isr.in_flight()
-            && leader.isr.proposed() == wanted;
-        if !current {
+        let proposed: BTreeSet<BrokerId> = proposal.isr.keys().copied().collect();
+        let is_pending = replica.leader_epoch == proposal.leader_epoch
+            && self.isr.partition_epoch() == proposal.partition_epoch
+            && self.isr.in_flight()
+            && self.isr.proposed() == proposed;
+        if !is_pending {
             return;
         }
-        let refused = |reason| {
-            Effect::Emit(ReplicaEvent::IsrRefused {
-                reason,
-                wanted: wanted.clone(),
-                partition_epoch: asked.partition_epoch,
-            })
+        let rejected = |reason| {
+            let (wanted, partition_epoch) = (proposed.clone(), proposal.partition_epoch);
+            Effect::Emit(ReplicaEvent::IsrRefused { reason, wanted, partition_epoch })
         };
-        match answer {
+        match response {
             IsrResponse::Accepted { isr, leader_epoch, partition_epoch } => {
                 // An equal partition epoch means that the ISR already matched the proposal (KAFKA-12751).
-                let decided = leader_epoch == leader.epoch
-                    && (partition_epoch > asked.partition_epoch
-                        || (partition_epoch == asked.partition_epoch && isr == wanted));
-                if !decided {
-                    leader.isr.leave_to_metadata();
-                    out.push(refused(Reason::OtherState));
-                    return;
+                let is_decided = leader_epoch == replica.leader_epoch
+                    && (partition_epoch > proposal.partition_epoch
+                        || (partition_epoch == proposal.partition_epoch && isr == proposed));
+                if is_decided {
+                    let event = self.commit_isr(replica, isr, partition_epoch);
+                    out.push(Effect::Emit(event));
+                    self.maybe_increment_high_watermark(replica, now, out);
+                    self.maybe_expand_isr_with_parked(replica, now, out);
+                } else {
+                    self.isr.await_metadata();
+                    out.push(rejected(Reason::OtherState));
                 }
-                let reason = IsrDecision::of(&leader.isr, &isr);
-                leader.isr = Isr::committed_at(isr.clone(), partition_epoch);
-                let below_min_isr = leader.below_min_isr(&self.context);
-                out.push(Effect::Emit(ReplicaEvent::IsrCommitted {
-                    reason,
-                    isr,
-                    partition_epoch,
-                    below_min_isr,
-                }));
-                self.raise_high_watermark(now, out);
-                self.expand_by_waiting(now, out);
             }
             IsrResponse::NotApplied => {
-                leader.isr.revert();
-                out.push(refused(Reason::NotApplied));
-                self.raise_high_watermark(now, out);
+                self.isr.revert();
+                out.push(rejected(Reason::NotApplied));
+                self.maybe_increment_high_watermark(replica, now, out);
             }
             IsrResponse::AwaitMetadata => {
-                leader.isr.leave_to_metadata();
-                out.push(refused(Reason::AwaitsMetadata));
+                self.isr.await_metadata();
+                out.push(rejected(Reason::AwaitsMetadata));
             }
             IsrResponse::TryAgain => {
-                if leader.isr.sendable() {
-                    out.push(Effect::ProposeIsr(leader.proposal(&self.context)));
+                if self.isr.sendable() {
+                    out.push(Effect::ProposeIsr(self.pending_proposal(replica)));
                 }
             }
+        }
+    }
+
+    /// Applies newer metadata within the same leader epoch, which resolves any pending ISR change.
+    pub(crate) fn update_assignment_and_isr(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        metadata: &PartitionMetadata,
+        out: &mut Vec<Effect>,
+    ) {
+        self.followers.retain(|follower, _| metadata.replicas.contains(follower));
+        for follower in metadata.replicas.iter().filter(|id| **id != replica.broker_id) {
+            self.followers.entry(*follower).or_default();
+        }
+        if metadata.partition_epoch > self.isr.partition_epoch() {
+            if self.isr.in_flight() {
+                out.push(Effect::WithdrawIsr);
+            }
+            let changed = *self.isr.committed() != metadata.isr;
+            let event = self.commit_isr(replica, metadata.isr.clone(), metadata.partition_epoch);
+            out.extend(changed.then_some(Effect::Emit(event)));
+        }
+        self.maybe_increment_high_watermark(replica, now, out);
+        self.maybe_expand_isr_with_parked(replica, now, out);
+    }
+
+    /// Adopts an ISR that the controller has committed, and returns the event that reports it.
+    fn commit_isr(
+        &mut self,
+        replica: &ReplicaState,
+        isr: BTreeSet<BrokerId>,
+        partition_epoch: PartitionEpoch,
+    ) -> ReplicaEvent {
+        invariant!(
+            "I6",
+            partition_epoch >= self.isr.partition_epoch(),
+            "the ISR would go back to {partition_epoch}"
+        );
+        let reason = IsrDecision::of(&self.isr, &isr);
+        self.isr = Isr::committed_at(isr.clone(), partition_epoch);
+        ReplicaEvent::IsrCommitted {
+            reason,
+            isr,
+            partition_epoch,
+            below_min_isr: self.is_under_min_isr(replica),
         }
     }
 }

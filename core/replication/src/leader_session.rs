@@ -6,7 +6,11 @@ use std::time::Duration;
 
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset, TopicPartition};
 
-use crate::{Bounds, FetchState, FollowerFetch, FollowerFetchResult, ReadBatches, ReadLimit, StreamId};
+use crate::effect::StreamId;
+use crate::follower::FetchState;
+use crate::follower_fetch::{FollowerFetch, FollowerFetchResult};
+use crate::outcome::Bounds;
+use crate::read::{ReadBatches, ReadLimit};
 
 /// How long a high watermark update waits to be sent along with records. Under load it needs no response of
 /// its own. On an idle partition it is sent after this delay (Kafka takes `replica.fetch.wait.max.ms`).
@@ -53,7 +57,7 @@ pub enum SessionError {
 
 /// The state of a partition in its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum EntryState {
     /// In the ready list.
     Ready,
     /// Being served. `woken` records a wake-up that arrived meanwhile.
@@ -62,13 +66,13 @@ enum Standing {
     Parked,
     /// The limit on in-flight reads is reached.
     Sent,
-    /// Waiting for the follower to send a new fetch state.
-    Answered,
+    /// PendingRequest for the follower to send a new fetch state.
+    Suspended,
 }
 
 #[derive(Debug)]
 struct Entry {
-    ask: FetchState,
+    fetch: FetchState,
     /// The offset of the next read: the requested offset plus the records in flight.
     position: Offset,
     last_epoch: Option<LeaderEpoch>,
@@ -76,26 +80,26 @@ struct Entry {
     in_flight: VecDeque<Offset>,
     /// Whether a read in this generation returned records, which allows pipelining up to the credit.
     verified: bool,
-    told: Option<(Offset, Offset)>,
-    marks: Marks,
+    sent_offsets: Option<(Offset, Offset)>,
+    offset_update: OffsetUpdate,
     /// Whether the replica has yet to see the latest fetch state.
-    fresh: bool,
-    standing: Standing,
+    updated: bool,
+    state: EntryState,
 }
 
 /// Whether the follower knows the high watermark and the log start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Marks {
-    Told,
+enum OffsetUpdate {
+    Sent,
     /// They changed, and will be sent with the next records.
-    Untold,
+    Delayed,
     /// They must be sent now.
     Due,
 }
 
 impl Entry {
     /// Whether the in-flight limit is reached: one read until the follower has appended it, then `credit`.
-    fn full(&self, credit: usize) -> bool {
+    fn is_at_limit(&self, credit: usize) -> bool {
         self.in_flight.len() >= if self.verified { credit } else { 1 }
     }
 }
@@ -125,7 +129,7 @@ pub enum Served {
     },
     /// As [`FollowerFetchResult::Parked`].
     Parked {
-        /// Whether the high watermark or log start offset changed since it was last sent.
+        /// Unsent offsets: the high watermark or log start offset changed since it was last sent.
         untold: bool,
     },
     /// Diverging, out of range or rejected: the follower must send a new fetch state.
@@ -143,12 +147,12 @@ impl Served {
 
     /// Converts a result without records. For [`FollowerFetchResult::Read`], run the plan and use
     /// [`Served::read`].
-    pub fn other(answer: &FollowerFetchResult) -> Served {
-        match answer {
+    pub fn other(result: &FollowerFetchResult) -> Served {
+        match result {
             FollowerFetchResult::Read { .. } => Served::Nothing,
             FollowerFetchResult::Later => Served::Later,
             FollowerFetchResult::News { bounds } => Served::News { bounds: *bounds },
-            FollowerFetchResult::Parked { untold } => Served::Parked { untold: *untold },
+            FollowerFetchResult::Parked { untold: changed } => Served::Parked { untold: *changed },
             FollowerFetchResult::Diverging(_)
             | FollowerFetchResult::OutOfRange
             | FollowerFetchResult::Refused(_) => Served::Ended,
@@ -166,18 +170,18 @@ pub struct LeaderSession {
     entries: BTreeMap<TopicPartition, Entry>,
     ready: VecDeque<TopicPartition>,
     /// Partitions with a new fetch state. They are served even if the response is full.
-    fresh: VecDeque<TopicPartition>,
+    updated: VecDeque<TopicPartition>,
     /// Partitions with a delayed offset update, and the deadline for sending it.
-    untold: Vec<TopicPartition>,
-    tell_marks_at: Option<Mono>,
-    requests: VecDeque<Waiting>,
+    delayed_updates: Vec<TopicPartition>,
+    updates_due_at: Option<Mono>,
+    requests: VecDeque<PendingRequest>,
     next_sequence: u64,
     max_outstanding: usize,
-    round: Round,
+    response: PartialResponse,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
+struct PendingRequest {
     sequence: u64,
     deadline: Mono,
     max_bytes: usize,
@@ -185,11 +189,11 @@ struct Waiting {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Round {
+struct PartialResponse {
     bytes: usize,
     /// No more records fit in.
     full: bool,
-    answers: usize,
+    partitions: usize,
 }
 
 impl LeaderSession {
@@ -213,13 +217,13 @@ impl LeaderSession {
             credit: credit.max(1),
             entries: BTreeMap::new(),
             ready: VecDeque::new(),
-            fresh: VecDeque::new(),
-            untold: Vec::new(),
-            tell_marks_at: None,
+            updated: VecDeque::new(),
+            delayed_updates: Vec::new(),
+            updates_due_at: None,
             requests: VecDeque::new(),
             next_sequence: 0,
             max_outstanding: 1,
-            round: Round::default(),
+            response: PartialResponse::default(),
         }
     }
 
@@ -246,13 +250,13 @@ impl LeaderSession {
         for partition in request.forgotten {
             self.entries.remove(&partition);
         }
-        for (partition, ask) in request.partitions {
-            self.take_ask(partition, ask);
+        for (partition, fetch) in request.partitions {
+            self.set_fetch_state(partition, fetch);
         }
         if self.entries.len() > LeaderSession::MAX_PARTITIONS {
             return Err(SessionError::TooManyPartitions(LeaderSession::MAX_PARTITIONS));
         }
-        self.requests.push_back(Waiting {
+        self.requests.push_back(PendingRequest {
             sequence: request.sequence,
             deadline: now.after(request.max_wait),
             max_bytes: request.max_bytes,
@@ -262,111 +266,111 @@ impl LeaderSession {
         Ok(())
     }
 
-    fn take_ask(&mut self, partition: TopicPartition, ask: FetchState) {
+    fn set_fetch_state(&mut self, partition: TopicPartition, fetch: FetchState) {
         let continues =
-            |entry: &Entry| entry.ask.generation == ask.generation && ask.position <= entry.position;
+            |entry: &Entry| entry.fetch.generation == fetch.generation && fetch.position <= entry.position;
         match self.entries.get_mut(&partition) {
             Some(entry) if continues(entry) => {
                 // The same generation only acknowledges appended records, so keep the read position.
-                entry.ask = ask;
-                while entry.in_flight.front().is_some_and(|end| *end <= ask.position) {
+                entry.fetch = fetch;
+                while entry.in_flight.front().is_some_and(|end| *end <= fetch.position) {
                     entry.in_flight.pop_front();
                 }
-                entry.fresh = true;
-                if matches!(entry.standing, Standing::Sent | Standing::Answered) {
-                    entry.standing = Standing::Parked;
+                entry.updated = true;
+                if matches!(entry.state, EntryState::Sent | EntryState::Suspended) {
+                    entry.state = EntryState::Parked;
                 }
             }
             _ => {
                 let entry = Entry {
-                    ask,
-                    position: ask.position,
-                    last_epoch: ask.last_epoch,
+                    fetch,
+                    position: fetch.position,
+                    last_epoch: fetch.last_epoch,
                     in_flight: VecDeque::new(),
                     verified: false,
-                    told: None,
-                    marks: Marks::Due,
-                    fresh: true,
-                    standing: Standing::Parked,
+                    sent_offsets: None,
+                    offset_update: OffsetUpdate::Due,
+                    updated: true,
+                    state: EntryState::Parked,
                 };
                 // An older entry in the ready list is skipped when it is reached.
                 self.entries.insert(partition, entry);
             }
         }
-        self.fresh.push_back(partition);
+        self.updated.push_back(partition);
     }
 
-    /// Marks a partition ready ([`Effect::WakeStream`](crate::Effect::WakeStream)).
+    /// OffsetUpdate a partition ready ([`Effect::WakeStream`](crate::Effect::WakeStream)).
     pub fn wake(&mut self, partition: TopicPartition) {
         let Some(entry) = self.entries.get_mut(&partition) else { return };
-        match &mut entry.standing {
-            Standing::Parked => {
-                entry.standing = Standing::Ready;
+        match &mut entry.state {
+            EntryState::Parked => {
+                entry.state = EntryState::Ready;
                 self.ready.push_back(partition);
             }
-            Standing::Serving { woken } => *woken = true,
-            Standing::Ready | Standing::Sent | Standing::Answered => {}
+            EntryState::Serving { woken } => *woken = true,
+            EntryState::Ready | EntryState::Sent | EntryState::Suspended => {}
         }
     }
 
     /// Returns the next partition to serve, if any, and the fetch for its replica. Report the outcome with
-    /// [`LeaderSession::answered`].
+    /// [`LeaderSession::record_served`].
     pub fn next_turn(&mut self, now: Mono) -> Option<(TopicPartition, FollowerFetch)> {
         let request = *self.requests.front()?;
-        if self.tell_marks_at.is_some_and(|at| at <= now) {
-            self.marks_are_due();
+        if self.updates_due_at.is_some_and(|at| at <= now) {
+            self.release_delayed_updates();
         }
-        let left = if self.round.full { 0 } else { request.max_bytes.saturating_sub(self.round.bytes) };
+        let left = if self.response.full { 0 } else { request.max_bytes.saturating_sub(self.response.bytes) };
         // The first batch of a response may exceed both limits (KIP-74).
-        let at_least_one = self.round.bytes == 0;
+        let at_least_one = self.response.bytes == 0;
         let max_bytes = if left == 0 { 0 } else { left.min(request.max_partition_bytes) };
         let limit = ReadLimit { max_bytes, at_least_one: at_least_one && max_bytes > 0 };
         let partition = self.next_partition(left > 0)?;
         let (stream, broker, broker_epoch) = (self.stream, self.follower, self.broker_epoch);
         let entry = self.entries.get_mut(&partition)?;
-        let acknowledged = entry.fresh.then_some(entry.ask.position);
-        entry.fresh = false;
-        let full = entry.full(self.credit);
-        entry.standing = Standing::Serving { woken: false };
-        let ask = FollowerFetch {
+        let acknowledged = entry.updated.then_some(entry.fetch.position);
+        entry.updated = false;
+        let full = entry.is_at_limit(self.credit);
+        entry.state = EntryState::Serving { woken: false };
+        let fetch = FollowerFetch {
             broker,
             broker_epoch,
             stream,
-            leader_epoch: entry.ask.leader_epoch,
+            leader_epoch: entry.fetch.leader_epoch,
             position: entry.position,
             last_epoch: entry.last_epoch,
             acknowledged,
-            log_start: entry.ask.log_start,
-            cannot_append: entry.ask.cannot_append,
-            set_aside: entry.ask.set_aside,
-            told: entry.told,
-            marks_may_wait: entry.marks != Marks::Due,
+            log_start: entry.fetch.log_start,
+            cannot_append: entry.fetch.cannot_append,
+            set_aside: entry.fetch.set_aside,
+            told: entry.sent_offsets,
+            marks_may_wait: entry.offset_update != OffsetUpdate::Due,
             limit: if full { ReadLimit { max_bytes: 0, at_least_one: false } } else { limit },
         };
-        Some((partition, ask))
+        Some((partition, fetch))
     }
 
-    fn marks_are_due(&mut self) {
-        self.tell_marks_at = None;
-        for partition in std::mem::take(&mut self.untold) {
+    fn release_delayed_updates(&mut self) {
+        self.updates_due_at = None;
+        for partition in std::mem::take(&mut self.delayed_updates) {
             let Some(entry) = self.entries.get_mut(&partition) else { continue };
-            if entry.marks != Marks::Untold {
+            if entry.offset_update != OffsetUpdate::Delayed {
                 continue;
             }
-            entry.marks = Marks::Due;
-            if entry.standing == Standing::Parked {
-                entry.standing = Standing::Ready;
+            entry.offset_update = OffsetUpdate::Due;
+            if entry.state == EntryState::Parked {
+                entry.state = EntryState::Ready;
                 self.ready.push_back(partition);
             }
         }
     }
 
     fn next_partition(&mut self, bytes_left: bool) -> Option<TopicPartition> {
-        while let Some(partition) = self.fresh.pop_front() {
+        while let Some(partition) = self.updated.pop_front() {
             if let Some(entry) = self.entries.get_mut(&partition)
-                && entry.fresh
+                && entry.updated
             {
-                if entry.standing == Standing::Ready {
+                if entry.state == EntryState::Ready {
                     // It is served now, so remove it from the ready list.
                     self.ready.retain(|ready| *ready != partition);
                 }
@@ -374,7 +378,7 @@ impl LeaderSession {
             }
         }
         while bytes_left && let Some(partition) = self.ready.pop_front() {
-            if self.entries.get(&partition).is_some_and(|entry| entry.standing == Standing::Ready) {
+            if self.entries.get(&partition).is_some_and(|entry| entry.state == EntryState::Ready) {
                 return Some(partition);
             }
         }
@@ -383,86 +387,91 @@ impl LeaderSession {
 
     /// Records the outcome of serving a partition. Returns whether it belongs in the response, tagged with
     /// [`LeaderSession::generation`].
-    pub fn answered(&mut self, partition: TopicPartition, served: Served) -> bool {
+    pub fn record_served(&mut self, partition: TopicPartition, served: Served) -> bool {
         let credit = self.credit;
         let Some(entry) = self.entries.get_mut(&partition) else { return false };
-        let Standing::Serving { woken } = entry.standing else { return false };
-        let mut tells = true;
+        let EntryState::Serving { woken } = entry.state else { return false };
+        let mut responds = true;
         match served {
             Served::Records { bytes, end, last_epoch, bounds } => {
-                self.round.bytes += bytes;
+                self.response.bytes += bytes;
                 entry.position = end;
                 entry.last_epoch = Some(last_epoch);
                 entry.in_flight.push_back(end);
-                (entry.told, entry.marks) = (Some((bounds.high_watermark, bounds.log_start)), Marks::Told);
-                let full = entry.full(credit);
+                (entry.sent_offsets, entry.offset_update) =
+                    (Some((bounds.high_watermark, bounds.log_start)), OffsetUpdate::Sent);
+                let full = entry.is_at_limit(credit);
                 entry.verified = true;
-                entry.standing = if full { Standing::Sent } else { Standing::Ready };
+                entry.state = if full { EntryState::Sent } else { EntryState::Ready };
             }
             Served::Later => {
-                tells = false;
-                entry.standing = if entry.full(credit) { Standing::Sent } else { Standing::Ready };
+                responds = false;
+                entry.state = if entry.is_at_limit(credit) { EntryState::Sent } else { EntryState::Ready };
             }
             Served::Nothing => {
-                tells = false;
+                responds = false;
                 // Limits do not apply to an empty response, so in that case the log changed. Retry.
-                self.round.full = self.round.bytes > 0;
-                entry.standing = Standing::Ready;
+                self.response.full = self.response.bytes > 0;
+                entry.state = EntryState::Ready;
             }
             Served::News { bounds } => {
-                (entry.told, entry.marks) = (Some((bounds.high_watermark, bounds.log_start)), Marks::Told);
-                entry.standing = Standing::Ready;
+                (entry.sent_offsets, entry.offset_update) =
+                    (Some((bounds.high_watermark, bounds.log_start)), OffsetUpdate::Sent);
+                entry.state = EntryState::Ready;
             }
-            Served::Parked { untold } => {
-                tells = false;
-                if !untold {
-                    entry.marks = Marks::Told;
-                } else if entry.marks == Marks::Told {
-                    entry.marks = Marks::Untold;
-                    self.untold.push(partition);
+            Served::Parked { untold: offsets_changed } => {
+                responds = false;
+                if !offsets_changed {
+                    entry.offset_update = OffsetUpdate::Sent;
+                } else if entry.offset_update == OffsetUpdate::Sent {
+                    entry.offset_update = OffsetUpdate::Delayed;
+                    self.delayed_updates.push(partition);
                 }
-                entry.standing = if woken { Standing::Ready } else { Standing::Parked };
+                entry.state = if woken { EntryState::Ready } else { EntryState::Parked };
             }
-            Served::Ended => entry.standing = Standing::Answered,
+            Served::Ended => entry.state = EntryState::Suspended,
         }
-        if entry.standing == Standing::Ready {
+        if entry.state == EntryState::Ready {
             self.ready.push_back(partition);
         }
-        self.round.answers += usize::from(tells);
-        tells
+        self.response.partitions += usize::from(responds);
+        responds
     }
 
     /// The generation in which this partition was last served.
     pub fn generation(&self, partition: TopicPartition) -> Option<u64> {
-        self.entries.get(&partition).map(|entry| entry.ask.generation)
+        self.entries.get(&partition).map(|entry| entry.fetch.generation)
     }
 
     /// Returns the sequence number of the oldest request if it should complete now: there is something to
     /// send, its wait has expired, or an extra request has arrived.
     pub fn finish(&mut self, now: Mono) -> Option<u64> {
         let request = self.requests.front()?;
-        if !self.untold.is_empty() {
-            self.tell_marks_at.get_or_insert(now.after(OFFSET_UPDATE_DELAY));
+        if !self.delayed_updates.is_empty() {
+            self.updates_due_at.get_or_insert(now.after(OFFSET_UPDATE_DELAY));
         }
-        if self.round.answers == 0 && now < request.deadline && self.requests.len() <= self.max_outstanding {
+        if self.response.partitions == 0
+            && now < request.deadline
+            && self.requests.len() <= self.max_outstanding
+        {
             return None;
         }
         let sequence = request.sequence;
         self.requests.pop_front();
-        self.round = Round::default();
+        self.response = PartialResponse::default();
         Some(sequence)
     }
 
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.
     pub fn has_turns(&self) -> bool {
-        let nothing = self.fresh.is_empty() && self.ready.is_empty();
+        let nothing = self.updated.is_empty() && self.ready.is_empty();
         !(self.requests.is_empty() || nothing)
     }
 
     /// When the waiting request expires or a delayed high watermark is due, whichever is first.
     pub fn deadline(&self) -> Option<Mono> {
         let request = self.requests.front()?;
-        Some(self.tell_marks_at.map_or(request.deadline, |at| at.min(request.deadline)))
+        Some(self.updates_due_at.map_or(request.deadline, |at| at.min(request.deadline)))
     }
 }
 
@@ -490,7 +499,7 @@ mod tests {
         }
     }
 
-    fn ask(position: i64) -> FetchState {
+    fn fetch(position: i64) -> FetchState {
         FetchState {
             cannot_append: false,
             leader: BrokerId(1),
@@ -505,16 +514,16 @@ mod tests {
 
     /// Serves the partition once with the given outcome.
     fn turn(session: &mut LeaderSession, now: Mono, served: Served) -> FollowerFetch {
-        let (at, ask) = session.next_turn(now).expect("a turn");
-        session.answered(at, served);
-        ask
+        let (at, fetch) = session.next_turn(now).expect("a turn");
+        session.record_served(at, served);
+        fetch
     }
 
     #[test]
     fn a_high_watermark_waits_for_records_but_not_for_long() {
         let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
         let start = Mono(0);
-        session.request(start, request(0, vec![(AT, ask(0))])).expect("in order");
+        session.request(start, request(0, vec![(AT, fetch(0))])).expect("in order");
         let records =
             Served::Records { bytes: 9, end: Offset(5), last_epoch: LeaderEpoch(0), bounds: bounds(0, 5) };
         assert!(
@@ -523,19 +532,19 @@ mod tests {
         );
         assert_eq!(session.finish(start), Some(0));
         // The follower has written them; the high watermark moves, and there is nothing to read.
-        session.request(start, request(1, vec![(AT, ask(5))])).expect("in order");
+        session.request(start, request(1, vec![(AT, fetch(5))])).expect("in order");
         assert!(turn(&mut session, start, Served::Parked { untold: true }).marks_may_wait);
         assert_eq!(session.finish(start), None);
         let due = start.after(OFFSET_UPDATE_DELAY);
         assert_eq!(session.deadline(), Some(due));
         assert!(session.next_turn(start).is_none());
-        let asked = turn(&mut session, due, Served::News { bounds: bounds(5, 5) });
-        assert!(!asked.marks_may_wait);
+        let fetch = turn(&mut session, due, Served::News { bounds: bounds(5, 5) });
+        assert!(!fetch.marks_may_wait);
         assert!(
-            session.next_turn(due).is_some_and(|(_, ask)| ask.marks_may_wait),
+            session.next_turn(due).is_some_and(|(_, fetch)| fetch.marks_may_wait),
             "the next move may wait again"
         );
-        session.answered(AT, Served::Parked { untold: false });
+        session.record_served(AT, Served::Parked { untold: false });
         assert_eq!(session.finish(due), Some(1));
     }
 
@@ -543,7 +552,7 @@ mod tests {
     fn offsets_sent_with_records_are_not_repeated() {
         let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
         let start = Mono(0);
-        session.request(start, request(0, vec![(AT, ask(5))])).expect("in order");
+        session.request(start, request(0, vec![(AT, fetch(5))])).expect("in order");
         turn(&mut session, start, Served::News { bounds: bounds(4, 5) });
         turn(&mut session, start, Served::Parked { untold: true });
         assert_eq!(session.finish(start), Some(0));
@@ -553,7 +562,7 @@ mod tests {
             Served::Records { bytes: 9, end: Offset(6), last_epoch: LeaderEpoch(0), bounds: bounds(5, 6) };
         turn(&mut session, start, records);
         assert_eq!(session.finish(start), Some(1));
-        session.request(start, request(2, vec![(AT, ask(6))])).expect("in order");
+        session.request(start, request(2, vec![(AT, fetch(6))])).expect("in order");
         turn(&mut session, start, Served::Parked { untold: false });
         assert!(session.next_turn(start.after(OFFSET_UPDATE_DELAY)).is_none());
     }

@@ -9,17 +9,33 @@
 //! - [`FollowerSession`]: the follower side of a fetch session.
 //! - [`BrokerLifecycle`]: registration, heartbeats and controlled shutdown.
 //!
+//! To follow one write, read these files in order. `docs/guide` explains the same rules with experiments.
+//!
+//! | File | Rule |
+//! |---|---|
+//! | `produce.rs` | The leader checks a write, appends it and delays the response |
+//! | `follower_fetch.rs` | It serves a follower, and learns how far that has come |
+//! | `fetch_response.rs` | The follower appends |
+//! | `high_watermark.rs` | The leader commits |
+//! | `isr_change.rs` | It proposes to remove or add a follower |
+//! | `role_change.rs` | A replica becomes leader or follower |
+//! | `truncation.rs` | A follower removes what the new leader lacks |
+//!
+//! Lines with [`seeded_bug!`](minikafka_model::seeded_bug) break a rule for a test, and can be skipped.
+//!
 //! The rules are Kafka's (KIP-101, KIP-279, KIP-320, KIP-497, KIP-841, KIP-903, KIP-966). The invariants are
 //! listed in docs/invariants.md.
 
-mod acks;
 mod batch_cache;
 mod config;
 mod consumer;
 mod damage;
+mod damaged_replica;
 mod deletion;
+mod deprecated;
 mod effect;
 mod event;
+mod fetch_response;
 mod follower;
 mod follower_fetch;
 mod follower_session;
@@ -31,16 +47,21 @@ mod isr_change;
 mod leader;
 mod leader_session;
 mod lifecycle;
+mod list_offsets;
 mod metadata;
 mod outcome;
 mod produce;
 mod progress;
+mod purgatory;
 mod read;
 mod reason;
 mod replica;
 mod replica_selector;
+mod role_change;
 mod seeded;
 mod set_aside;
+mod state;
+mod status;
 mod succession;
 mod throttle;
 mod transaction;
@@ -51,11 +72,10 @@ mod verification;
 
 pub use batch_cache::BatchCacheBudget;
 pub use config::ReplicaConfig;
-pub use consumer::{
-    ConsumerFetch, ConsumerFetchResult, EpochEndResult, Isolation, ListOffsetsResult, OffsetSpec,
-};
+pub use consumer::{ConsumerFetch, ConsumerFetchResult, Isolation};
 pub use damage::{ReplicaDamage, Severity};
 pub use deletion::Deletion;
+pub use deprecated::*;
 pub use effect::{Effect, IsrProposal, IsrResponse, StreamId};
 pub use event::{IsrDecision, ReplicaEvent};
 pub use follower::{FetchResponse, FetchState, Fetched, LeaderBounds, Next};
@@ -67,27 +87,19 @@ pub use lifecycle::{
     BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
     ShutDown,
 };
+pub use list_offsets::{EpochEndResult, ListOffsetsResult, OffsetLookup, OffsetSpec};
 pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, brokers_of};
 pub use outcome::{
     Acks, Bounds, Divergence, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas, Written,
 };
 pub use produce::Produce;
 pub use progress::Progress;
-pub use read::{OffsetLookup, ReadBatches, ReadLimit, ReadPlan};
-pub use reason::{Behind, Late, Reason};
-pub use replica::{Replica, ReplicaStatus, RoleName};
+pub use read::{ReadBatches, ReadLimit, ReadPlan};
+pub use reason::{LaggingReplica, Reason, UncommittedWrite};
+pub use replica::Replica;
 pub use seeded::{SeededBug, TransactionBug};
 pub use set_aside::SetAsideBatches;
+pub use status::{ReplicaStatus, RoleName};
 pub use throttle::{ThrottledReplicas, TokenBucket};
 pub use transaction::{TransactionRefusal, WriteMarker};
 pub use verification::VerificationGuard;
-
-// Previously released names.
-#[doc(hidden)]
-pub use self::{
-    BatchCacheBudget as RecentBudget, BrokerMetadata as BrokerFacts, ConsumerFetch as ConsumerAsk,
-    ConsumerFetchResult as ConsumerAnswer, EpochEndResult as EpochEndAnswer, FetchResponse as FetchedAnswer,
-    FetchState as Ask, FollowerFetch as FollowerAsk, FollowerFetchResult as FollowerAnswer,
-    HeartbeatResponse as HeartbeatAnswer, IsrResponse as IsrAnswer, ListOffsetsResult as OffsetAnswer,
-    PartitionMetadata as PartitionFacts,
-};

@@ -37,7 +37,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// A broker heartbeat request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The broker epoch.
     pub broker_epoch: BrokerEpoch,
     /// How far it has applied the metadata.
     pub metadata_offset: Option<MetadataOffset>,
@@ -84,24 +83,17 @@ pub enum ShutDown {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LifecycleEffect {
     /// Send a registration and pass the response and attempt number to [`BrokerLifecycle::registered`].
-    Register {
-        /// The attempt.
-        attempt: u64,
-    },
-    /// Send a heartbeat and pass the response to [`BrokerLifecycle::heartbeat_answered`]. At most one is in
+    Register { attempt: u64 },
+    /// Send a heartbeat and pass the response to [`BrokerLifecycle::handle_heartbeat_response`]. At most one is in
     /// flight.
     SendHeartbeat(Heartbeat),
     /// The applied metadata contains this incarnation's registration, so replicas may now take their roles
     /// (see [`BrokerLifecycle::sees_itself`]). Emitted once.
     SeesItself,
     /// The registration was accepted.
-    Registered {
-        /// The epoch.
-        broker_epoch: BrokerEpoch,
-    },
+    Registered { broker_epoch: BrokerEpoch },
     /// An attempt failed; the next follows after the heartbeat interval.
     RegistrationFailed {
-        /// The attempt.
         attempt: u64,
         /// The error code, or `None` if no controller responded.
         code: Option<ErrorCode>,
@@ -112,10 +104,7 @@ pub enum LifecycleEffect {
         last: Option<ErrorCode>,
     },
     /// A heartbeat was refused.
-    HeartbeatRefused {
-        /// The error code.
-        code: ErrorCode,
-    },
+    HeartbeatRefused { code: ErrorCode },
     /// The controller has unfenced this broker.
     Unfenced,
     /// The controller has fenced this broker.
@@ -136,9 +125,9 @@ pub struct BrokerLifecycle {
     own: Option<OwnRegistration>,
     ready: bool,
     fenced: bool,
-    heartbeat_under_way: bool,
+    heartbeat_in_flight: bool,
     /// Whether the state changed while a heartbeat was in flight.
-    again: bool,
+    heartbeat_again: bool,
     next: Mono,
     stopping: Option<Stopping>,
 }
@@ -153,7 +142,7 @@ enum Phase {
 #[derive(Debug, Clone, Copy)]
 struct Stopping {
     since: Mono,
-    heard: Mono,
+    last_response: Mono,
 }
 
 impl BrokerLifecycle {
@@ -169,8 +158,8 @@ impl BrokerLifecycle {
             own: None,
             ready: false,
             fenced: true,
-            heartbeat_under_way: false,
-            again: false,
+            heartbeat_in_flight: false,
+            heartbeat_again: false,
             next: now,
             stopping: None,
         }
@@ -200,7 +189,7 @@ impl BrokerLifecycle {
         let stop = self.stopping.map(|stopping| self.stop_limit(stopping));
         let own = match self.phase {
             Phase::Registering => Some(self.next.min(self.started.after(self.config.registration_timeout))),
-            Phase::Registered(_) if self.heartbeat_under_way => None,
+            Phase::Registered(_) if self.heartbeat_in_flight => None,
             Phase::Registered(_) => Some(self.next),
             Phase::Ended => return None,
         };
@@ -211,7 +200,7 @@ impl BrokerLifecycle {
         stopping
             .since
             .after(self.config.shutdown_timeout)
-            .min(stopping.heard.after(self.config.session_timeout))
+            .min(stopping.last_response.after(self.config.session_timeout))
     }
 
     /// Runs the timers that are due.
@@ -235,9 +224,9 @@ impl BrokerLifecycle {
                 }
             }
             Phase::Registered(broker_epoch) => {
-                if !self.heartbeat_under_way && now >= self.next {
-                    self.heartbeat_under_way = true;
-                    self.again = false;
+                if !self.heartbeat_in_flight && now >= self.next {
+                    self.heartbeat_in_flight = true;
+                    self.heartbeat_again = false;
                     self.next = now.after(self.config.heartbeat_interval);
                     out.push(LifecycleEffect::SendHeartbeat(Heartbeat {
                         broker_epoch,
@@ -257,13 +246,13 @@ impl BrokerLifecycle {
         &mut self,
         now: Mono,
         attempt: u64,
-        answer: Result<BrokerEpoch, Option<ErrorCode>>,
+        response: Result<BrokerEpoch, Option<ErrorCode>>,
         out: &mut Vec<LifecycleEffect>,
     ) {
         if self.phase != Phase::Registering {
             return;
         }
-        match answer {
+        match response {
             Ok(broker_epoch) => {
                 self.phase = Phase::Registered(broker_epoch);
                 self.next = now;
@@ -313,7 +302,7 @@ impl BrokerLifecycle {
         if self.stopping.is_some() || self.phase == Phase::Ended {
             return;
         }
-        self.stopping = Some(Stopping { since: now, heard: now });
+        self.stopping = Some(Stopping { since: now, last_response: now });
         match self.phase {
             Phase::Registered(_) => self.heartbeat_now(now, out),
             Phase::Registering | Phase::Ended => self.end(ShutDown::NotRegistered, out),
@@ -321,25 +310,29 @@ impl BrokerLifecycle {
     }
 
     /// Handles a heartbeat response; `Err(None)` means that no active controller responded.
-    pub fn heartbeat_answered(
+    pub fn handle_heartbeat_response(
         &mut self,
         now: Mono,
-        answer: Result<HeartbeatResponse, Option<ErrorCode>>,
+        response: Result<HeartbeatResponse, Option<ErrorCode>>,
         out: &mut Vec<LifecycleEffect>,
     ) {
-        self.heartbeat_under_way = false;
+        self.heartbeat_in_flight = false;
         if self.phase == Phase::Ended {
             return;
         }
-        match answer {
-            Ok(answer) => {
-                if answer.fenced != self.fenced {
-                    self.fenced = answer.fenced;
-                    out.push(if answer.fenced { LifecycleEffect::Fenced } else { LifecycleEffect::Unfenced });
+        match response {
+            Ok(response) => {
+                if response.fenced != self.fenced {
+                    self.fenced = response.fenced;
+                    out.push(if response.fenced {
+                        LifecycleEffect::Fenced
+                    } else {
+                        LifecycleEffect::Unfenced
+                    });
                 }
                 if let Some(stopping) = &mut self.stopping {
-                    stopping.heard = now;
-                    if answer.should_shut_down {
+                    stopping.last_response = now;
+                    if response.should_shut_down {
                         self.end(ShutDown::Granted, out);
                         return;
                     }
@@ -353,7 +346,7 @@ impl BrokerLifecycle {
                 }
             }
         }
-        if self.again {
+        if self.heartbeat_again {
             self.heartbeat_now(now, out);
         }
     }
@@ -363,8 +356,8 @@ impl BrokerLifecycle {
         if !matches!(self.phase, Phase::Registered(_)) {
             return;
         }
-        if self.heartbeat_under_way {
-            self.again = true;
+        if self.heartbeat_in_flight {
+            self.heartbeat_again = true;
         } else {
             self.next = now;
             self.tick(now, out);

@@ -27,18 +27,18 @@ impl Fixture {
         let mut it = Fixture::new();
         it.lifecycle.tick(at(0), &mut it.out);
         it.lifecycle.registered(at(10), 1, Ok(EPOCH), &mut it.out);
-        it.lifecycle.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
+        it.lifecycle.handle_heartbeat_response(at(15), Ok(response(true, false)), &mut it.out);
         let own = OwnRegistration { broker_epoch: EPOCH, fenced: true };
         it.lifecycle.metadata(at(20), MetadataOffset(17), Some(own), &mut it.out);
-        it.lifecycle.heartbeat_answered(at(25), Ok(answer(true, false)), &mut it.out);
+        it.lifecycle.handle_heartbeat_response(at(25), Ok(response(true, false)), &mut it.out);
         it.lifecycle.ready(at(30), &mut it.out);
-        it.lifecycle.heartbeat_answered(at(35), Ok(answer(false, false)), &mut it.out);
+        it.lifecycle.handle_heartbeat_response(at(35), Ok(response(false, false)), &mut it.out);
         assert!(!it.lifecycle.fenced() && it.lifecycle.sees_itself());
         it
     }
 }
 
-fn answer(fenced: bool, should_shut_down: bool) -> HeartbeatResponse {
+fn response(fenced: bool, should_shut_down: bool) -> HeartbeatResponse {
     HeartbeatResponse { caught_up: true, fenced, should_shut_down }
 }
 
@@ -75,14 +75,14 @@ fn a_state_change_triggers_a_heartbeat() {
     // The broker becomes ready during the first heartbeat, so the second follows its response.
     it.lifecycle.ready(at(12), &mut it.out);
     assert!(it.took().is_empty());
-    it.lifecycle.heartbeat_answered(at(15), Ok(answer(true, false)), &mut it.out);
+    it.lifecycle.handle_heartbeat_response(at(15), Ok(response(true, false)), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, false));
-    it.lifecycle.heartbeat_answered(at(20), Ok(answer(true, false)), &mut it.out);
+    it.lifecycle.handle_heartbeat_response(at(20), Ok(response(true, false)), &mut it.out);
     // Applying its own registration triggers another heartbeat.
     let own = OwnRegistration { broker_epoch: EPOCH, fenced: true };
     it.lifecycle.metadata(at(30), MetadataOffset(18), Some(own), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, false));
-    it.lifecycle.heartbeat_answered(at(33), Ok(answer(false, false)), &mut it.out);
+    it.lifecycle.handle_heartbeat_response(at(33), Ok(response(false, false)), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Unfenced]);
     assert_eq!(it.lifecycle.next_wake(), Some(at(2030)));
 }
@@ -103,11 +103,11 @@ fn a_controlled_shutdown_hands_over_first() {
     it.took();
     it.lifecycle.shut_down(at(1000), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, true));
-    it.lifecycle.heartbeat_answered(at(1010), Ok(answer(false, false)), &mut it.out);
+    it.lifecycle.handle_heartbeat_response(at(1010), Ok(response(false, false)), &mut it.out);
     assert_eq!(it.lifecycle.next_wake(), Some(at(1060)));
     it.lifecycle.tick(at(1060), &mut it.out);
     assert_eq!(wants(it.took().last()), (false, true));
-    it.lifecycle.heartbeat_answered(at(1070), Ok(answer(true, true)), &mut it.out);
+    it.lifecycle.handle_heartbeat_response(at(1070), Ok(response(true, true)), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::Fenced, LifecycleEffect::ShutDownNow(ShutDown::Granted)]);
 }
 
@@ -117,7 +117,7 @@ fn without_a_quorum_the_shutdown_is_bounded() {
     it.took();
     it.lifecycle.shut_down(at(1000), &mut it.out);
     for n in 0..80 {
-        it.lifecycle.heartbeat_answered(at(1000 + n * 100), Err(None), &mut it.out);
+        it.lifecycle.handle_heartbeat_response(at(1000 + n * 100), Err(None), &mut it.out);
         it.lifecycle.tick(at(1100 + n * 100), &mut it.out);
     }
     assert!(it.took().iter().all(|effect| matches!(effect, LifecycleEffect::SendHeartbeat(_))));

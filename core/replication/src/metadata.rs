@@ -16,9 +16,7 @@ pub struct PartitionMetadata {
     pub adding: BTreeSet<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader came from an unclean election and has not reported itself recovered yet.
     pub recovery: Recovery,

@@ -8,8 +8,7 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, WallMs};
 use minikafka_storage::ProducerRefusal;
 use serde::Serialize;
 
-use crate::Behind;
-use crate::reason::All;
+use crate::reason::{LaggingReplica, LaggingReplicas};
 
 /// Why a request failed the leadership or leader epoch check (KIP-320).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +150,7 @@ pub struct TooFewReplicas {
     /// `min.insync.replicas` as configured.
     pub configured: usize,
     /// The replicas outside the ISR.
-    pub missing: Vec<Behind>,
+    pub missing: Vec<LaggingReplica>,
 }
 
 impl fmt::Display for TooFewReplicas {
@@ -166,7 +165,11 @@ impl fmt::Display for TooFewReplicas {
             self.needed,
             self.configured
         )?;
-        if self.missing.is_empty() { Ok(()) } else { write!(f, " Missing: {}.", All(&self.missing)) }
+        if self.missing.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " Missing: {}.", LaggingReplicas(&self.missing))
+        }
     }
 }
 
@@ -233,7 +236,6 @@ impl fmt::Display for ProduceDone {
 /// Where two logs diverge: the largest local epoch not above the requested one, and its end offset (KIP-279).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// Its end offset, exclusive.
     pub end_offset: Offset,
@@ -242,10 +244,7 @@ pub struct Divergence {
 /// The bounds of a log at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// The log start offset.
     pub log_start: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The log end offset.
     pub log_end: Offset,
 }

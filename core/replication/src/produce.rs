@@ -1,18 +1,24 @@
-//! Appends a producer's batch on the leader.
+//! A write on the leader: it is checked, appended and then acknowledged as its `acks` setting requires.
+//!
+//! The two errors of `acks=all` differ in what they leave behind. NOT_ENOUGH_REPLICAS comes before the append,
+//! so nothing is stored. REQUEST_TIMED_OUT comes after it, so the record may still be committed.
 
 use std::time::Duration;
 
 use minikafka_model::batch::{Batch, BatchRefusal, Checked};
-use minikafka_model::{Mono, Now, Offset, Ticket, WallMs};
-use minikafka_storage::{Appended, LogError, ProducerVerdict, Reach, SyncUpto};
+use minikafka_model::{Mono, Now, Offset, Ticket, WallMs, seeded_bug};
+use minikafka_storage::{LogError, ProducerVerdict, Reach};
 
-use crate::acks::Waiter;
+use crate::effect::Effect;
+use crate::event::ReplicaEvent;
+use crate::invariant::invariant;
 use crate::leader::Leader;
-use crate::replica::{Context, Online, Role};
-use crate::{
-    Acks, Behind, Effect, Late, NotServed, ProduceDone, ProduceRefusal, Produced, Progress, Reason,
-    ReplicaEvent, SeededBug, TooFewReplicas, Written,
-};
+use crate::outcome::{Acks, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas, Written};
+use crate::progress::Progress;
+use crate::reason::{LaggingReplica, Reason, UncommittedWrite};
+use crate::replica::Replica;
+use crate::seeded::SeededBug;
+use crate::state::ReplicaState;
 
 /// Extra time for an acks=1 write to be synced. Kafka ignores its timeout, so a client may send 0.
 const SYNC_GRACE: Duration = Duration::from_secs(30);
@@ -30,208 +36,236 @@ pub struct Produce {
     pub deadline: Mono,
 }
 
-impl Online {
-    /// Runs the checks in Kafka's order, appends the batch and registers a waiter if needed.
-    pub(crate) fn produce(
+/// Who wrote a batch, like Kafka's `AppendOrigin`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AppendOrigin {
+    Client,
+    /// A coordinator has already applied its records, so neither their size nor their sequence is checked.
+    Coordinator,
+}
+
+impl Replica {
+    /// Appends a client's batch. Where transactions are in use, call [`Replica::produce_verified`].
+    pub fn produce(&mut self, now: Now, produce: Produce, out: &mut Vec<Effect>) -> Produced {
+        self.append(now, produce, AppendOrigin::Client, out)
+    }
+
+    pub(crate) fn append(
         &mut self,
         now: Now,
         produce: Produce,
-        check_producer: bool,
+        origin: AppendOrigin,
         out: &mut Vec<Effect>,
-    ) -> Result<Produced, LogError> {
-        let batch = match self.admit(now.mono, &produce, out) {
-            Ok(()) => match produce.batch {
-                Ok(batch) => batch,
-                Err(refusal) => return Ok(Produced::Refused(ProduceRefusal::Batch(refusal))),
-            },
-            Err(refusal) => {
-                if let Ok(batch) = &produce.batch {
-                    self.log.batch_refused(batch.header());
-                }
-                return Ok(Produced::Refused(refusal));
-            }
-        };
-        let (size, limit) = (batch.header().size, self.log.config().segment_bytes as usize);
-        // A coordinator has already applied its records, so an oversized batch gets a segment of its own.
-        if check_producer && size > limit {
-            return Ok(Produced::Refused(ProduceRefusal::LargerThanSegment { size, limit }));
-        }
-        let verdict = if !check_producer || self.context.config.has(SeededBug::SequenceNotChecked) {
-            ProducerVerdict::Accept
-        } else {
-            self.log.producers().validate(batch.header())
-        };
-        let written = match verdict {
-            ProducerVerdict::Accept => match self.append_as_leader(now, batch, out) {
-                Ok(written) => written,
-                Err(error) if error.reach() == Reach::Call => {
-                    let why = error.to_string();
-                    if let Role::Leader(leader) = &mut self.role {
-                        leader.no_room = Some(why.clone());
+    ) -> Produced {
+        let produced = self.run(out, |role, replica, out| {
+            let leader = role.as_leader_mut().ok_or(ProduceRefusal::NotServed(NotServed::NotLeader));
+            match leader.and_then(|leader| {
+                leader.check_writable(replica, now.mono, produce.acks, out).map(|()| leader)
+            }) {
+                Ok(leader) => leader.append_records(replica, now, produce, origin, out),
+                Err(refusal) => {
+                    if let Ok(batch) = &produce.batch {
+                        replica.log.batch_refused(batch.header());
                     }
-                    return Ok(Produced::Refused(ProduceRefusal::NotWritten { why }));
+                    Ok(Produced::Refused(refusal))
                 }
-                Err(error) => return Err(error),
-            },
-            ProducerVerdict::Duplicate(known) => Written {
-                base_offset: known.base_offset(),
-                last_offset: known.last_offset,
-                log_append_time: self.context.config.log_append_time.then_some(WallMs(known.timestamp)),
-                log_start_offset: self.log.start_offset(),
-                duplicate: true,
-            },
-            ProducerVerdict::Refuse(refusal) => {
-                let log_start_offset = self.log.start_offset();
-                return Ok(Produced::Refused(ProduceRefusal::Producer { refusal, log_start_offset }));
             }
-        };
-        if !written.duplicate {
-            if let Role::Leader(leader) = &mut self.role {
-                leader.wake_streams(out);
-            }
-            self.raise_high_watermark(now.mono, out);
-        }
-        Ok(self.answer_or_wait(written, produce.acks, produce.ticket, produce.deadline))
+        });
+        produced.unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.unavailable_error())))
     }
 
-    /// Checks leadership and, for acks=all, the minimum ISR.
-    fn admit(&mut self, now: Mono, produce: &Produce, out: &mut Vec<Effect>) -> Result<(), ProduceRefusal> {
-        let read_only = self.is_read_only();
-        let Role::Leader(leader) = &mut self.role else {
-            return Err(ProduceRefusal::NotServed(NotServed::NotLeader));
-        };
-        if read_only {
-            return Err(ProduceRefusal::NotServed(NotServed::Offline));
-        }
-        if !leader.admitted {
-            return Err(match leader.no_room.clone() {
-                Some(why) => ProduceRefusal::NotWritten { why },
-                None => ProduceRefusal::NotServed(NotServed::NotLeader),
-            });
-        }
-        if produce.acks == Acks::All && leader.below_min_isr(&self.context) {
-            let few = leader.too_few(now, &self.context);
-            if leader.refusal_reported != Some(leader.isr.partition_epoch()) {
-                leader.refusal_reported = Some(leader.isr.partition_epoch());
-                let event = ReplicaEvent::Refusal { reason: Reason::IsrTooSmall, few: few.clone() };
-                out.push(Effect::Emit(event));
-            }
-            return Err(ProduceRefusal::NotEnoughReplicas(few));
-        }
-        Ok(())
-    }
-
-    fn append_as_leader(
-        &mut self,
-        now: Now,
-        batch: Batch<Checked>,
-        out: &mut Vec<Effect>,
-    ) -> Result<Written, LogError> {
-        let base_offset = self.log.end_offset();
-        let Role::Leader(leader) = &mut self.role else { unreachable!("admitted only on a leader") };
-        leader.samples.take(now.mono, base_offset, self.context.config.lag_time_max);
-        let log_append_time = self.context.config.log_append_time.then_some(now.wall);
-        let last_offset = Offset(base_offset.0 + i64::from(batch.header().last_offset_delta));
-        let batch = batch.assign(base_offset, leader.epoch, log_append_time);
-        let appended = self.log.append(std::slice::from_ref(&batch), now.wall)?;
-        leader.no_room = None;
-        if !leader.progress.is_empty() {
-            leader.recent.appended(batch);
-        }
-        self.after_append(appended, out)?;
-        let log_start_offset = self.log.start_offset();
-        Ok(Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
-    }
-
-    /// Schedules the work that follows an append.
-    pub(crate) fn after_append(
-        &mut self,
-        appended: Option<Appended>,
-        out: &mut Vec<Effect>,
-    ) -> Result<(), LogError> {
-        let Some(appended) = appended else { return Ok(()) };
-        if appended.epochs_changed {
-            out.push(Effect::SaveEpochs(self.log.epoch_checkpoint()));
-        }
-        if appended.rolled {
-            out.push(Effect::SyncDue(SyncUpto::Sealed));
-        }
-        if appended.sync_due {
-            self.flush(appended.base_offset, out)?;
-        }
-        Ok(())
-    }
-
-    fn answer_or_wait(&mut self, written: Written, acks: Acks, ticket: Ticket, deadline: Mono) -> Produced {
-        let committed = written.last_offset < self.high_watermark;
-        let flushed = written.last_offset < self.flushed_end();
-        let Role::Leader(leader) = &mut self.role else { unreachable!("admitted only on a leader") };
-        if acks == Acks::Leader && !flushed {
-            let deadline = deadline.after(SYNC_GRACE);
-            leader.waiters.add_unflushed(ticket, Waiter { written, leader_epoch: leader.epoch, deadline });
-            return Produced::Waiting(written);
-        }
-        if acks != Acks::All || committed || self.context.config.has(SeededBug::AckOnAppend) {
-            // NOT_ENOUGH_REPLICAS_AFTER_APPEND is impossible: the ISR was checked under the same lock.
-            return Produced::Done(written);
-        }
-        leader.waiters.add(ticket, Waiter { written, leader_epoch: leader.epoch, deadline });
-        Produced::Waiting(written)
-    }
-
-    /// Fails expired writes with REQUEST_TIMED_OUT. Their records stay in the log.
-    pub(crate) fn expire_writes(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let high_watermark = self.high_watermark;
-        let Role::Leader(leader) = &mut self.role else { return };
-        let expired = leader.waiters.expired(now);
-        if let Some((_, waiter)) = expired.last() {
-            let late = leader.late(now, waiter.written.last_offset, high_watermark, &self.context);
-            out.push(Effect::Emit(ReplicaEvent::Timeout(late)));
-        }
-        for (ticket, waiter) in expired {
-            out.push(Effect::Produced { ticket, done: ProduceDone::TimedOut(waiter.written) });
-        }
+    /// Explains why a record is not committed. `None` if this replica is no longer the leader.
+    pub fn explain_uncommitted(&self, now: Mono, last_offset: Offset) -> Option<UncommittedWrite> {
+        self.as_leader().map(|(leader, replica)| leader.explain_uncommitted(replica, now, last_offset))
     }
 }
 
 impl Leader {
-    /// Collects the details of a NOT_ENOUGH_REPLICAS error.
-    fn too_few(&self, now: Mono, context: &Context) -> TooFewReplicas {
-        let outside = self.progress.iter().filter(|(broker, _)| !self.isr.committed().contains(broker));
-        TooFewReplicas {
-            isr: self.isr.committed().iter().copied().collect(),
-            needed: self.needed(context),
-            configured: context.config.min_insync_replicas,
-            missing: outside.map(|(broker, progress)| Behind::of(*broker, progress, now)).collect(),
+    /// Rejects `acks=all` while the ISR is below `min.insync.replicas`. "All" means the ISR, which can shrink
+    /// to the leader alone. Without a minimum, one lost disk would then lose acknowledged records.
+    ///
+    /// Only the committed ISR is counted. A dead follower is a member until the controller has removed it, so
+    /// until then writes pass this check, and time out.
+    fn check_writable(
+        &mut self,
+        replica: &ReplicaState,
+        now: Mono,
+        acks: Acks,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), ProduceRefusal> {
+        if replica.is_read_only() {
+            return Err(ProduceRefusal::NotServed(NotServed::Offline));
+        }
+        if !self.accepts_writes {
+            return Err(match self.disk_full.clone() {
+                Some(why) => ProduceRefusal::NotWritten { why },
+                None => ProduceRefusal::NotServed(NotServed::NotLeader),
+            });
+        }
+        if acks == Acks::All && self.is_under_min_isr(replica) {
+            let details = self.describe_small_isr(replica, now);
+            if self.rejection_reported.replace(self.isr.partition_epoch()) != Some(self.isr.partition_epoch())
+            {
+                out.push(Effect::Emit(ReplicaEvent::Refusal {
+                    reason: Reason::IsrTooSmall,
+                    few: details.clone(),
+                }));
+            }
+            return Err(ProduceRefusal::NotEnoughReplicas(details));
+        }
+        Ok(())
+    }
+
+    /// Checks the batch and its producer's sequence, in Kafka's order, and appends it.
+    ///
+    /// A producer that got no response sends its batch again. Its sequence number identifies the duplicate,
+    /// which is not appended but waits for the first copy to be committed.
+    fn append_records(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        produce: Produce,
+        origin: AppendOrigin,
+        out: &mut Vec<Effect>,
+    ) -> Result<Produced, LogError> {
+        let refuse = |refusal| Ok(Produced::Refused(refusal));
+        let batch = match produce.batch {
+            Ok(batch) => batch,
+            Err(invalid) => return refuse(ProduceRefusal::Batch(invalid)),
+        };
+        let (size, limit) = (batch.header().size, replica.log.config().segment_bytes as usize);
+        let verdict = match origin {
+            AppendOrigin::Client if size > limit => {
+                return refuse(ProduceRefusal::LargerThanSegment { size, limit });
+            }
+            AppendOrigin::Client => replica.log.producers().validate(batch.header()),
+            AppendOrigin::Coordinator => ProducerVerdict::Accept,
+        };
+        seeded_bug!(replica.config, SequenceNotChecked => let verdict = ProducerVerdict::Accept);
+        let log_start_offset = replica.log.start_offset();
+        let written = match verdict {
+            ProducerVerdict::Accept => match self.append_to_log(replica, now, batch, out) {
+                Ok(written) => written,
+                Err(error) if error.reach() == Reach::Call => {
+                    self.disk_full = Some(error.to_string());
+                    return refuse(ProduceRefusal::NotWritten { why: error.to_string() });
+                }
+                Err(error) => return Err(error),
+            },
+            ProducerVerdict::Duplicate(first) => Written {
+                base_offset: first.base_offset(),
+                last_offset: first.last_offset,
+                log_append_time: replica.config.log_append_time.then_some(WallMs(first.timestamp)),
+                log_start_offset,
+                duplicate: true,
+            },
+            ProducerVerdict::Refuse(refusal) => {
+                return refuse(ProduceRefusal::Producer { refusal, log_start_offset });
+            }
+        };
+        Ok(self.acknowledge_or_delay(replica, written, produce.acks, produce.ticket, produce.deadline))
+    }
+
+    /// Stamps the batch with its offsets and the leader epoch, appends it and wakes the followers.
+    fn append_to_log(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        batch: Batch<Checked>,
+        out: &mut Vec<Effect>,
+    ) -> Result<Written, LogError> {
+        let base_offset = replica.log.end_offset();
+        self.samples.record(now.mono, base_offset, replica.config.lag_time_max);
+        let log_append_time = replica.config.log_append_time.then_some(now.wall);
+        let batch = batch.assign(base_offset, replica.leader_epoch, log_append_time);
+        let last_offset = batch.header().last_offset();
+        let appended = replica.log.append(std::slice::from_ref(&batch), now.wall)?;
+        let log_end = replica.log.end_offset();
+        invariant!(
+            "I7",
+            log_end == batch.header().next_offset(),
+            "offset {last_offset} is not the last before {log_end}"
+        );
+        self.disk_full = None;
+        if !self.followers.is_empty() {
+            self.batch_cache.appended(batch);
+        }
+        if let Some(unsynced) = replica.after_append(appended, out) {
+            replica.flush_as_leader(unsynced, out)?;
+        }
+        self.wake_streams(out);
+        // A leader that is alone in its ISR commits at once.
+        self.maybe_increment_high_watermark(replica, now.mono, out);
+        let log_start_offset = replica.log.start_offset();
+        Ok(Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
+    }
+
+    /// `acks=all` waits for the high watermark. `acks=1` does not, so its record is lost if the leader dies
+    /// before the next leader has fetched it.
+    fn acknowledge_or_delay(
+        &mut self,
+        replica: &ReplicaState,
+        written: Written,
+        acks: Acks,
+        ticket: Ticket,
+        deadline: Mono,
+    ) -> Produced {
+        let is_committed = written.last_offset < replica.high_watermark;
+        seeded_bug!(replica.config, AckOnAppend => let is_committed = true);
+        match acks {
+            Acks::All if !is_committed => self.purgatory.await_commit(ticket, written, deadline),
+            Acks::Leader if written.last_offset >= replica.flushed_end() => {
+                self.purgatory.await_sync(ticket, written, deadline.after(SYNC_GRACE));
+            }
+            Acks::All | Acks::Leader | Acks::None => return Produced::Done(written),
+        }
+        Produced::Waiting(written)
+    }
+
+    /// Fails expired writes with REQUEST_TIMED_OUT. Their records stay in the log: followers may have copied
+    /// them, and a leader never truncates.
+    pub(crate) fn expire_writes(&mut self, replica: &ReplicaState, now: Mono, out: &mut Vec<Effect>) {
+        let expired = self.purgatory.take_expired(now);
+        if let Some((_, written)) = expired.last() {
+            out.push(Effect::Emit(ReplicaEvent::Timeout(self.explain_uncommitted(
+                replica,
+                now,
+                written.last_offset,
+            ))));
+        }
+        for (ticket, written) in expired {
+            out.push(Effect::Produced { ticket, done: ProduceDone::TimedOut(written) });
         }
     }
 
-    /// What keeps the record at `last_offset` from being committed.
-    pub(crate) fn late(
+    fn describe_small_isr(&self, replica: &ReplicaState, now: Mono) -> TooFewReplicas {
+        let outside = self.followers.iter().filter(|(id, _)| !self.isr.committed().contains(id));
+        TooFewReplicas {
+            isr: self.isr.committed().iter().copied().collect(),
+            needed: replica.effective_min_isr(),
+            configured: replica.config.min_insync_replicas,
+            missing: outside.map(|(id, progress)| LaggingReplica::of(*id, progress, now)).collect(),
+        }
+    }
+
+    fn explain_uncommitted(
         &self,
+        replica: &ReplicaState,
         now: Mono,
         last_offset: Offset,
-        high_watermark: Offset,
-        context: &Context,
-    ) -> Late {
-        let lacks = |progress: &Progress| progress.acknowledged.is_none_or(|end| end <= last_offset);
-        let lacking = self
-            .progress
-            .iter()
-            .filter(|(broker, progress)| self.isr.may_contain(**broker) && lacks(progress))
-            .map(|(broker, progress)| Behind::of(*broker, progress, now))
-            .collect();
-        Late {
-            reason: if self.below_min_isr(context) { Reason::IsrTooSmall } else { Reason::MembersLackIt },
+    ) -> UncommittedWrite {
+        let lacks_it = |progress: &Progress| progress.acknowledged.is_none_or(|end| end <= last_offset);
+        let lacking =
+            self.followers.iter().filter(|(id, it)| self.isr.maximal_contains(**id) && lacks_it(it));
+        let pending_for = self.isr.in_flight().then(|| now.since(self.isr_proposed_at));
+        UncommittedWrite {
+            reason: if self.is_under_min_isr(replica) { Reason::IsrTooSmall } else { Reason::MembersLackIt },
             last_offset,
-            high_watermark,
-            lacking,
+            high_watermark: replica.high_watermark,
+            lacking: lacking.map(|(id, progress)| LaggingReplica::of(*id, progress, now)).collect(),
             members: self.isr.committed().len(),
-            needed: self.needed(context),
-            isr_change_waits_ms: self
-                .isr
-                .in_flight()
-                .then(|| u64::try_from(now.since(self.isr_proposed_at).as_millis()).unwrap_or(u64::MAX)),
+            needed: replica.effective_min_isr(),
+            isr_change_waits_ms: pending_for.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct CaughtUpSamples {
 
 impl CaughtUpSamples {
     /// Records a sample. Called before each append and for each fetch response.
-    pub(crate) fn take(&mut self, now: Mono, log_end: Offset, lag_time_max: Duration) {
+    pub(crate) fn record(&mut self, now: Mono, log_end: Offset, lag_time_max: Duration) {
         if let Some((time, end)) = self.samples.back_mut()
             && *end == log_end
         {
@@ -56,7 +56,7 @@ pub struct Progress {
     pub broker_epoch: Option<BrokerEpoch>,
     /// When the follower was last caught up, if ever in this leader epoch.
     pub caught_up: Option<Mono>,
-    /// When the follower last fetched.
+    /// Last fetch time.
     pub asked: Option<Mono>,
     /// The follower is behind, and lacks the disk space or file descriptors to catch up.
     pub cannot_append: bool,
@@ -68,9 +68,26 @@ impl Progress {
         Progress { caught_up: member.then_some(now), ..Progress::default() }
     }
 
+    /// Forgets the progress of an earlier incarnation, which may have lost records in its restart.
+    pub(crate) fn set_broker_epoch(&mut self, broker_epoch: BrokerEpoch) {
+        let previous = self.broker_epoch.replace(broker_epoch);
+        if previous != Some(broker_epoch) {
+            self.acknowledged = None;
+            self.caught_up = self.caught_up.filter(|_| previous.is_none());
+        }
+    }
+
+    /// A follower that has what the leader had at some time was caught up as of that time. Under steady load
+    /// it never has the leader's *current* log end, and must not be removed for that.
+    pub(crate) fn refresh_caught_up(&mut self, samples: &CaughtUpSamples) {
+        if let Some(acknowledged) = self.acknowledged {
+            self.caught_up = self.caught_up.max(samples.covered_by(acknowledged));
+        }
+    }
+
     /// Whether the follower was last caught up longer ago than the limit. Equal log end offsets always count
     /// as in sync (KAFKA-7152).
-    pub(crate) fn out_of_sync(&self, now: Mono, log_end: Offset, limit: Duration) -> bool {
+    pub(crate) fn is_out_of_sync(&self, now: Mono, log_end: Offset, limit: Duration) -> bool {
         self.acknowledged != Some(log_end) && !self.caught_up_within(now, limit)
     }
 
@@ -94,7 +111,7 @@ mod tests {
     fn a_follower_that_is_always_a_little_behind_stays_caught_up() {
         let mut samples = CaughtUpSamples::default();
         for n in 0..1000 {
-            samples.take(at(n * 20), Offset(n as i64), LAG);
+            samples.record(at(n * 20), Offset(n as i64), LAG);
         }
         // It has acknowledged what the log held half a second ago.
         let caught_up = samples.covered_by(Offset(975)).expect("a sample");
@@ -107,23 +124,23 @@ mod tests {
     #[test]
     fn the_newest_covered_sample_counts() {
         let mut samples = CaughtUpSamples::default();
-        samples.take(at(0), Offset(0), LAG);
-        samples.take(at(100), Offset(5), LAG);
-        samples.take(at(300), Offset(9), LAG);
+        samples.record(at(0), Offset(0), LAG);
+        samples.record(at(100), Offset(5), LAG);
+        samples.record(at(300), Offset(9), LAG);
         assert_eq!(samples.covered_by(Offset(5)), Some(at(100)));
         assert_eq!(samples.covered_by(Offset(8)), Some(at(100)));
         assert_eq!(samples.covered_by(Offset(9)), Some(at(300)));
-        samples.take(at(900), Offset(9), LAG);
+        samples.record(at(900), Offset(9), LAG);
         assert_eq!(samples.covered_by(Offset(9)), Some(at(900)));
     }
 
     #[test]
     fn equal_log_ends_are_in_sync_for_ever() {
         let mut progress = Progress::at_epoch_start(true, at(0));
-        assert!(!progress.out_of_sync(at(9_000), Offset(5), LAG), "it has a full lag time to show up");
-        assert!(progress.out_of_sync(at(10_001), Offset(5), LAG));
+        assert!(!progress.is_out_of_sync(at(9_000), Offset(5), LAG), "it has a full lag time to show up");
+        assert!(progress.is_out_of_sync(at(10_001), Offset(5), LAG));
         progress.acknowledged = Some(Offset(5));
-        assert!(!progress.out_of_sync(at(10_000_000), Offset(5), LAG));
-        assert!(progress.out_of_sync(at(10_000_000), Offset(6), LAG));
+        assert!(!progress.is_out_of_sync(at(10_000_000), Offset(5), LAG));
+        assert!(progress.is_out_of_sync(at(10_000_000), Offset(6), LAG));
     }
 }

@@ -1,10 +1,8 @@
 //! Reads that are planned under the lock and carried out without it.
 
 use bytes::Bytes;
-use minikafka_model::{LeaderEpoch, Offset, WallMs};
-use minikafka_storage::{AbortedTransaction, LogError, LogReader, ReadStop, TimeHit};
-
-use crate::ListOffsetsResult;
+use minikafka_model::{LeaderEpoch, Offset};
+use minikafka_storage::{AbortedTransaction, LogError, LogReader, ReadStop};
 
 /// How much may be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,45 +91,5 @@ impl ReadPlan {
             }
             Err(error) => Err(error),
         }
-    }
-}
-
-/// A timestamp lookup (ListOffsets) on a snapshot of the log.
-#[derive(Debug, Clone)]
-pub struct OffsetLookup {
-    pub(crate) reader: LogReader,
-    /// None: the record with the largest timestamp.
-    pub(crate) at_or_after: Option<WallMs>,
-    /// The high watermark or the last stable offset.
-    pub(crate) upto: Offset,
-    pub(crate) behind_epoch_start: bool,
-}
-
-impl OffsetLookup {
-    /// Performs the lookup. A match that the consumer cannot read yet is reported as not found, or as not
-    /// available until the high watermark reaches the start of the leader's epoch.
-    ///
-    /// # Errors
-    /// An I/O error or corrupt data.
-    pub fn run(self) -> Result<ListOffsetsResult, LogError> {
-        let found = match self.at_or_after {
-            Some(time) => self.reader.lookup_time(time),
-            None => self.reader.max_timestamp(),
-        };
-        let found: Option<TimeHit> = match found {
-            Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
-                return Ok(ListOffsetsResult::NotAvailable);
-            }
-            found => found?,
-        };
-        Ok(match found {
-            Some(hit) if hit.offset < self.upto => ListOffsetsResult::At {
-                offset: hit.offset,
-                timestamp: Some(hit.timestamp),
-                leader_epoch: hit.leader_epoch,
-            },
-            _ if self.behind_epoch_start => ListOffsetsResult::NotAvailable,
-            _ => ListOffsetsResult::NotFound,
-        })
     }
 }

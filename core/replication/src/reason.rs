@@ -5,10 +5,10 @@ use std::fmt;
 use minikafka_model::{BrokerId, Mono, Offset};
 use serde::Serialize;
 
-use crate::Progress;
+use crate::progress::Progress;
 
 minikafka_model::reasons! {
-    /// Why something actual to a replica.
+    /// The cause of a [`ReplicaEvent`](crate::ReplicaEvent).
     Reason {
         Elected = "elected",
         ElectedUnclean = "elected though it may lack committed records",
@@ -33,8 +33,7 @@ minikafka_model::reasons! {
 
 /// A lagging replica, as seen by its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Behind {
-    /// The broker id.
+pub struct LaggingReplica {
     pub broker: BrokerId,
     /// The reported log end offset. `None` until the first fetch in this leader epoch.
     pub log_end: Option<Offset>,
@@ -42,14 +41,18 @@ pub struct Behind {
     pub caught_up_ms_ago: Option<u64>,
 }
 
-impl Behind {
-    pub(crate) fn of(broker: BrokerId, progress: &Progress, now: Mono) -> Behind {
+impl LaggingReplica {
+    pub(crate) fn of(broker: BrokerId, progress: &Progress, now: Mono) -> LaggingReplica {
         let ms = |at: Mono| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
-        Behind { broker, log_end: progress.acknowledged, caught_up_ms_ago: progress.caught_up.map(ms) }
+        LaggingReplica {
+            broker,
+            log_end: progress.acknowledged,
+            caught_up_ms_ago: progress.caught_up.map(ms),
+        }
     }
 }
 
-impl fmt::Display for Behind {
+impl fmt::Display for LaggingReplica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "broker {} (", self.broker)?;
         match self.log_end {
@@ -64,9 +67,9 @@ impl fmt::Display for Behind {
 }
 
 /// Formats lagging replicas as a comma-separated list.
-pub(crate) struct All<'a>(pub(crate) &'a [Behind]);
+pub(crate) struct LaggingReplicas<'a>(pub(crate) &'a [LaggingReplica]);
 
-impl fmt::Display for All<'_> {
+impl fmt::Display for LaggingReplicas<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (n, behind) in self.0.iter().enumerate() {
             write!(f, "{}{behind}", if n == 0 { "" } else { ", " })?;
@@ -77,15 +80,14 @@ impl fmt::Display for All<'_> {
 
 /// What keeps a written record from being committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Late {
+pub struct UncommittedWrite {
     /// The reason code.
     pub reason: Reason,
     /// The last offset of the write.
     pub last_offset: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
     /// Members of the maximal ISR that do not have it.
-    pub lacking: Vec<Behind>,
+    pub lacking: Vec<LaggingReplica>,
     /// The size of the ISR.
     pub members: usize,
     /// The effective minimum.
@@ -94,14 +96,14 @@ pub struct Late {
     pub isr_change_waits_ms: Option<u64>,
 }
 
-impl fmt::Display for Late {
+impl fmt::Display for UncommittedWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Late { last_offset, high_watermark, members, needed, .. } = self;
+        let UncommittedWrite { last_offset, high_watermark, members, needed, .. } = self;
         write!(f, "offset {last_offset} is not committed, the high watermark is {high_watermark}: ")?;
         if members < needed {
             write!(f, "the ISR has {members} members and {needed} are needed")?;
         } else {
-            write!(f, "waiting for {}", All(&self.lacking))?;
+            write!(f, "waiting for {}", LaggingReplicas(&self.lacking))?;
         }
         match self.isr_change_waits_ms {
             Some(ms) => write!(f, "; an ISR change has waited for the controller for {ms} ms"),

@@ -2,7 +2,7 @@
 
 use minikafka_model::{BrokerId, Offset};
 
-use crate::replica::{Replica, Role};
+use crate::replica::Replica;
 
 impl Replica {
     /// Returns the most complete in-sync follower in the consumer's rack whose log covers `position`. Returns
@@ -12,10 +12,9 @@ impl Replica {
         position: Offset,
         in_rack: impl Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
-        let online = self.online().filter(|online| !in_rack(online.context.me))?;
-        let Role::Leader(leader) = &online.role else { return None };
+        let (leader, _) = self.as_leader().filter(|(_, replica)| !in_rack(replica.broker_id))?;
         let candidates = leader.isr.committed().iter().filter(|id| in_rack(**id)).filter_map(|id| {
-            let progress = leader.progress.get(id)?;
+            let progress = leader.followers.get(id)?;
             let (start, end) = progress.log_start.zip(progress.acknowledged)?;
             (start..=end).contains(&position).then_some((end, progress.caught_up, *id))
         });

@@ -1,28 +1,26 @@
 //! Deliberate one-line bugs behind a cargo feature. A test in `sim` must detect each one, which shows that
 //! the safety check it disables is covered. Without the feature they compile to nothing.
 
-use crate::ReplicaConfig;
-
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
 /// A bug that a test can enable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeededBug {
-    /// The high watermark is taken over the committed ISR instead of the maximal one (X7).
+    /// The high watermark is taken over the committed ISR instead of the maximal one.
     HighWatermarkOverCommittedIsr,
     /// The high watermark moves while the ISR is below the minimum (KAFKA-15583).
     HighWatermarkBelowMinIsr,
     /// A follower joins the ISR although it lacks what lies below the start of the leader's epoch
-    /// (KAFKA-7128, X6).
+    /// (KAFKA-7128).
     JoinWithoutEpochStart,
-    /// A follower joins without a check of its broker epoch (KIP-903, X9).
+    /// A follower joins without a check of its broker epoch (KIP-903).
     JoinWithoutBrokerEpoch,
-    /// A new follower truncates to its own high watermark (KIP-101, X1).
+    /// A new follower truncates to its own high watermark (KIP-101).
     TruncateToHighWatermark,
-    /// A response from an earlier fetch generation is applied (X12).
+    /// A response from an earlier fetch generation is applied.
     StaleAnswerApplied,
-    /// The leader does not compare leader epochs of fetches (X3).
+    /// The leader does not compare leader epochs of fetches.
     FetchNotFenced,
     /// A diverging follower's log end counts (KAFKA-13141).
     DivergingCounts,
@@ -30,7 +28,7 @@ pub enum SeededBug {
     AckOnLeadershipLoss,
     /// Writes are acknowledged as soon as the leader has them.
     AckOnAppend,
-    /// Progress is kept over a change of leader epoch (X10).
+    /// Progress is kept over a change of leader epoch.
     ProgressKept,
     /// A new leader does not record the start of its epoch (KAFKA-7415).
     EpochNotAssigned,
@@ -70,19 +68,4 @@ pub enum TransactionBug {
     ReadAboveLastStableOffset,
     /// A verified write is appended although its transaction has ended since (KAFKA-14561).
     GuardNotChecked,
-}
-
-impl ReplicaConfig {
-    /// Whether this bug is enabled.
-    #[cfg(feature = "seeded-bugs")]
-    pub(crate) fn has(&self, bug: SeededBug) -> bool {
-        self.seeded == Some(bug)
-    }
-
-    /// Always false without the `seeded-bugs` feature.
-    #[cfg(not(feature = "seeded-bugs"))]
-    #[expect(clippy::unused_self, reason = "the same call with and without the feature")]
-    pub(crate) const fn has(&self, _bug: SeededBug) -> bool {
-        false
-    }
 }

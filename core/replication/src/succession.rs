@@ -6,25 +6,25 @@
 
 use std::time::Duration;
 
-use minikafka_model::{LeaderEpoch, Mono, Offset};
+use minikafka_model::{Mono, Offset};
 
-use crate::replica::{Online, Replica, Role};
-use crate::{Effect, FollowerFetch, Severity};
+use crate::damage::Severity;
+use crate::effect::Effect;
+use crate::follower_fetch::FollowerFetch;
+use crate::leader::{Leader, LogEnd};
+use crate::replica::Replica;
+use crate::state::ReplicaState;
 
 /// How long a leader with a shortened log waits for followers that do not fetch. Kafka would not wait at all,
 /// so a broker that stays down must not block the partition.
 const FOLLOWER_WAIT: Duration = Duration::from_secs(5);
 
-/// The epoch of a log's last record and its end offset. The greater of two is the more complete log.
-pub(crate) type LogEnd = (Option<LeaderEpoch>, Offset);
-
 impl Replica {
     /// Whether this leader has waited long enough for a follower with more records than its shortened log.
     pub fn has_most_complete_log(&self, now: Mono) -> bool {
-        let Some(online) = self.online() else { return false };
-        let Role::Leader(leader) = &online.role else { return false };
-        let (own, waited) = (online.log_end(), now.since(leader.seeking_successor_since));
-        let all_reported = leader.progress.keys().all(|id| leader.reported_ends.contains_key(id));
+        let Some((leader, replica)) = self.as_leader() else { return false };
+        let (own, waited) = (log_end(replica), now.since(leader.seeking_successor_since));
+        let all_reported = leader.followers.keys().all(|id| leader.reported_ends.contains_key(id));
         let limit = if leader.reported_ends.values().any(|end| is_ahead(*end, own)) {
             // That follower is chosen with its next fetch, unless it has failed.
             FOLLOWER_WAIT * 2
@@ -41,22 +41,29 @@ fn is_ahead(end: LogEnd, of: LogEnd) -> bool {
     end > of && end.1 > of.1
 }
 
-impl Online {
-    fn log_end(&self) -> LogEnd {
-        (self.log.epochs().epoch_at(Offset(self.log.end_offset().0 - 1)), self.log.end_offset())
-    }
+fn log_end(replica: &ReplicaState) -> LogEnd {
+    let end = replica.log.end_offset();
+    (replica.log.epochs().epoch_at(Offset(end.0 - 1)), end)
+}
 
+impl Leader {
     /// Records a follower's log end, and proposes the follower for the ISR if it is the successor.
-    pub(crate) fn consider_successor(&mut self, now: Mono, fetch: &FollowerFetch, out: &mut Vec<Effect>) {
+    pub(crate) fn consider_successor(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        fetch: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) {
         if fetch.acknowledged != Some(fetch.position) {
             return;
         }
-        self.check_set_aside_records(now, fetch, out);
-        let Some(severity) = self.damage.as_ref().map(|damage| damage.severity) else { return };
-        let own = self.log_end();
+        self.check_set_aside_records(replica, now, fetch, out);
+        let Some(severity) = replica.damage.as_ref().map(|damage| damage.severity) else { return };
+        let own = log_end(replica);
         // A leader that still serves its log lets a follower under repair copy the batch that it lacks.
         let set_aside = fetch.set_aside.map(|(epoch, end)| (Some(epoch), end));
-        let set_aside = set_aside.filter(|end| self.has_lost_tail() && is_ahead(*end, own));
+        let set_aside = set_aside.filter(|end| replica.has_lost_tail() && is_ahead(*end, own));
         let reported = (fetch.last_epoch, fetch.position).max(set_aside.unwrap_or((None, Offset::ZERO)));
         let complete = match severity {
             Severity::Unreadable(_) => return,
@@ -64,38 +71,42 @@ impl Online {
             Severity::Restored | Severity::ReadOnly => reported >= own && reported.1 >= own.1,
             Severity::TailLost(reached) => reported >= own && reported.1 >= own.1.max(reached),
         };
-        let Role::Leader(leader) = &mut self.role else { return };
-        leader.reported_ends.insert(fetch.broker, reported);
+        self.reported_ends.insert(fetch.broker, reported);
         let ignore_silent =
-            severity == Severity::Shortened && now.since(leader.seeking_successor_since) >= FOLLOWER_WAIT;
-        let best = leader
-            .progress
+            severity == Severity::Shortened && now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
+        let best = self
+            .followers
             .keys()
-            .all(|id| leader.reported_ends.get(id).map_or(ignore_silent, |other| *other <= reported));
-        if leader.isr.is_alone() && best && complete {
-            let progress = leader.progress.entry(fetch.broker).or_default();
+            .all(|id| self.reported_ends.get(id).map_or(ignore_silent, |other| *other <= reported));
+        if self.isr.is_alone() && best && complete {
+            let progress = self.followers.entry(fetch.broker).or_default();
             (progress.broker_epoch, progress.caught_up) = (Some(fetch.broker_epoch), Some(now));
-            self.propose_expansion(now, fetch.broker, fetch.position, out);
+            self.propose_expansion(replica, now, fetch.broker, fetch.position, out);
         }
     }
 
     /// A follower under repair has set aside committed records that this log lacks. Without the repair it
     /// would be the leader now, so this one steps back, unless it has already reused those offsets.
-    fn check_set_aside_records(&mut self, now: Mono, fetch: &FollowerFetch, out: &mut Vec<Effect>) {
+    fn check_set_aside_records(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        fetch: &FollowerFetch,
+        out: &mut Vec<Effect>,
+    ) {
         let Some((epoch, end)) = fetch.set_aside else { return };
-        let own = self.log_end();
-        let Role::Leader(leader) = &mut self.role else { return };
+        let own = log_end(replica);
         if is_ahead((Some(epoch), end), own)
-            && own.1 == leader.epoch_start
-            && leader.isr.is_alone()
-            && !leader.reported_ends.contains_key(&fetch.broker)
+            && own.1 == self.epoch_start
+            && self.isr.is_alone()
+            && !self.reported_ends.contains_key(&fetch.broker)
         {
-            leader.seeking_successor_since = now;
+            self.seeking_successor_since = now;
             let reason = format!(
                 "the log ends at offset {}, but broker {} has committed records up to {end}",
                 own.1, fetch.broker
             );
-            self.mark_damaged(reason, Severity::Shortened, out);
+            replica.mark_damaged(Some(self), reason, Severity::Shortened, out);
         }
     }
 }

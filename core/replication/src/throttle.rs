@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use minikafka_model::{BrokerId, Mono, PartitionIndex};
 
-use crate::Effect;
-use crate::replica::{Replica, Role};
+use crate::effect::Effect;
+use crate::replica::Replica;
 
 /// Unused allowance accumulates for this long, so that late timers and round trips do not lower the rate.
 const BURST_SECONDS: f64 = 0.25;
@@ -75,19 +75,16 @@ impl ThrottledReplicas {
 impl Replica {
     /// Whether this replica leads and the follower is in its ISR or has been proposed for it.
     pub fn is_in_sync(&self, follower: BrokerId) -> bool {
-        self.online().is_some_and(|it| matches!(&it.role, Role::Leader(it) if it.isr.may_contain(follower)))
+        self.as_leader().is_some_and(|(leader, _)| leader.isr.maximal_contains(follower))
     }
 
     /// Reports that a throttled follower's fetch did not reach the log end. The high watermark normally waits
     /// for followers that are close to joining the ISR, which would pass the throttle on to producers. It
     /// ignores this one until after its next fetch, unless it is in the ISR.
     pub fn follower_throttled(&mut self, now: Mono, follower: BrokerId, out: &mut Vec<Effect>) {
-        self.run(out, |online, out| {
-            if let Role::Leader(leader) = &mut online.role {
-                leader.throttled.insert(follower);
-            }
-            online.raise_high_watermark(now, out);
-            Ok(())
+        self.run_as_leader(out, |leader, replica, out| {
+            leader.throttled.insert(follower);
+            leader.maybe_increment_high_watermark(replica, now, out);
         });
     }
 }

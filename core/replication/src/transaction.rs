@@ -3,12 +3,20 @@
 //! `v2` stands for transaction version 2, in which every marker raises the producer's epoch.
 
 use minikafka_model::batch::{BatchHeader, Marker, ProducerStamp};
-use minikafka_model::{ErrorCode, Mono, Now, Offset, ProducerEpoch, ProducerId, Sequence, Ticket};
+use minikafka_model::{
+    ErrorCode, Mono, Now, Offset, ProducerEpoch, ProducerId, Sequence, Ticket, seeded_bug,
+};
 use minikafka_storage::{ProducerEntry, ProducerRefusal, ProducerVerdict};
 
+use crate::consumer::Isolation;
+use crate::effect::Effect;
 use crate::leader::Leader;
+use crate::outcome::{Acks, NotServed, Produced};
+use crate::produce::{AppendOrigin, Produce};
 use crate::replica::{Online, Replica, Role};
-use crate::{Acks, Effect, NotServed, Produce, ProduceRefusal, Produced, TransactionBug, VerificationGuard};
+use crate::seeded::TransactionBug;
+use crate::state::ReplicaState;
+use crate::verification::VerificationGuard;
 
 /// Why a write or a marker was rejected. Nothing was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -60,7 +68,6 @@ impl TransactionRefusal {
 /// One marker to append.
 #[derive(Debug, Clone, Copy)]
 pub struct WriteMarker {
-    /// The marker.
     pub marker: Marker,
     /// Whether it ends a transaction of version 2.
     pub v2: bool,
@@ -73,7 +80,7 @@ pub struct WriteMarker {
 }
 
 impl Replica {
-    /// Takes the guard for a transactional batch. Call it before asking the coordinator.
+    /// Takes the guard for a transactional batch. Call it before contacting the coordinator.
     ///
     /// # Errors
     /// The replica does not lead, or the producer is fenced.
@@ -83,15 +90,15 @@ impl Replica {
         v2: bool,
     ) -> Result<VerificationGuard, TransactionRefusal> {
         if let Some(online) = self.online_mut() {
-            online.log.batch_delayed(stamp);
+            online.state.log.batch_delayed(stamp);
         }
-        let (online, leader) = self.writable_leader()?;
-        let entry = online.unfenced_producer(stamp.id, stamp.epoch)?;
+        let (replica, _) = self.writable_leader()?;
+        let entry = replica.unfenced_producer(stamp.id, stamp.epoch)?;
         Ok(VerificationGuard {
             producer: stamp.id,
             epoch: stamp.epoch,
-            leader_epoch: leader.epoch,
-            log_end: online.log.end_offset(),
+            leader_epoch: replica.leader_epoch,
+            log_end: replica.log.end_offset(),
             v2,
             coordinator_epoch: entry.and_then(|it| it.coordinator_epoch).unwrap_or(-1),
             ongoing: is_ongoing(entry, stamp.epoch),
@@ -103,10 +110,10 @@ impl Replica {
     /// # Errors
     /// The transaction has ended, the producer is fenced, or the leader has changed.
     pub fn check_guard(&self, guard: VerificationGuard) -> Result<(), TransactionRefusal> {
-        let (online, leader) = self.writable_leader()?;
-        online.unfenced_producer(guard.producer, guard.epoch)?;
-        match leader.markers.ended(&guard).filter(|_| guard.leader_epoch == leader.epoch) {
-            _ if online.has(TransactionBug::GuardNotChecked) => Ok(()),
+        let (replica, leader) = self.writable_leader()?;
+        replica.unfenced_producer(guard.producer, guard.epoch)?;
+        seeded_bug!(replica, TransactionBug::GuardNotChecked => return Ok(()));
+        match leader.markers.ended(&guard).filter(|_| guard.leader_epoch == replica.leader_epoch) {
             Some(false) => Ok(()),
             Some(true) => Err(TransactionRefusal::NotOngoing),
             None => Err(TransactionRefusal::GuardExpired),
@@ -136,13 +143,13 @@ impl Replica {
         batch: &BatchHeader,
         guard: Option<VerificationGuard>,
     ) -> Result<(), TransactionRefusal> {
-        let Ok((online, _)) = self.writable_leader() else { return Ok(()) };
+        let Ok((replica, _)) = self.writable_leader() else { return Ok(()) };
         if !batch.is_transactional()
-            && online.log.oldest_unstable_transaction(online.high_watermark).is_none()
+            && replica.log.oldest_unstable_transaction(replica.high_watermark).is_none()
         {
             return Ok(());
         }
-        let (producers, epoch) = (online.log.producers(), batch.producer_epoch);
+        let (producers, epoch) = (replica.log.producers(), batch.producer_epoch);
         if producers.validate(batch) != ProducerVerdict::Accept {
             return Ok(());
         }
@@ -171,8 +178,7 @@ impl Replica {
 
     /// Appends a batch of a local coordinator, whose producer epoch and sequence are not checked.
     pub fn produce_as_coordinator(&mut self, now: Now, produce: Produce, out: &mut Vec<Effect>) -> Produced {
-        self.run(out, |online, out| online.produce(now, produce, false, out))
-            .unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.absence())))
+        self.append(now, produce, AppendOrigin::Coordinator, out)
     }
 
     /// Checks that a marker may be appended now. Repeating one is harmless (KAFKA-19999).
@@ -209,8 +215,8 @@ impl Replica {
         let produce = Produce { batch: Ok(marker.to_batch(now.wall)), acks, ticket, deadline };
         let produced = self.produce_as_coordinator(now, produce, out);
         // A write can fail after its append, in the sync for `flush.messages`.
-        if let Some(Online { role: Role::Leader(leader), log, .. }) = self.online_mut()
-            && log.end_offset() > offset
+        if let Some(Online { role: Role::Leader(leader), state }) = self.online_mut()
+            && state.log.end_offset() > offset
         {
             leader.markers.written(&marker, v2, offset);
         }
@@ -219,23 +225,22 @@ impl Replica {
 
     /// The offset up to which `read_committed` consumers read, or `None` when offline.
     pub fn last_stable_offset(&self) -> Option<Offset> {
-        self.online().map(Online::last_stable_offset)
+        self.state().map(|replica| replica.readable_end(Isolation::ReadCommitted))
     }
 
     /// Whether the ISR holds every assigned replica, according to the metadata.
     pub fn all_replicas_in_sync(&self) -> bool {
-        self.online().is_some_and(|online| online.all_in_sync)
+        self.state().is_some_and(|replica| replica.all_in_sync)
     }
 
-    fn writable_leader(&self) -> Result<(&Online, &Leader), TransactionRefusal> {
-        let online = self.online().ok_or_else(|| TransactionRefusal::NotServed(self.absence()))?;
-        match &online.role {
-            Role::Leader(_) if online.is_read_only() => {
-                Err(TransactionRefusal::NotServed(NotServed::Offline))
-            }
-            Role::Leader(leader) => Ok((online, leader)),
-            Role::Follower(_) => Err(TransactionRefusal::NotServed(NotServed::NotLeader)),
-        }
+    fn writable_leader(&self) -> Result<(&ReplicaState, &Leader), TransactionRefusal> {
+        let error = match self.as_leader() {
+            Some((leader, replica)) if !replica.is_read_only() => return Ok((replica, leader)),
+            Some(_) => NotServed::Offline,
+            None if self.online().is_some() => NotServed::NotLeader,
+            None => self.unavailable_error(),
+        };
+        Err(TransactionRefusal::NotServed(error))
     }
 }
 
@@ -243,7 +248,7 @@ fn is_ongoing(entry: Option<&ProducerEntry>, epoch: ProducerEpoch) -> bool {
     entry.is_some_and(|it| it.transaction_start.is_some() && it.epoch == epoch)
 }
 
-impl Online {
+impl ReplicaState {
     /// The producer's state, unless a newer epoch has written.
     fn unfenced_producer(
         &self,
@@ -256,16 +261,5 @@ impl Online {
             }
             entry => Ok(entry),
         }
-    }
-
-    pub(crate) fn last_stable_offset(&self) -> Offset {
-        if self.has(TransactionBug::ReadAboveLastStableOffset) {
-            return self.high_watermark;
-        }
-        self.log.last_stable_offset(self.high_watermark)
-    }
-
-    fn has(&self, bug: TransactionBug) -> bool {
-        cfg!(feature = "seeded-bugs") && self.transaction_bug == Some(bug)
     }
 }

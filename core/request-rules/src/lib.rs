@@ -1,7 +1,5 @@
 //! Rules that inject faults into client requests, and the messages in which the lab sends them to a broker.
 
-#![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
-
 mod client_faults;
 mod request_log;
 mod rule;

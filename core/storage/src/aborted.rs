@@ -9,7 +9,6 @@ const VERSION: i16 = 0;
 /// The offsets within which a `read_committed` consumer skips one producer's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The producer.
     pub producer: ProducerId,
     /// The offset of the transaction's first record.
     pub first_offset: Offset,

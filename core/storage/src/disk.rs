@@ -27,7 +27,6 @@ pub enum OpenMode {
 pub enum EntryKind {
     /// A plain file.
     File,
-    /// A directory.
     Directory,
 }
 

@@ -9,7 +9,6 @@ use minikafka_model::{LeaderEpoch, Offset};
 /// over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EpochEntry {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// The epoch's start offset.
     pub start: Offset,

@@ -8,7 +8,6 @@ use minikafka_model::Offset;
 
 /// A disk operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum DiskOp {
     Open,
     Create,
@@ -111,7 +110,6 @@ pub enum LogError {
     /// A batch starts before the log end offset.
     #[error("cannot append a batch at offset {base}: the log end offset is {end}")]
     NotBehindEnd {
-        /// Its base offset.
         base: Offset,
         /// Log end offset.
         end: Offset,
@@ -119,7 +117,6 @@ pub enum LogError {
     /// A batch with a header that no log can hold.
     #[error("a batch at offset {base} cannot be stored: {why}")]
     BadBatch {
-        /// Its base offset.
         base: Offset,
         /// A description of the problem.
         why: &'static str,

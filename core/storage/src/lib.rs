@@ -7,11 +7,13 @@
 mod aborted;
 mod checkpoint;
 mod config;
+mod deprecated;
 mod directory;
 mod disk;
 pub mod dump;
 mod epoch_history;
 mod error;
+mod guarded_dir;
 mod log;
 mod producer;
 mod reserve;
@@ -47,6 +49,4 @@ pub use reserve::{LOG_RESERVE_FILE, METADATA_RESERVE_FILE, Reserve, Shortage};
 pub use segment::tail::{PreparedSegment, SegmentPreparation};
 pub use sim_disk::{SimDisk, SimFault, SimOp, Unsynced};
 
-// Earlier name, kept for compatibility.
-#[doc(hidden)]
-pub use directory::PartitionDir as PartitionFolder;
+pub use deprecated::*;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use minikafka_model::batch::{Batch, BatchHeader, Marker, split_batches};
 use minikafka_model::{BrokerEpoch, ClusterId, Offset, PartitionIndex, WallMs};
-use minikafka_storage::dump::{self, DumpError, Facts};
+use minikafka_storage::dump::{self, DumpError, FileDump};
 use minikafka_storage::{
     Checkpoint, Contents, DirectoryError, Disk, Log, LogConfig, LogDirectory, LogError, ReadLimit,
     RecoveryReport, SimDisk, SnapshotEntry, snapshot_from_bytes, snapshot_to_bytes,
@@ -119,9 +119,9 @@ fn every_dump_matches_kafkas_dump_tool() {
         }
         let disk = SimDisk::new();
         disk.put(Path::new(file), &std::fs::read(file).unwrap());
-        let facts = dump::dump_file(&disk, Path::new(file), true).unwrap_or_else(|error| panic!("{error}"));
+        let dump = dump::dump_file(&disk, Path::new(file), true).unwrap_or_else(|error| panic!("{error}"));
         let kafkas = std::fs::read_to_string(&text).unwrap();
-        oracle_texts::compare(Path::new(file), &facts, &kafkas);
+        oracle_texts::compare(Path::new(file), &dump, &kafkas);
         compared += 1;
     }
     assert!(compared > 70, "only {compared} files were compared");
@@ -223,7 +223,7 @@ fn a_killed_brokers_directory_is_recovered_to_what_was_written() {
     let log = "golden-0/00000000000000000175.log";
     assert_eq!(content(&disk, log), recorded(&format!("killed/{log}")), "no batch was touched");
     let index = Path::new("/data/golden-0/00000000000000000175.index");
-    let Facts::Index(index) = dump::dump_file(&disk, index, false).unwrap() else { panic!("an index") };
+    let FileDump::Index(index) = dump::dump_file(&disk, index, false).unwrap() else { panic!("an index") };
     let entries: Vec<(i64, u32)> = index.entries.iter().map(|entry| (entry.offset, entry.position)).collect();
     assert_eq!(entries, [(204, 4540), (228, 8955), (239, 10135), (246, 11449), (258, 13011)], "rebuilt");
 }

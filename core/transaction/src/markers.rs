@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use minikafka_coordinator::SeededBug;
 use minikafka_model::batch::Marker;
-use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, seeded_bug};
 
 use crate::message::{MarkerWrite, TransactionContext, TransactionEvent};
 use crate::state::{NamedPartition, Transaction, TransactionState};
@@ -75,7 +75,7 @@ impl Markers {
                     round: self.round,
                     attempt,
                 }));
-                marker.commit &= !SeededBug::AbortRemainingPartitions.is(cx.seeded);
+                seeded_bug!(cx.seeded, AbortRemainingPartitions => marker.commit = false);
             }
             self.wake = self.wake.min(delivery.retry);
             true

@@ -37,7 +37,6 @@ impl TransactionConfig {
 /// An operation on one transactional id.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// The id.
     pub transactional_id: Arc<str>,
     /// The operation.
     pub body: Body,
@@ -82,7 +81,6 @@ pub enum Body {
     Add {
         /// The sender of the writes.
         producer: Producer,
-        /// The partitions.
         partitions: Vec<TopicPartition>,
         /// Who asks, and for what.
         mode: AddMode,
@@ -156,17 +154,14 @@ impl Response {
 /// under KIP-98, a late copy would end the producer's next transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MarkerWrite {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// The name of the partition's topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub at: TopicPartition,
     /// The receiver.
     pub leader: BrokerId,
     /// The only epoch in which the receiver may write the marker.
     pub leader_epoch: LeaderEpoch,
-    /// The marker.
     pub marker: Marker,
     /// Whether the marker's producer epoch is above that of the transaction.
     pub v2: bool,

@@ -9,7 +9,6 @@ use minikafka_wire::describe_transactions::TransactionTopic;
 /// A producer id and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
-    /// The id.
     pub id: ProducerId,
     /// The epoch. The highest value is reserved for markers, and is never given to a client.
     pub epoch: ProducerEpoch,

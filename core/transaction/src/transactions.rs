@@ -7,7 +7,7 @@ use minikafka_coordinator::{Outcome, SeededBug, StateMachine};
 use minikafka_metadata::TRANSACTION_TOPIC;
 use minikafka_model::batch::{BatchHeader, Record};
 use minikafka_model::group::coordinator_partition;
-use minikafka_model::{ErrorCode, MetadataOffset, Mono, Offset, Ticket};
+use minikafka_model::{ErrorCode, MetadataOffset, Mono, Offset, Ticket, seeded_bug};
 
 use crate::entry::{Call, Entry, Reply};
 use crate::message::{Body, Request, Response, TransactionConfig, TransactionContext, TransactionEvent};
@@ -126,9 +126,7 @@ impl StateMachine for Transactions {
             metadata: cx.image.offset(),
         };
         for (id, mut transaction) in loader {
-            if transaction.state.is_prepared() && SeededBug::AbortPreparedOnLoad.is(cx.seeded) {
-                transaction.state = TransactionState::PrepareAbort;
-            }
+            seeded_bug!(cx.seeded, AbortPreparedOnLoad => if transaction.state.is_prepared() { transaction.state = TransactionState::PrepareAbort });
             machine.insert(cx, id, transaction);
         }
         machine

@@ -152,6 +152,11 @@ impl Transaction {
     }
 
     pub(crate) fn complete(&mut self) {
+        assert!(
+            self.state.is_prepared(),
+            "a transaction in state {:?} has no outcome to complete",
+            self.state
+        );
         self.state = if self.state == PrepareCommit { CompleteCommit } else { CompleteAbort };
         (self.producer, self.next_id) = (self.owner(), None);
     }
@@ -172,6 +177,7 @@ impl Transaction {
     }
 
     fn prepare(&mut self, commit: bool, raise_epoch: bool) {
+        assert!(!self.state.is_prepared(), "the outcome of a transaction in state {:?} is final", self.state);
         self.state = if commit { PrepareCommit } else { PrepareAbort };
         self.v2 = raise_epoch;
         self.producer.epoch.0 = self.producer.epoch.0.saturating_add(raise_epoch.into());

@@ -3,11 +3,9 @@
 //! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
 //! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
 
-#![expect(missing_docs, reason = "fields that are named after Kafka's terms need no comment")]
-
 use std::collections::BTreeMap;
 
-use minikafka_explain::{Facts, FailedWrites, Question, Step, TransactionFacts};
+use minikafka_explain::{FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -33,15 +31,20 @@ pub struct WatchRequest {
     /// Whether to return the offsets of all partitions that the node leads.
     pub led: bool,
     /// The partitions to report in detail.
-    pub questions: Vec<Question>,
+    pub questions: Vec<PartitionQuery>,
     /// The id of a trace whose steps to return.
     pub trace: Option<String>,
 }
 
 impl WatchRequest {
-    /// Evaluates `answer` for the first [`MAX_WATCHED`] questions.
-    pub fn answers<T>(&self, answer: impl Fn(&Question) -> Option<T>) -> BTreeMap<String, T> {
-        let entry = |it: &Question| Some((partition_key(&it.topic, it.partition), answer(it)?));
+    #[deprecated(note = "renamed to `evaluate`")]
+    pub fn answers<T>(&self, response: impl Fn(&PartitionQuery) -> Option<T>) -> BTreeMap<String, T> {
+        self.evaluate(response)
+    }
+
+    /// Evaluates `response` for the first [`MAX_WATCHED`] queries.
+    pub fn evaluate<T>(&self, response: impl Fn(&PartitionQuery) -> Option<T>) -> BTreeMap<String, T> {
+        let entry = |it: &PartitionQuery| Some((partition_key(&it.topic, it.partition), response(it)?));
         self.questions.iter().take(MAX_WATCHED).filter_map(entry).collect()
     }
 }
@@ -85,10 +88,10 @@ pub struct BrokerReport {
     pub lag_ms: u64,
     pub metadata: Option<Metadata>,
     pub led: Option<BTreeMap<String, Led>>,
-    pub facts: BTreeMap<String, Facts>,
+    pub facts: BTreeMap<String, NodeDiagnostics>,
     pub logs: BTreeMap<String, Log>,
     #[serde(default)]
-    pub transactions: BTreeMap<String, TransactionFacts>,
+    pub transactions: BTreeMap<String, TransactionDiagnostics>,
     pub fetchers: Vec<Fetcher>,
     pub steps: Vec<Step>,
     #[serde(default)]
@@ -104,7 +107,7 @@ pub struct Led {
     pub waiting_for: Vec<i32>,
 }
 
-/// What [`Facts`] omits about a watched replica.
+/// What [`NodeDiagnostics`] omits about a watched replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Log {
     pub log_start: i64,
@@ -139,7 +142,7 @@ pub struct ControllerReport {
     /// On the active controller: each broker's id and the rest of its session.
     pub sessions_ms: Vec<(i32, u64)>,
     pub metadata: Option<Metadata>,
-    pub facts: BTreeMap<String, Facts>,
+    pub facts: BTreeMap<String, NodeDiagnostics>,
 }
 
 /// A controller's own view of its place in the quorum.

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::api::{ApiKey, Request, Response};
+use crate::api_table::{ApiKey, Request, Response};
 use crate::api_versions::ApiVersion;
 use crate::codec::Codec;
 use crate::table::Type;

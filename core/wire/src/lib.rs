@@ -15,6 +15,7 @@
 mod macros;
 
 pub mod api;
+mod api_table;
 pub mod codec;
 pub mod diagnostics;
 pub mod doc;

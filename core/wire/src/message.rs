@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
 
-use crate::api::{Api, ApiKey, Request, Response};
+use crate::api_table::{Api, ApiKey, Direction, MessageVisitor, Request, Response, visit};
 use crate::codec::Codec;
 use crate::messages::api_versions::{ApiVersion, ApiVersionsResponse};
 use crate::table::Type;
@@ -43,7 +43,6 @@ pub enum RequestRefusal {
     /// The API is served, but not in this version: close the connection, as Kafka does.
     #[error("{key} version {version} is not supported, only {supported}{}", of_client(client_id.as_deref()))]
     UnsupportedVersion {
-        /// The API.
         key: ApiKey,
         /// The version asked for.
         version: i16,
@@ -137,7 +136,6 @@ pub struct RequestHeader {
     pub version: i16,
     /// Chosen by the client.
     pub correlation_id: i32,
-    /// The client id.
     pub client_id: Option<String>,
     /// Where the body begins.
     body_at: usize,
@@ -324,9 +322,28 @@ fn response_header_is_flexible(api: &Api, version: i16) -> bool {
     api.key != ApiKey::ApiVersions && api.is_flexible(version)
 }
 
-pub(crate) fn rewrite<T: Codec>(key: ApiKey, version: i16, body: &Bytes) -> Result<Bytes, WireError> {
-    let api = key.api();
-    let value: T = read_body(api, version, body, 0)?;
-    let to = Writer::new(version, api.is_flexible(version));
-    Ok(write_body(api, version, to, &value)?.to_bytes().slice(4..))
+/// Decodes and re-encodes a body of any known API, for tests and fuzzers. It must start at the first byte of
+/// `body`.
+///
+/// # Errors
+/// The body is malformed.
+pub fn rewrite(key: ApiKey, direction: Direction, version: i16, body: &Bytes) -> Result<Bytes, WireError> {
+    visit(key, direction, Rewrite { api: key.api(), version, body })
+}
+
+struct Rewrite<'a> {
+    api: &'static Api,
+    version: i16,
+    body: &'a Bytes,
+}
+
+impl MessageVisitor for Rewrite<'_> {
+    type Output = Result<Bytes, WireError>;
+
+    fn visit<T: Codec>(self) -> Self::Output {
+        let Rewrite { api, version, body } = self;
+        let value: T = read_body(api, version, body, 0)?;
+        let to = Writer::new(version, api.is_flexible(version));
+        Ok(write_body(api, version, to, &value)?.to_bytes().slice(4..))
+    }
 }

@@ -41,7 +41,6 @@ pub struct Field {
     pub name: &'static str,
     /// Our name of it.
     pub rust_name: &'static str,
-    /// Its type.
     pub kind: Type,
     /// The versions that carry it.
     pub versions: Versions,

@@ -111,7 +111,7 @@ impl Broker {
                     },
                     other => unreachable!("{other:?} for a heartbeat"),
                 });
-                self.update_lifecycle(|it, now, out| it.heartbeat_answered(now, result, out));
+                self.update_lifecycle(|it, now, out| it.handle_heartbeat_response(now, result, out));
             }
             Call::AlterPartition(at, proposal) => {
                 let timed_out = matches!(result, Err(None));
@@ -120,8 +120,9 @@ impl Broker {
                     // The replica would retry at once, so the call is left to time out.
                     self.link.calls.insert(id, (controller, Call::AlterPartition(at, proposal)));
                 } else if let Some(handle) = self.rt.get(at) {
-                    self.rt
-                        .update(&handle, |it, out| it.isr_answered(self.cx.now(), &proposal, response, out));
+                    self.rt.update(&handle, |it, out| {
+                        it.handle_isr_response(self.cx.now(), &proposal, response, out)
+                    });
                 }
             }
         }

@@ -84,7 +84,7 @@ impl Broker {
             }
             (Message::Fetched { partitions, .. }, Some(fetcher)) => {
                 fetcher.deadline = cx.now().after(STREAM_TIMEOUT);
-                fetcher.session.answered();
+                fetcher.session.handle_response();
                 partitions.into_iter().for_each(|partition| self.apply_fetched(peer, partition));
                 self.fetch(peer);
             }
@@ -103,7 +103,7 @@ impl Broker {
     pub(super) fn update_fetcher(&mut self, at: TopicPartition) {
         let fetchers = &mut self.streams.fetchers;
         fetchers.values_mut().for_each(|fetcher| fetcher.session.remove(at));
-        if let Some(request) = self.rt.get(at).and_then(|it| it.replica.borrow_mut().ask()) {
+        if let Some(request) = self.rt.get(at).and_then(|it| it.replica.borrow_mut().restart_fetch()) {
             let new = || Fetcher { session: new_session(&self.cx), stream: None, deadline: self.cx.now() };
             fetchers.entry(request.leader).or_insert_with(new).session.add(at, request);
         }
@@ -122,7 +122,7 @@ impl Broker {
             }
             let Some(broker_epoch) = self.link.epoch.filter(|_| !fetcher.session.is_empty()) else { return };
             for at in std::mem::replace(&mut fetcher.session, new_session(cx)).partitions() {
-                let request = self.rt.get(at).and_then(|it| it.replica.borrow_mut().ask());
+                let request = self.rt.get(at).and_then(|it| it.replica.borrow_mut().restart_fetch());
                 if let Some(request) = request.filter(|it| it.leader == leader) {
                     fetcher.session.add(at, request);
                 }
@@ -196,7 +196,7 @@ impl Broker {
             while let Some((at, request)) = session.next_turn(cx.now()) {
                 let generation = session.generation(at).unwrap_or(0);
                 let (served, response) = serve_partition(cx, &self.rt, at, &request);
-                if session.answered(at, served)
+                if session.record_served(at, served)
                     && let Some(response) = response
                 {
                     partitions.push(FetchedPartition {

@@ -47,14 +47,14 @@ fn check(query: &str) {
     let series: BTreeMap<String, &[&str]> = metric::all()
         .flat_map(|(_, metric)| metric.series().into_iter().map(|name| (name, metric.labels)))
         .collect();
-    let asked: Vec<&str> =
+    let requested: Vec<&str> =
         words(query).filter(|word| word.starts_with("kafka_") || word.starts_with("minikafka_")).collect();
-    assert!(!asked.is_empty(), "'{query}' asks for nothing of ours");
-    for name in &asked {
+    assert!(!requested.is_empty(), "'{query}' asks for nothing of ours");
+    for name in &requested {
         assert!(series.contains_key(*name), "'{query}' asks for {name}, which nobody emits");
     }
     for label in labels(query) {
-        let known = ADDED.contains(&label) || asked.iter().all(|name| series[*name].contains(&label));
+        let known = ADDED.contains(&label) || requested.iter().all(|name| series[*name].contains(&label));
         assert!(known, "'{query}' names the label {label}, which its metrics do not have");
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 /// Why a run could not start or continue.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages document the variants and their fields")]
 pub enum Error {
     #[error(transparent)]
     Cluster(#[from] minikafka_cluster::Error),

@@ -35,7 +35,6 @@ pub enum Event<'a> {
         elapsed_ms: u64,
         /// Acknowledged writes so far.
         acknowledged: u64,
-        /// The kind of fault.
         kind: FaultKind,
         /// The fault as scheduled.
         fault: String,

@@ -52,9 +52,7 @@ pub struct Options {
 /// The parts of an input record, with the placeholders `{id}` and `{key}`.
 #[derive(Debug, Clone)]
 pub struct Template {
-    /// The key.
     pub key: String,
-    /// The value.
     pub value: String,
     /// The name and value of each header.
     pub headers: Vec<(String, String)>,
@@ -62,7 +60,6 @@ pub struct Template {
 
 /// A combination of options that cannot work.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages document the variants")]
 pub enum InvalidOptions {
     #[error("topic {0:?} is named twice; the input and all outputs must differ")]
     RepeatedTopic(String),

@@ -100,7 +100,7 @@ async fn run_trial(
     match &result {
         Ok(judgement) => cluster
             .lab
-            .requests(|requests| report.judge(&Evidence { options, scenario, judgement, requests })),
+            .requests(|requests| report.evaluate(&Evidence { options, scenario, judgement, requests })),
         Err(error) => report.end_with(error),
     }
     if report.status > Status::Held && has_started {
@@ -124,7 +124,7 @@ impl ScenarioReport {
         self.reason = Some(error.to_string());
     }
 
-    fn judge(&mut self, evidence: &Evidence<'_>) {
+    fn evaluate(&mut self, evidence: &Evidence<'_>) {
         let (options, found) = (evidence.options, &evidence.judgement.report);
         self.records = evidence.judgement.records;
         [self.lost, self.duplicated, self.reordered, self.aborted, self.uncommitted] =

@@ -2,7 +2,6 @@
 
 /// A failure that the application is run through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "`summary` describes them")]
 pub enum Scenario {
     WriteRejected,
     WriteRetried,

@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use minikafka_model::ClusterId;
+use minikafka_model::config::keys;
 use minikafka_node::ConfigProblems;
 use minikafka_security::Secret;
 use parking_lot::Mutex;
@@ -260,5 +261,5 @@ fn http_token(node: &Node, environment: Environment) -> Option<Secret> {
     let hidden = environment.hidden_variables();
     let variables = minikafka_node::environment().filter(|(name, _)| !hidden.contains(name));
     let config = minikafka_node::load_config(Some(&node.config), variables, &[]).ok()?.resolved;
-    config.text("minikafka.http.token").map(Secret::new)
+    config.get(keys::MINIKAFKA_HTTP_TOKEN).map(Secret::new)
 }

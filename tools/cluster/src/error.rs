@@ -11,7 +11,6 @@ use crate::process::Exit;
 /// Why a cluster or one of its nodes could not be started or stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages document the variants and their fields")]
 pub enum Error {
     #[error("{}", .0.join("\n       "))]
     Config(Vec<String>),

@@ -25,7 +25,6 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why an HTTP request failed.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages document the variants and their fields")]
 pub enum HttpError {
     #[error("no response from {url}: {source}")]
     NoResponse { url: String, source: BoxError },

@@ -19,9 +19,7 @@ const CONTROLLERS_HTTP_AT: u16 = 300;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// A broker.
     Broker,
-    /// A controller.
     Controller,
     /// Both in one process.
     Node,

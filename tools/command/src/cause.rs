@@ -40,13 +40,23 @@ impl Failure {
     }
 
     /// Returns what the cluster reports, if a fault in the cluster may explain the failure.
-    pub async fn ask_cluster(&self, bootstrap: &str) -> Option<Report> {
-        self.ask_brokers(&Brokers::plaintext(bootstrap)).await
+    pub async fn query_cluster(&self, bootstrap: &str) -> Option<Report> {
+        self.query_brokers(&Brokers::plaintext(bootstrap)).await
     }
 
-    /// Like [`Failure::ask_cluster`], for brokers that may be secured.
-    pub async fn ask_brokers(&self, brokers: &Brokers) -> Option<Report> {
+    /// Like [`Failure::query_cluster`], for brokers that may be secured.
+    pub async fn query_brokers(&self, brokers: &Brokers) -> Option<Report> {
         find(brokers, self.subjects()?).await.ok()?
+    }
+
+    #[deprecated(note = "renamed to `query_cluster`")]
+    pub async fn ask_cluster(&self, bootstrap: &str) -> Option<Report> {
+        self.query_cluster(bootstrap).await
+    }
+
+    #[deprecated(note = "renamed to `query_brokers`")]
+    pub async fn ask_brokers(&self, brokers: &Brokers) -> Option<Report> {
+        self.query_brokers(brokers).await
     }
 }
 
@@ -70,7 +80,7 @@ pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
     match outcome {
         Ok(value) => Ok(value),
         Err(failure) => {
-            let report = failure.ask_cluster(bootstrap).await;
+            let report = failure.query_cluster(bootstrap).await;
             Err(failure.with_report(report))
         }
     }

@@ -19,7 +19,6 @@ pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
 
 /// Why a line could not be read.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages document the variants and their fields")]
 pub enum LineError {
     #[error("line {number} of standard input is longer than max.request.size ({limit} bytes)")]
     TooLong { number: u64, limit: usize },

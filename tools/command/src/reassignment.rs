@@ -31,7 +31,6 @@ pub struct Plan {
 pub struct PlanEntry {
     /// The topic name.
     pub topic: String,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The replicas, with the preferred leader first.
     pub replicas: Vec<BrokerId>,
@@ -42,7 +41,6 @@ pub struct PlanEntry {
 
 /// Why a plan is invalid, in the words of Kafka's tool.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum PlanError {
     #[error("Not supported version field value {0}")]
     Version(i32),

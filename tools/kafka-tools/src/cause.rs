@@ -64,7 +64,7 @@ pub(crate) async fn print(failure: Failure) {
         state.last_query = Some(Instant::now());
         state.brokers.clone().unwrap_or_default()
     };
-    if let Some(report) = failure.ask_brokers(&brokers).await {
+    if let Some(report) = failure.query_brokers(&brokers).await {
         err(format_args!("minikafka: {report}"));
     }
 }
@@ -73,7 +73,7 @@ pub(crate) async fn print(failure: Failure) {
 pub(crate) async fn print_for_idle_read(topic: Option<&str>, partition: Option<i32>) {
     let failure = topic.map_or_else(timeout, |topic| timeout().about_read(topic, partition.as_slice()));
     let brokers = state().brokers.clone().unwrap_or_default();
-    if let Some(report) = failure.ask_brokers(&brokers).await.filter(|report| report.cause().is_some()) {
+    if let Some(report) = failure.query_brokers(&brokers).await.filter(|report| report.cause().is_some()) {
         err(format_args!("minikafka: {report}"));
     }
 }

@@ -463,7 +463,7 @@ impl Formatter {
         }
         let null = self.null.as_bytes();
         let mut parts: Vec<Vec<u8>> = Vec::new();
-        let facts = [
+        let dump = [
             (self.timestamp, format!("CreateTime:{}", record.timestamp.0)),
             (self.partition, format!("Partition:{}", record.partition)),
             (self.offset, format!("Offset:{}", record.offset)),
@@ -471,7 +471,7 @@ impl Formatter {
             (self.delivery, "Delivery:NOT_PRESENT".to_owned()),
             (self.epoch, "Epoch:NOT_PRESENT".to_owned()),
         ];
-        parts.extend(facts.into_iter().filter(|(shown, _)| *shown).map(|(_, text)| text.into_bytes()));
+        parts.extend(dump.into_iter().filter(|(shown, _)| *shown).map(|(_, text)| text.into_bytes()));
         if self.headers {
             let headers = record
                 .headers

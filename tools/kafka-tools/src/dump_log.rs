@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use minikafka_node::OsDisk;
-use minikafka_storage::dump::{BatchFacts, DumpError, Facts, dump_file, dump_log, is_in_metadata_log};
+use minikafka_storage::dump::{BatchDump, DumpError, FileDump, dump_file, dump_log, is_in_metadata_log};
 
-use crate::dump_text::{RecordText, batch_text, facts_text};
+use crate::dump_text::{RecordText, batch_text, dump_text};
 use crate::java::{Exception, number_format};
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
 use crate::tool::{Stop, err, finish, help_or_version, out, require};
@@ -93,7 +93,7 @@ fn failed(file: &str, error: &DumpError) -> Exception {
 }
 
 /// Calls [`dump_log`] so that it also recognizes a metadata log behind a relative path or a link.
-pub fn dump_segment(file: &Path, records: bool, each: impl FnMut(BatchFacts)) -> Result<u64, DumpError> {
+pub fn dump_segment(file: &Path, records: bool, each: impl FnMut(BatchDump)) -> Result<u64, DumpError> {
     let resolved = file.canonicalize().ok().filter(|path| is_in_metadata_log(path));
     dump_log(&OsDisk, resolved.as_deref().unwrap_or(file), records, each)
 }
@@ -139,27 +139,27 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
 }
 
 fn other(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
-    let facts = dump_file(&OsDisk, Path::new(file), false);
-    let facts = match facts {
+    let dump = dump_file(&OsDisk, Path::new(file), false);
+    let dump = match dump {
         // Kafka creates a missing transaction index on demand.
         Err(DumpError::Missing { .. }) if file.ends_with(".txnindex") => return Ok(()),
-        facts => facts.map_err(|error| failed(file, &error))?,
+        dump => dump.map_err(|error| failed(file, &error))?,
     };
-    let is_index = matches!(facts, Facts::Index(_) | Facts::TimeIndex(_));
-    let is_empty = match &facts {
-        Facts::Index(index) => index.entries.is_empty(),
-        Facts::TimeIndex(index) => index.entries.is_empty(),
+    let is_index = matches!(dump, FileDump::Index(_) | FileDump::TimeIndex(_));
+    let is_empty = match &dump {
+        FileDump::Index(index) => index.entries.is_empty(),
+        FileDump::TimeIndex(index) => index.entries.is_empty(),
         _ => false,
     };
     // An active index is preallocated, so it can have bytes but no entries.
-    let has_bytes = std::fs::metadata(file).is_ok_and(|facts| facts.len() > 0);
+    let has_bytes = std::fs::metadata(file).is_ok_and(|dump| dump.len() > 0);
     if is_index && has_bytes && args.has("index-sanity-check") {
         // Reading the index has already validated it.
         out(format_args!("{file} passed sanity check."));
     } else if is_empty {
         out(format_args!("{file} is empty."));
     } else if !(is_index && args.has("verify-index-only")) {
-        let text = facts_text(&facts);
+        let text = dump_text(&dump);
         if !text.is_empty() {
             out(text.trim_end_matches('\n'));
         }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use minikafka_storage::dump::{BatchFacts, Facts, RecordFacts};
+use minikafka_storage::dump::{BatchDump, FileDump, RecordDump};
 
 /// Formats a number as Java's `OptionalLong` does.
 fn optional(number: Option<i64>) -> String {
@@ -21,11 +21,11 @@ pub enum RecordText {
 }
 
 /// Formats a batch and its records.
-pub fn batch_text(batch: &BatchFacts, show: RecordText) -> String {
-    let BatchFacts { base_offset, last_offset, count, base_sequence, last_sequence, .. } = batch;
-    let BatchFacts { producer_id, producer_epoch, partition_leader_epoch, is_transactional, .. } = batch;
-    let BatchFacts { is_control, position, timestamp_type, timestamp, size, magic, .. } = batch;
-    let BatchFacts { compresscodec, crc, isvalid, .. } = batch;
+pub fn batch_text(batch: &BatchDump, show: RecordText) -> String {
+    let BatchDump { base_offset, last_offset, count, base_sequence, last_sequence, .. } = batch;
+    let BatchDump { producer_id, producer_epoch, partition_leader_epoch, is_transactional, .. } = batch;
+    let BatchDump { is_control, position, timestamp_type, timestamp, size, magic, .. } = batch;
+    let BatchDump { compresscodec, crc, isvalid, .. } = batch;
     let horizon = optional(batch.delete_horizon_ms);
     let mut text = format!(
         "baseOffset: {base_offset} lastOffset: {last_offset} count: {count} baseSequence: {base_sequence} \
@@ -43,8 +43,8 @@ pub fn batch_text(batch: &BatchFacts, show: RecordText) -> String {
     text
 }
 
-fn record_text(record: &RecordFacts, timestamp_type: &str, show: RecordText) -> String {
-    let RecordFacts { offset, timestamp, key_size, value_size, sequence, header_keys, .. } = record;
+fn record_text(record: &RecordDump, timestamp_type: &str, show: RecordText) -> String {
+    let RecordDump { offset, timestamp, key_size, value_size, sequence, header_keys, .. } = record;
     let mut text = "|".to_owned();
     if show != RecordText::Data {
         write!(
@@ -71,29 +71,29 @@ fn record_text(record: &RecordFacts, timestamp_type: &str, show: RecordText) -> 
 }
 
 /// Formats the contents of a file.
-pub fn facts_text(facts: &Facts) -> String {
+pub fn dump_text(dump: &FileDump) -> String {
     let mut lines: Vec<String> = Vec::new();
-    match facts {
-        Facts::Log { batches, .. } => {
+    match dump {
+        FileDump::Log { batches, .. } => {
             return batches.iter().map(|batch| batch_text(batch, RecordText::All)).collect();
         }
-        Facts::Index(index) => {
+        FileDump::Index(index) => {
             lines.extend(
                 index.entries.iter().map(|e| format!("offset: {} position: {}", e.offset, e.position)),
             );
         }
-        Facts::TimeIndex(index) => {
+        FileDump::TimeIndex(index) => {
             lines.extend(
                 index.entries.iter().map(|e| format!("timestamp: {} offset: {}", e.timestamp, e.offset)),
             );
         }
-        Facts::TransactionIndex(index) => lines.extend(index.entries.iter().map(|e| {
+        FileDump::TransactionIndex(index) => lines.extend(index.entries.iter().map(|e| {
             format!(
                 "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
                 e.version, e.producer_id, e.first_offset, e.last_offset, e.last_stable_offset
             )
         })),
-        Facts::Snapshot { producers } => lines.extend(producers.iter().map(|p| {
+        FileDump::Snapshot { producers } => lines.extend(producers.iter().map(|p| {
             format!(
                 "producerId: {} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} \
                  lastTimestamp: {} firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} \
@@ -110,21 +110,21 @@ pub fn facts_text(facts: &Facts) -> String {
                 p.timestamp
             )
         })),
-        Facts::LeaderEpochs { epochs } => {
+        FileDump::LeaderEpochs { epochs } => {
             lines
                 .extend(epochs.iter().map(|e| format!("epoch: {} startOffset: {}", e.epoch, e.start_offset)));
         }
-        Facts::Offsets { entries } => {
+        FileDump::Offsets { entries } => {
             let line = |topic: &str, partition: i32, offset: i64| {
                 format!("topic: {topic} partition: {partition} offset: {offset}")
             };
             lines.extend(entries.iter().map(|e| line(&e.topic, e.partition, e.offset)));
         }
-        Facts::PartitionMetadata { topic_id } => lines.push(format!("topicId: {topic_id}")),
-        Facts::MetaProperties { cluster_id, node_id, directory_id } => {
+        FileDump::PartitionMetadata { topic_id } => lines.push(format!("topicId: {topic_id}")),
+        FileDump::MetaProperties { cluster_id, node_id, directory_id } => {
             lines.push(format!("clusterId: {cluster_id} nodeId: {node_id} directoryId: {directory_id}"));
         }
-        Facts::CleanShutdown { broker_epoch } => {
+        FileDump::CleanShutdown { broker_epoch } => {
             lines.push(format!("brokerEpoch: {}", optional(*broker_epoch)));
         }
     }

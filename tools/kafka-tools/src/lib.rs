@@ -37,7 +37,9 @@ use std::process::ExitCode;
 
 pub use broker_api_versions::api_name;
 pub use dump_log::dump_segment;
-pub use dump_text::{RecordText, batch_text, facts_text};
+#[deprecated(note = "renamed to `dump_text`")]
+pub use dump_text::dump_text as facts_text;
+pub use dump_text::{RecordText, batch_text, dump_text};
 use tool::err;
 
 /// Runs one tool with its arguments and returns its exit code.

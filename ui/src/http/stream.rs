@@ -10,7 +10,7 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, Sse};
 use futures::{StreamExt, stream};
-use minikafka_explain::Question;
+use minikafka_explain::PartitionQuery;
 use minikafka_watch::MAX_WATCHED;
 use serde::Deserialize;
 use tokio::sync::broadcast::Receiver;
@@ -30,15 +30,15 @@ pub(super) struct Selection {
     partitions: String,
 }
 
-fn question(key: &str) -> Result<Question, Error> {
+fn query(key: &str) -> Result<PartitionQuery, Error> {
     let parts = key.rsplit_once(':').filter(|(topic, _)| topic.len() <= MAX_TOPIC_BYTES);
-    let question = parts.and_then(|(topic, index)| Some(Question::new(topic, index.parse().ok()?)));
-    question.ok_or_else(|| Error::Invalid(format!("expected TOPIC:PARTITION, found {key:?}")))
+    let query = parts.and_then(|(topic, index)| Some(PartitionQuery::new(topic, index.parse().ok()?)));
+    query.ok_or_else(|| Error::Invalid(format!("expected TOPIC:PARTITION, found {key:?}")))
 }
 
 /// Registers a viewer for as long as the returned value lives.
-fn register(hub: &Hub, selection: &Selection) -> Result<Arc<Vec<Question>>, Error> {
-    let watched = selection.partitions.split_terminator(',').map(question).collect::<Result<Vec<_>, _>>()?;
+fn register(hub: &Hub, selection: &Selection) -> Result<Arc<Vec<PartitionQuery>>, Error> {
+    let watched = selection.partitions.split_terminator(',').map(query).collect::<Result<Vec<_>, _>>()?;
     if watched.len() > MAX_WATCHED {
         return Err(Error::Invalid(format!("at most {MAX_WATCHED} partitions can be watched")));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Resolved, keys};
 use minikafka_security::rustls::ServerConfig;
 use minikafka_security::sasl::{LoginModule, Mechanism};
 use minikafka_security::tls::{ClientAuth, TlsSettings};
@@ -116,7 +116,7 @@ impl SaslSettings {
             mechanisms,
             plain_users,
             max_request_bytes: size.unwrap_or(usize::MAX).min(MAX_SASL_REQUEST_BYTES),
-            failure_delay: config.millis("connection.failed.authentication.delay.ms"),
+            failure_delay: config.get(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
         })
     }
 }

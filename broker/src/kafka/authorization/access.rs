@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use minikafka_metadata::{Image, Requester};
 use minikafka_model::acl::{CLUSTER_NAME, Operation, ResourceType};
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Resolved, keys};
 use minikafka_model::{ErrorCode, TopicId};
 use minikafka_node::Clock;
 use minikafka_wire::{ApiKey, RequestFrame};
@@ -27,7 +27,7 @@ impl Authorizer {
     pub(crate) fn new(config: &Resolved, clock: Clock) -> Option<Authorizer> {
         config.has_authorizer().then(|| Authorizer {
             super_users: config.super_users().into_iter().map(str::to_owned).collect(),
-            allow_if_no_acl: config.flag("allow.everyone.if.no.acl.found"),
+            allow_if_no_acl: config.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
             log: Arc::new(DenialLog::new(clock)),
         })
     }

@@ -29,7 +29,7 @@ pub(crate) fn handle(
     request: DeleteRecordsRequest,
     view: &ClusterView<'_>,
     replicas: &Arc<ReplicaManager>,
-) -> impl Future<Output = DeleteRecordsResponse> + Send + 'static {
+) -> impl Future<Output = DeleteRecordsResponse> + Send + use<> {
     let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = Instant::now() + wait;
     let mut partitions = Vec::new();

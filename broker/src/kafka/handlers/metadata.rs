@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_metadata::{PartitionState, TRANSACTION_TOPIC, TopicImage};
-use minikafka_model::config::Resolved;
+use minikafka_model::config::{Key, Resolved, keys};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
@@ -88,11 +88,13 @@ pub(crate) fn handle(
 
 /// Uses the partition count and replication factor set on this broker, else the controller's (-1).
 fn auto_created(name: String, config: &Resolved) -> CreateTopic {
-    let explicit = |key| i32::try_from(config.int(key)).ok().filter(|_| config.is_given(key)).unwrap_or(-1);
+    let explicit = |key: Key<i64>| {
+        i32::try_from(config.get(key)).ok().filter(|_| config.is_given(key.name())).unwrap_or(-1)
+    };
     CreateTopic {
         name,
-        partitions: explicit("num.partitions"),
-        replication_factor: explicit("default.replication.factor"),
+        partitions: explicit(keys::NUM_PARTITIONS),
+        replication_factor: explicit(keys::DEFAULT_REPLICATION_FACTOR),
         ..CreateTopic::default()
     }
 }

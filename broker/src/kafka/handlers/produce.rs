@@ -545,7 +545,7 @@ impl ResponseBuilder {
         let message = match outcome {
             WriteOutcome::Waited(ProduceDone::TimedOut(written)) => {
                 let now = self.handler.clock.mono();
-                let late = hosted.lock().replica.late(now, written.last_offset);
+                let late = hosted.lock().replica.explain_uncommitted(now, written.last_offset);
                 late.map(|late| format!("Not committed in time: {late}."))
             }
             WriteOutcome::Refused(ProduceRefusal::NotEnoughReplicas(_)) => message,

@@ -285,9 +285,9 @@ mod tests {
         let bytes = encode_request(7, None, 9, &requested).expect("fits").to_bytes().slice(4..);
         let frame = RequestFrame::parse(bytes).expect("served");
         let refused = refuse(&frame, ErrorCode::NotEnoughReplicas).expect("fits").to_bytes().slice(4..);
-        let answer = decode_response::<produce::ProduceRequest>(&refused, 7, 9).expect("an answer");
+        let response = decode_response::<produce::ProduceRequest>(&refused, 7, 9).expect("an answer");
         let codes: Vec<(i32, i16)> =
-            answer.responses[0].partition_responses.iter().map(|one| (one.index, one.error_code)).collect();
+            response.responses[0].partition_responses.iter().map(|one| (one.index, one.error_code)).collect();
         assert_eq!(codes, [(0, 19), (3, 19)]);
     }
 

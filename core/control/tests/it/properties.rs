@@ -168,8 +168,8 @@ fn proposal(world: &World, which: u32, members: u8, old: u8, recovering: bool) -
 }
 
 /// M3: an accepted ISR was built on the very epochs that were committed, and all of its members are alive.
-fn check_accepted(world: &World, step: &Step, before: &Image, answer: &Response) {
-    let (Response::AlteredPartitions(results), Step::Isr { old, .. }) = (answer, step) else { return };
+fn check_accepted(world: &World, step: &Step, before: &Image, response: &Response) {
+    let (Response::AlteredPartitions(results), Step::Isr { old, .. }) = (response, step) else { return };
     for result in results {
         let Ok(outcome) = &result.outcome else { continue };
         assert!(!matches!(old, 1..=4), "accepted on epochs {old} that were not the committed ones");

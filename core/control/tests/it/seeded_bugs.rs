@@ -31,9 +31,9 @@ fn every_seeded_bug_changes_a_transcript() {
     for bug in SeededBug::ALL {
         let changed: Vec<&str> = STORIES
             .iter()
-            .filter(|(_, told)| {
+            .filter(|(_, lines)| {
                 // An invariant violation also counts as detection.
-                std::panic::catch_unwind(|| world::run_with(told, *bug)).map_or(true, |now| now != *told)
+                std::panic::catch_unwind(|| world::run_with(lines, *bug)).map_or(true, |now| now != *lines)
             })
             .map(|(file, _)| *file)
             .collect();

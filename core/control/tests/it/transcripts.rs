@@ -6,9 +6,9 @@ macro_rules! transcripts {
     ($($name:ident: $file:literal,)*) => { $(
         #[test]
         fn $name() {
-            let told = include_str!(concat!("../data/", $file));
-            let actual = world::run(told);
-            assert!(told == actual, "{} does not match. Actual transcript:\n{actual}", $file);
+            let lines = include_str!(concat!("../data/", $file));
+            let actual = world::run(lines);
+            assert!(lines == actual, "{} does not match. Actual transcript:\n{actual}", $file);
         }
     )* };
 }

@@ -1,21 +1,22 @@
 //! A synthetic cluster: three brokers, three controllers and one partition led by broker 1.
 
 use minikafka_explain::{
-    BrokerFacts, BrokerLiveness, ControllerFacts, Explanation, Facts, Fetching, FollowerFacts, Limits, Node,
-    NodeReport, PartitionFacts, Question, ReplicaFacts, Role, StreamFacts, diagnose,
+    BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Explanation, Fetching, FollowerDiagnostics,
+    Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, PartitionQuery, ReplicaDiagnostics,
+    Role, StreamDiagnostics, diagnose,
 };
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 
 /// The state of a healthy cluster, which each test modifies.
 pub(crate) struct Cluster {
-    pub(crate) question: Question,
-    pub(crate) partition: PartitionFacts,
-    pub(crate) brokers: Vec<BrokerFacts>,
-    pub(crate) controllers: Vec<ControllerFacts>,
+    pub(crate) query: PartitionQuery,
+    pub(crate) partition: PartitionDiagnostics,
+    pub(crate) brokers: Vec<BrokerDiagnostics>,
+    pub(crate) controllers: Vec<ControllerDiagnostics>,
 }
 
-pub(crate) fn replica(role: Role) -> ReplicaFacts {
-    ReplicaFacts {
+pub(crate) fn replica(role: Role) -> ReplicaDiagnostics {
+    ReplicaDiagnostics {
         role,
         leader_epoch: Some(LeaderEpoch(4)),
         log_end: Some(Offset(100)),
@@ -35,7 +36,7 @@ pub(crate) fn replica(role: Role) -> ReplicaFacts {
 impl Cluster {
     pub(crate) fn healthy() -> Cluster {
         let ids: Vec<BrokerId> = (1..=3).map(BrokerId).collect();
-        let partition = PartitionFacts {
+        let partition = PartitionDiagnostics {
             replicas: ids.clone(),
             isr: ids.clone(),
             elr: Vec::new(),
@@ -45,13 +46,13 @@ impl Cluster {
             partition_epoch: PartitionEpoch(7),
             unclean_allowed: false,
         };
-        let follower = |id| FollowerFacts {
+        let follower = |id| FollowerDiagnostics {
             id: BrokerId(id),
             log_end: Some(Offset(100)),
             caught_up_ms_ago: Some(10),
-            stream: Some(StreamFacts { open: true, asked_ms_ago: 100, turn_ms: 1 }),
+            stream: Some(StreamDiagnostics { open: true, asked_ms_ago: 100, turn_ms: 1 }),
         };
-        let leader = ReplicaFacts {
+        let leader = ReplicaDiagnostics {
             isr: ids,
             needed: 2,
             followers: vec![follower(2), follower(3)],
@@ -64,8 +65,8 @@ impl Cluster {
             stopped: false,
             trouble: None,
         };
-        let following = ReplicaFacts { fetching: Some(fetching), ..replica(Role::Follower) };
-        let broker = |id, replica| BrokerFacts {
+        let following = ReplicaDiagnostics { fetching: Some(fetching), ..replica(Role::Follower) };
+        let broker = |id, replica| BrokerDiagnostics {
             shortage: None,
             blocked_repairs: Vec::new(),
             failed_writes: Vec::new(),
@@ -86,7 +87,7 @@ impl Cluster {
             heard_ms_ago: Some(200),
             session_left_ms: Some(1300),
         };
-        let controller = |id| ControllerFacts {
+        let controller = |id| ControllerDiagnostics {
             shortage: None,
             id: ControllerId(id),
             active: id == 101,
@@ -97,19 +98,19 @@ impl Cluster {
             brokers: (1..=3).map(liveness).collect(),
         };
         Cluster {
-            question: Question::new("t", 0),
+            query: PartitionQuery::new("t", 0),
             partition,
             brokers: vec![broker(1, leader), broker(2, following.clone()), broker(3, following)],
             controllers: (101..=103).map(controller).collect(),
         }
     }
 
-    pub(crate) fn leader(&mut self) -> &mut ReplicaFacts {
+    pub(crate) fn leader(&mut self) -> &mut ReplicaDiagnostics {
         self.brokers[0].replica.as_mut().expect("it leads")
     }
 
     /// Broker 3 as the leader sees it.
-    pub(crate) fn third(&mut self) -> &mut FollowerFacts {
+    pub(crate) fn third(&mut self) -> &mut FollowerDiagnostics {
         &mut self.leader().followers[1]
     }
 
@@ -120,10 +121,10 @@ impl Cluster {
 
     /// Broker 3 has asked for nothing for so long.
     pub(crate) fn third_stops(&mut self, ms: u64) {
-        let lags = FollowerFacts {
+        let lags = FollowerDiagnostics {
             log_end: Some(Offset(90)),
             caught_up_ms_ago: Some(ms),
-            stream: Some(StreamFacts { open: true, asked_ms_ago: ms, turn_ms: ms }),
+            stream: Some(StreamDiagnostics { open: true, asked_ms_ago: ms, turn_ms: ms }),
             ..self.third().clone()
         };
         *self.third() = lags;
@@ -132,35 +133,35 @@ impl Cluster {
     /// Nodes that were removed do not respond, and a partition without replicas does not exist.
     pub(crate) fn reports(&self) -> Vec<NodeReport> {
         let partition = || Some(self.partition.clone()).filter(|it| !it.replicas.is_empty());
-        let report = |node, facts: Option<Facts>| NodeReport {
+        let report = |node, diagnostics: Option<NodeDiagnostics>| NodeReport {
             node,
             age_ms: 2,
-            said: facts.ok_or_else(|| "no response".to_owned()),
+            said: diagnostics.ok_or_else(|| "no response".to_owned()),
         };
         let brokers = (1..=3).map(BrokerId).map(|id| {
             let broker = self
                 .brokers
                 .iter()
                 .find(|it| it.id == id)
-                .map(|it| BrokerFacts { partition: partition(), ..it.clone() });
-            report(Node::Broker(id), broker.map(|it| Facts { broker: Some(it), controller: None }))
+                .map(|it| BrokerDiagnostics { partition: partition(), ..it.clone() });
+            report(Node::Broker(id), broker.map(|it| NodeDiagnostics { broker: Some(it), controller: None }))
         });
         let controllers = (101..=103).map(ControllerId).map(|id| {
             let controller = self
                 .controllers
                 .iter()
                 .find(|it| it.id == id)
-                .map(|it| ControllerFacts { partition: partition(), ..it.clone() });
+                .map(|it| ControllerDiagnostics { partition: partition(), ..it.clone() });
             report(
                 Node::Controller(id.to_string()),
-                controller.map(|it| Facts { broker: None, controller: Some(it) }),
+                controller.map(|it| NodeDiagnostics { broker: None, controller: Some(it) }),
             )
         });
         brokers.chain(controllers).collect()
     }
 
     pub(crate) fn diagnose(&self) -> Explanation {
-        diagnose(&self.question, &self.reports())
+        diagnose(&self.query, &self.reports())
     }
 }
 

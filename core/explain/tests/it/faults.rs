@@ -1,7 +1,7 @@
 //! Every kind of fault on every role, as the nodes report it, with Kafka's default timers.
 
 use minikafka_explain::{
-    Acks, BrokerLiveness, Cause, Fetching, IsrChange, Outcome, StreamFacts, diagnose_cluster, problems,
+    Acks, BrokerLiveness, Cause, Fetching, IsrChange, Outcome, StreamDiagnostics, diagnose_cluster, problems,
 };
 use minikafka_model::{BrokerId, LeaderEpoch};
 
@@ -46,7 +46,8 @@ fn with(fault: Fault, broker: usize) -> Cluster {
             *cluster.fetching() = waiting(2000);
         }
         (Fault::ReplicationDelayed, _) => {
-            cluster.third().stream = Some(StreamFacts { open: true, asked_ms_ago: 1200, turn_ms: 1500 });
+            cluster.third().stream =
+                Some(StreamDiagnostics { open: true, asked_ms_ago: 1200, turn_ms: 1500 });
             *cluster.fetching() = waiting(1200);
         }
         (Fault::HeartbeatsLost, _) => {
@@ -62,7 +63,7 @@ fn with(fault: Fault, broker: usize) -> Cluster {
 }
 
 fn root_causes(cluster: &Cluster) -> Vec<(Cause, String)> {
-    let problems = problems(&cluster.question, &cluster.reports());
+    let problems = problems(&cluster.query, &cluster.reports());
     problems.into_iter().map(|it| (it.cause, it.node.unwrap_or_default())).collect()
 }
 
@@ -87,7 +88,7 @@ fn faults_on_the_leader_affect_every_acks_setting() {
     ] {
         for acks in [Acks::All, Acks::Leader, Acks::None] {
             let mut cluster = with(fault, LEADER);
-            cluster.question.acks = acks;
+            cluster.query.acks = acks;
             assert_eq!(cluster.diagnose().cause, cause, "{fault:?} {acks:?}");
             has(&cluster.diagnose().text, &["Broker 1"]);
         }
@@ -99,11 +100,11 @@ fn faults_on_an_in_sync_follower_affect_only_acks_all() {
     for (fault, cause) in ON_FOLLOWER {
         let mut cluster = with(fault, FOLLOWER);
         for (needed, timeout_ms) in [(2, 5000), (2, 30_000), (2, 120_000), (3, 30_000)] {
-            (cluster.leader().needed, cluster.question.timeout_ms) = (needed, timeout_ms);
+            (cluster.leader().needed, cluster.query.timeout_ms) = (needed, timeout_ms);
             assert_eq!(cluster.diagnose().cause, cause, "{fault:?} {needed} {timeout_ms}");
             has(&cluster.diagnose().text, &["Broker 3"]);
         }
-        cluster.question.acks = Acks::Leader;
+        cluster.query.acks = Acks::Leader;
         assert_eq!(cluster.diagnose().cause, Cause::Nothing, "{fault:?}");
         assert_eq!(root_causes(&cluster), [(cause, "broker 3".to_owned())]);
     }
@@ -220,7 +221,7 @@ fn the_deadline_is_blamed_only_if_it_is_the_problem() {
         (Fault::Down, FOLLOWER, 1200, Cause::FollowerSilent),
     ] {
         let mut cluster = with(fault, broker);
-        cluster.question.timeout_ms = timeout_ms;
+        cluster.query.timeout_ms = timeout_ms;
         let result = cluster.diagnose();
         assert_eq!((result.cause, result.outcome), (cause, Outcome::TimesOut), "{fault:?} {timeout_ms}");
     }

@@ -1,6 +1,6 @@
 //! Diagnoses of a group of two members whose coordinator is broker 1.
 
-use minikafka_explain::{Cause, CoordinatorFacts, Query, diagnose_group};
+use minikafka_explain::{Cause, CoordinatorDiagnostics, Query, diagnose_group};
 use minikafka_model::group::{
     CoordinatorState, CoordinatorStatus, GroupState, GroupStatus, GroupType, MemberStatus, Rebalance,
     RebalanceCause, Wait, WaitKind,
@@ -52,8 +52,9 @@ fn check(
 ) {
     let partition = (!cluster.partition.replicas.is_empty()).then_some(PartitionIndex(7));
     let status = CoordinatorStatus { partition, state, group };
-    let facts = CoordinatorFacts { broker: BrokerId(1), now: WallMs(100), write_timeout_ms: 5000, status };
-    let diagnosis = diagnose_group("g", &[facts], &cluster.reports());
+    let diagnostics =
+        CoordinatorDiagnostics { broker: BrokerId(1), now: WallMs(100), write_timeout_ms: 5000, status };
+    let diagnosis = diagnose_group("g", &[diagnostics], &cluster.reports());
     assert_eq!(diagnosis.cause, cause, "{}", diagnosis.text);
     has(&diagnosis.text, parts);
 }

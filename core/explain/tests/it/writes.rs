@@ -1,6 +1,6 @@
 //! The checks of the produce path and their order.
 
-use minikafka_explain::{Acks, Cause, Outcome, Question, ReplicaFacts, Role};
+use minikafka_explain::{Acks, Cause, Outcome, PartitionQuery, ReplicaDiagnostics, Role};
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 
 use crate::cluster::{Cluster, has, replica};
@@ -32,7 +32,7 @@ fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
     );
     let mut one = Cluster::healthy();
     one.leader().isr = vec![BrokerId(1)];
-    one.question.acks = Acks::Leader;
+    one.query.acks = Acks::Leader;
     assert_eq!(one.diagnose().cause, Cause::Nothing);
 }
 
@@ -60,7 +60,7 @@ fn a_silent_member_leaves_the_isr_if_the_controllers_can_decide() {
     assert_eq!((result.cause, result.outcome), (Cause::FollowerSilent, Outcome::TimesOut));
     has(&result.text, &["2 of 3 required", "later writes fail with NOT_ENOUGH_REPLICAS"]);
     let mut hasty = silent();
-    hasty.question.timeout_ms = 1000;
+    hasty.query.timeout_ms = 1000;
     let result = hasty.diagnose();
     assert_eq!((result.cause, result.outcome), (Cause::DeadlineTooShort, Outcome::TimesOut));
 }
@@ -173,7 +173,7 @@ fn a_leader_that_is_not_one_any_more() {
     has(&result.text, &["session expires in 1300 ms"]);
     let mut offline = Cluster::healthy();
     *offline.leader() =
-        ReplicaFacts { offline_because: Some("bad disk".to_owned()), ..replica(Role::Offline) };
+        ReplicaDiagnostics { offline_because: Some("bad disk".to_owned()), ..replica(Role::Offline) };
     let result = offline.diagnose();
     assert_eq!((result.cause, result.code), (Cause::ReplicaOffline, Some(56)));
 }
@@ -183,7 +183,7 @@ fn what_refuses_a_write_comes_before_what_makes_it_wait() {
     let slow = |size| {
         let mut cluster = Cluster::healthy();
         cluster.third_stops(1500);
-        cluster.question.size = size;
+        cluster.query.size = size;
         let result = cluster.diagnose();
         (result.cause, result.code)
     };
@@ -195,7 +195,7 @@ fn what_refuses_a_write_comes_before_what_makes_it_wait() {
     twice.leader().isr = vec![BrokerId(1)];
     assert_eq!(twice.diagnose().cause, Cause::IsrTooSmall, "the ISR is looked at first");
     let mut internal = Cluster::healthy();
-    internal.question.topic = "__consumer_offsets".to_owned();
+    internal.query.topic = "__consumer_offsets".to_owned();
     assert_eq!(internal.diagnose().code, Some(17));
 }
 
@@ -206,17 +206,16 @@ fn no_node_responds() {
     let result = dark.diagnose();
     assert_eq!(result.cause, Cause::Unknown);
     has(&result.text, &["No node responded"]);
-    assert!(result.facts.iter().all(|fact| fact.age_ms.is_none()));
+    assert!(result.facts.iter().all(|diagnostics| diagnostics.age_ms.is_none()));
 }
 
 #[test]
 fn parses_query_parameters() {
     let ask = |words: &[(&str, &str)]| {
-        Question::from_words(&words.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
+        PartitionQuery::from_words(&words.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
     };
-    let question =
-        ask(&[("topic", "t"), ("partition", "3"), ("acks", "-1"), ("size", "9")]).expect("it fits");
-    assert_eq!((question.partition, question.acks, question.size), (3, Acks::All, Some(9)));
+    let query = ask(&[("topic", "t"), ("partition", "3"), ("acks", "-1"), ("size", "9")]).expect("it fits");
+    assert_eq!((query.partition, query.acks, query.size), (3, Acks::All, Some(9)));
     for (words, wrong) in [
         (&[("partition", "1")][..], "topic is missing"),
         (&[("topic", "t"), ("partition", "x")], "partition is not a number"),

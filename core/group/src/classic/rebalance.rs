@@ -63,6 +63,7 @@ impl ClassicGroup {
     }
 
     fn complete_join(&mut self, op: &mut Operation) {
+        assert_eq!(self.state, GroupState::PreparingRebalance, "only a rebalance starts a generation");
         self.initial_delay = None;
         // Static members stay until their session expires.
         self.remove_where(op, RebalanceCause::RebalanceTimeout, |_, it| {

@@ -6,7 +6,7 @@ use std::mem;
 use bytes::Bytes;
 use minikafka_coordinator::{Outcome, SeededBug};
 use minikafka_model::group::{GroupState, GroupType, RebalanceCause};
-use minikafka_model::{ErrorCode, Ticket};
+use minikafka_model::{ErrorCode, Ticket, seeded_bug};
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::leave_group::LeavingMember;
 use minikafka_wire::offset_commit::OffsetCommitRequest;
@@ -82,9 +82,9 @@ impl ClassicGroup {
             previous.push(mem::replace(&mut member.assignment, assignment));
         }
         self.enter(op, GroupState::Stable);
-        if !SeededBug::GenerationNotStored.is(op.cx.seeded)
-            && let Err(code) = self.store(op)
-        {
+        let must_store = true;
+        seeded_bug!(op.cx.seeded, GenerationNotStored => let must_store = false);
+        if must_store && let Err(code) = self.store(op) {
             self.members.values_mut().zip(previous).for_each(|(member, old)| member.assignment = old);
             self.fail_syncs(op, code);
             op.record_rebalance(self.generation, RebalanceCause::TooLarge, None, None);

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use minikafka_coordinator::SeededBug;
 use minikafka_metadata::Image;
-use minikafka_model::Uuid;
 use minikafka_model::config::GroupKey;
 use minikafka_model::group::GroupType;
+use minikafka_model::{Uuid, seeded_bug};
 
 use super::assignor::{Subscriber, assign};
 use super::member::{Held, Member, Progress};
@@ -88,7 +88,8 @@ impl ConsumerGroup {
             next.epoch = self.assignment_epoch;
             for partition in &target {
                 let free = !self.held.contains(partition) || current.revoking.contains_key(partition);
-                if free || SeededBug::AssignBeforeRevocation.is(op.cx.seeded) {
+                seeded_bug!(op.cx.seeded, AssignBeforeRevocation => let free = true);
+                if free {
                     next.assigned.entry(*partition).or_insert(next.epoch);
                 }
             }

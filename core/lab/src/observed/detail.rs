@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_explain::{
-    self as explain, Explanation, NodeReport, Question, ReplicaFacts, diagnose, diagnose_stability,
+    self as explain, Explanation, NodeReport, PartitionQuery, ReplicaDiagnostics, diagnose,
+    diagnose_stability,
 };
 use minikafka_model::BrokerId;
 use minikafka_watch::{Log, partition_key};
@@ -18,7 +19,7 @@ const SLOW_APPEND_MS: u64 = 250;
 
 type Nodes = BTreeMap<i32, ObservedNode>;
 
-pub(super) fn replica_facts<'a>(node: &'a ObservedNode, key: &str) -> Option<&'a ReplicaFacts> {
+pub(super) fn replica_diagnostics<'a>(node: &'a ObservedNode, key: &str) -> Option<&'a ReplicaDiagnostics> {
     node.broker()?.facts.get(key)?.broker.as_ref()?.replica.as_ref()
 }
 
@@ -26,13 +27,13 @@ fn log<'a>(node: &'a ObservedNode, key: &str) -> Option<&'a Log> {
     node.broker()?.logs.get(key)
 }
 
-pub(super) fn of(nodes: &Nodes, view: &View, question: &Question, now: u64) -> Option<(String, Detail)> {
-    let key = partition_key(&question.topic, question.partition);
+pub(super) fn of(nodes: &Nodes, view: &View, query: &PartitionQuery, now: u64) -> Option<(String, Detail)> {
+    let key = partition_key(&query.topic, query.partition);
     let row = view.partitions.get(&key)?;
     let leader = row.state.leader.and_then(|id| nodes.get(&id)).filter(|node| node.responds(now));
-    let leader_facts = leader.and_then(|node| replica_facts(node, &key));
+    let leader_diagnostics = leader.and_then(|node| replica_diagnostics(node, &key));
     let replica = |&broker: &i32| {
-        let facts = nodes.get(&broker).and_then(|node| replica_facts(node, &key));
+        let diagnostics = nodes.get(&broker).and_then(|node| replica_diagnostics(node, &key));
         let log = nodes.get(&broker).and_then(|node| log(node, &key));
         let node = view.nodes.get(&broker);
         let lag =
@@ -42,37 +43,42 @@ pub(super) fn of(nodes: &Nodes, view: &View, question: &Question, now: u64) -> O
             (_, lag) => lag.map(Countdown::Lag),
         };
         let can_leave = row.state.isr.contains(&broker) && view.cluster.quorum.active.is_some();
-        let progress = leader_facts.and_then(|it| it.followers.iter().find(|it| it.id.0 == broker));
+        let progress = leader_diagnostics.and_then(|it| it.followers.iter().find(|it| it.id.0 == broker));
         Replica {
             broker,
-            role: facts.map(|it| it.role),
+            role: diagnostics.map(|it| it.role),
             log_start: log.map(|it| it.log_start),
-            log_end: facts.and_then(|it| Some(it.log_end?.0)),
-            high_watermark: facts.and_then(|it| Some(it.high_watermark?.0)),
+            log_end: diagnostics.and_then(|it| Some(it.log_end?.0)),
+            high_watermark: diagnostics.and_then(|it| Some(it.high_watermark?.0)),
             epochs: log.map(|it| it.epochs.clone()).unwrap_or_default(),
             leader_sees: progress.and_then(|it| Some(it.log_end?.0)),
             leaves_isr: countdown.filter(|_| can_leave),
-            cause: node.map_or(Some(LagCause::Silent), |node| cause(view, node, facts, row)),
+            cause: node.map_or(Some(LagCause::Silent), |node| cause(view, node, diagnostics, row)),
         }
     };
-    let proposal = leader_facts.and_then(|it| it.isr_change.as_ref());
-    let (last_stable_offset, transaction) = stability(nodes, question, &key, now).unzip();
+    let proposal = leader_diagnostics.and_then(|it| it.isr_change.as_ref());
+    let (last_stable_offset, transaction) = stability(nodes, query, &key, now).unzip();
     let detail = Detail {
         last_stable_offset,
         transaction: transaction.flatten(),
         waiting_writes: leader.and_then(|node| log(node, &key)).map_or(0, |it| it.waiting_writes),
         proposed_isr: proposal.map(|it| it.wanted.iter().map(|id| id.0).collect()),
         replicas: row.state.replicas.iter().map(replica).collect(),
-        verdict: verdict(nodes, question, &key, now),
+        verdict: verdict(nodes, query, &key, now),
     };
     Some((key, detail))
 }
 
 /// The last stable offset and what holds it back. `None` until a leader and all responding brokers report it.
-fn stability(nodes: &Nodes, question: &Question, key: &str, now: u64) -> Option<(i64, Option<Transaction>)> {
+fn stability(
+    nodes: &Nodes,
+    query: &PartitionQuery,
+    key: &str,
+    now: u64,
+) -> Option<(i64, Option<Transaction>)> {
     let brokers = nodes.values().filter(|node| node.responds(now)).filter_map(ObservedNode::broker);
-    let facts: Vec<_> = brokers.map(|it| it.transactions.get(key).cloned()).collect::<Option<_>>()?;
-    let stability = diagnose_stability(&question.topic, question.partition, &facts)?;
+    let diagnostics: Vec<_> = brokers.map(|it| it.transactions.get(key).cloned()).collect::<Option<_>>()?;
+    let stability = diagnose_stability(&query.topic, query.partition, &diagnostics)?;
     let transaction = stability.transaction.map(|it| Transaction {
         status: it.status,
         producer_id: it.logged.producer_id.0,
@@ -84,23 +90,29 @@ fn stability(nodes: &Nodes, question: &Question, key: &str, now: u64) -> Option<
 
 /// The leader's first ISR check after the follower exceeds the lag limit. A complete follower never lags.
 fn lag_expiry(leader: &ObservedNode, key: &str, follower: i32) -> Option<Window> {
-    let facts = replica_facts(leader, key)?;
-    let progress = facts.followers.iter().find(|it| it.id.0 == follower && it.log_end != facts.log_end)?;
-    let left = progress.caught_up_ms_ago.map_or(0, |ago| facts.lag_limit_ms.saturating_sub(ago));
-    let (next_check, period) = (log(leader, key)?.isr_check_in_ms?, (facts.lag_limit_ms / 2).max(1));
+    let diagnostics = replica_diagnostics(leader, key)?;
+    let progress =
+        diagnostics.followers.iter().find(|it| it.id.0 == follower && it.log_end != diagnostics.log_end)?;
+    let left = progress.caught_up_ms_ago.map_or(0, |ago| diagnostics.lag_limit_ms.saturating_sub(ago));
+    let (next_check, period) = (log(leader, key)?.isr_check_in_ms?, (diagnostics.lag_limit_ms / 2).max(1));
     let wait = left.saturating_sub(next_check).next_multiple_of(period);
     Some([(leader.seen_at? + next_check).saturating_add(wait); 2])
 }
 
-fn cause(view: &View, node: &Node, facts: Option<&ReplicaFacts>, row: &PartitionRow) -> Option<LagCause> {
+fn cause(
+    view: &View,
+    node: &Node,
+    diagnostics: Option<&ReplicaDiagnostics>,
+    row: &PartitionRow,
+) -> Option<LagCause> {
     let leader = row.state.leader.filter(|leader| *leader != node.id);
     let behind =
         leader.is_some() && (row.waiting_for.contains(&node.id) || !row.state.isr.contains(&node.id));
-    let fetching = facts.and_then(|it| it.fetching.as_ref()).filter(|_| behind);
+    let fetching = diagnostics.and_then(|it| it.fetching.as_ref()).filter(|_| behind);
     let causes = [
         (!node.state.responds(), LagCause::Silent),
         (node.fenced, LagCause::Fenced),
-        (facts.is_some_and(|it| it.role == explain::Role::Offline), LagCause::Offline),
+        (diagnostics.is_some_and(|it| it.role == explain::Role::Offline), LagCause::Offline),
         (leader.is_some() && node.fault("fetching").is_some(), LagCause::FetchingStopped),
         (
             leader.and_then(|id| view.nodes.get(&id)).is_some_and(|leader| node.is_cut_from(leader)),
@@ -115,26 +127,26 @@ fn cause(view: &View, node: &Node, facts: Option<&ReplicaFacts>, row: &Partition
 }
 
 /// Returns `None` until every responding node has reported on the partition.
-fn verdict(nodes: &Nodes, question: &Question, key: &str, now: u64) -> Option<Explanation> {
+fn verdict(nodes: &Nodes, query: &PartitionQuery, key: &str, now: u64) -> Option<Explanation> {
     let mut reports = Vec::new();
     for (&id, observed) in nodes {
         let broker = (observed.role != Role::Controller)
             .then(|| (explain::Node::Broker(BrokerId(id)), observed.broker().map(|it| &it.facts)));
         let controller = (observed.role != Role::Broker)
             .then(|| (explain::Node::Controller(id.to_string()), observed.controller().map(|it| &it.facts)));
-        for (node, facts) in broker.into_iter().chain(controller) {
-            let said = if observed.responds(now) {
-                Ok(facts?.get(key)?.clone())
+        for (node, diagnostics) in broker.into_iter().chain(controller) {
+            let result = if observed.responds(now) {
+                Ok(diagnostics?.get(key)?.clone())
             } else {
                 Err(observed.error.clone().unwrap_or_else(|| "no response".to_owned()))
             };
             reports.push(NodeReport {
                 node,
                 age_ms: now.saturating_sub(observed.seen_at.unwrap_or(now)),
-                said,
+                said: result,
             });
         }
     }
     // The ages of the reports would change the row at every update, and the node rows have them already.
-    Some(Explanation { facts: Vec::new(), ..diagnose(question, &reports) })
+    Some(Explanation { facts: Vec::new(), ..diagnose(query, &reports) })
 }

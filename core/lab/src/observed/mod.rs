@@ -5,7 +5,7 @@ mod node;
 
 use std::collections::BTreeMap;
 
-use minikafka_explain::Question;
+use minikafka_explain::PartitionQuery;
 use minikafka_watch::{Metadata, Partition, Report, partition_key};
 
 use crate::view::{
@@ -42,7 +42,7 @@ impl Observed {
         node.update(now, report);
     }
 
-    pub fn view(&self, now: u64, watched: &[Question]) -> View {
+    pub fn view(&self, now: u64, watched: &[PartitionQuery]) -> View {
         let mut view = View { cluster: self.cluster(now), ..View::default() };
         view.nodes = self.nodes.keys().map(|&id| (id, self.node(now, id, &view.cluster))).collect();
         view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
@@ -130,7 +130,7 @@ impl Observed {
             _ => Severity::Healthy,
         };
         // Watched partitions are reported more often than the others.
-        let watched = leader.and_then(|node| detail::replica_facts(node, &key));
+        let watched = leader.and_then(|node| detail::replica_diagnostics(node, &key));
         let watched = watched.and_then(|it| Some((it.log_end?.0, it.high_watermark?.0)));
         let (log_end, high_watermark) = watched.or(led.map(|it| (it.log_end, it.high_watermark))).unzip();
         let growing = leader.is_some_and(|node| node.growing.contains(&key));

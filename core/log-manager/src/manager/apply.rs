@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, Delta, PartitionState, local_plan};
-use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid};
+use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, seeded_bug};
 use minikafka_replication::{Effect, PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
@@ -310,9 +310,9 @@ impl<H: Clone> LogManager<H> {
                     Replica::offline(it.at, "an earlier log of this name cannot be renamed yet".to_owned())
                 }
             };
-            if let Some(copying) =
-                logs.copying.get(&it.at).filter(|_| !self.config.has(SeededBug::SetAsideLogForgotten))
-            {
+            let copying = logs.copying.get(&it.at);
+            seeded_bug!(self.config, SetAsideLogForgotten => let copying = None);
+            if let Some(copying) = copying {
                 replica.report_set_aside(copying.set_aside.iter().filter_map(SetAside::restorable_end).max());
             }
             replicas.push(NewReplica {
@@ -345,14 +345,13 @@ impl<H: Clone> LogManager<H> {
                 // Followers would truncate to it, although they may have kept more.
                 let state = logs.image.partition(it.at);
                 let misleads = state.is_some_and(|state| self.leads_next(state) && state.replicas.len() > 1);
-                if end < committed && cut_batches && self.config.has(SeededBug::TornTailIsDamage) {
-                    (log, Severity::TailLost(committed), reason)
-                } else if end < committed && misleads {
-                    (log, Severity::Shortened, reason)
-                } else {
+                let severity = misleads.then_some(Severity::Shortened);
+                seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
+                let Some(severity) = severity.filter(|_| end < committed) else {
                     logs.unhealthy.remove(&it.at);
                     return online(log);
-                }
+                };
+                (log, severity, reason)
             }
             Opened::Damaged { log, severity, reason } => (log, severity, reason),
             Opened::Unusable { reason } => {
@@ -430,8 +429,9 @@ impl<H: Clone> Logs<H> {
             if state.leader == Some(self.broker) && self.has_set_aside(*at) {
                 return None;
             }
-            let facts = PartitionMetadata::from(&**state);
-            let ((), effects) = rt.lock(handle, |replica, out| replica.metadata(now, &facts, &brokers, out));
+            let metadata = PartitionMetadata::from(&**state);
+            let ((), effects) =
+                rt.lock(handle, |replica, out| replica.metadata(now, &metadata, &brokers, out));
             Some((handle.clone(), effects))
         });
         rt.perform(effects.collect());

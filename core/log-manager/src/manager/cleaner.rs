@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use minikafka_model::{Mono, Offset, TopicPartition};
+use minikafka_model::config::{Key, keys};
+use minikafka_model::{Mono, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round};
 
 use super::{Hosted, LogManager, Logs, lock};
@@ -56,16 +57,16 @@ struct Limits {
 
 impl Limits {
     fn resolve(config: &LogManagerConfig, image: &RegisteredImage) -> Limits {
-        const RATE: &str = "log.cleaner.io.max.bytes.per.second";
+        let rate_key = keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND;
         let dynamic = image.dynamic_configs(config.broker);
-        let number = |key| config.defaults.int_now(key, dynamic).max(0).unsigned_abs();
+        let number = |key: Key<i64>| config.defaults.int_now(key.name(), dynamic).max(0).unsigned_abs();
         let rate = [dynamic.broker, dynamic.all]
             .into_iter()
-            .find_map(|values| values?.get(RATE)?.trim().parse().ok())
-            .unwrap_or_else(|| config.defaults.fraction(RATE));
+            .find_map(|values| values?.get(rate_key.name())?.trim().parse().ok())
+            .unwrap_or_else(|| config.defaults.get(rate_key));
         Limits {
-            backoff: Duration::from_millis(number("log.cleaner.backoff.ms")).max(MIN_BACKOFF),
-            buffer_bytes: number("log.cleaner.dedupe.buffer.size").try_into().unwrap_or(usize::MAX),
+            backoff: Duration::from_millis(number(keys::LOG_CLEANER_BACKOFF_MS)).max(MIN_BACKOFF),
+            buffer_bytes: number(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE).try_into().unwrap_or(usize::MAX),
             bytes_per_second: if rate >= 1.0 { rate as u64 } else { u64::MAX },
         }
     }
@@ -162,7 +163,7 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn cleaner_enabled(&self) -> bool {
-        self.config.defaults.flag("log.cleaner.enable")
+        self.config.defaults.get(keys::LOG_CLEANER_ENABLE)
     }
 
     /// Abandons the current round and removes its temporary file.
@@ -227,10 +228,8 @@ impl<H: Clone> LogManager<H> {
         if latest.0.saturating_sub(earliest.0) > MAX_CLOCK_DOUBT_MS {
             return Err(CompactionError::Interrupted);
         }
-        let mut candidate = self.with_cleanable_log(rt, hosted, |log, mut high_watermark| {
-            if self.config.has(SeededBug::CompactionAboveHighWatermark) {
-                high_watermark = log.end_offset();
-            }
+        let mut candidate = self.with_cleanable_log(rt, hosted, |log, high_watermark| {
+            seeded_bug!(self.config, CompactionAboveHighWatermark => let high_watermark = log.end_offset());
             log.compaction_candidate(config, high_watermark, rt.now().wall)
         })?;
         if !rt.update(&hosted.handle, |replica, _| replica.all_replicas_in_sync()) {

@@ -10,7 +10,7 @@
 use std::path::PathBuf;
 
 use minikafka_metadata::{PartitionState, Recovery};
-use minikafka_model::{LeaderEpoch, Offset, PartitionEpoch, Uuid, WallMs};
+use minikafka_model::{LeaderEpoch, Offset, PartitionEpoch, Uuid, WallMs, seeded_bug};
 use minikafka_replication::{Replica, SetAsideBatches, Severity};
 use minikafka_storage::{Checkpoint, LogConfig, LogError, Reach, ReadLimit};
 
@@ -94,7 +94,8 @@ impl<H: Clone> LogManager<H> {
         let in_isr = state.isr.contains(&self.config.broker);
         // A leader that has lost its log puts a successor into the ISR without serving it.
         let served = || rt.update(&hosted.handle, |replica, _| replica.status().lag == Some(0));
-        copying.caught_up |= in_isr && (served() || self.config.has(SeededBug::SetAsideLogForgotten));
+        copying.caught_up |= in_isr && served();
+        seeded_bug!(self.config, SetAsideLogForgotten => copying.caught_up |= in_isr);
         if copying.caught_up {
             return self.finish_copying(rt, logs, hosted, "it has caught up and rejoined the ISR");
         }
@@ -131,18 +132,19 @@ impl<H: Clone> LogManager<H> {
             status.lag == Some(0) && status.leader_epoch.map(LeaderEpoch::next) == Some(state.leader_epoch);
         copying.caught_up |=
             state.recovery == Recovery::Recovered && (state.isr.len() > 1 || followed_last_leader);
-        let forgotten = self.config.has(SeededBug::SetAsideLogForgotten);
 
         // A lost source may have committed records that this replica never saw. Writes would reuse their
         // offsets, so they wait for the operator.
         let nothing_committed = hosted.settings.replica.min_insync_replicas >= state.replicas.len()
             && copying.set_aside.iter().all(|it| it.checkpoint.is_some_and(|it| it.needed_to_commit));
         let complete = copying.caught_up || copying.clean_until.is_some() || nothing_committed;
-        let blocked = !(complete || hosted.settings.unclean_elections || forgotten);
+        let blocked = !(complete || hosted.settings.unclean_elections);
+        seeded_bug!(self.config, SetAsideLogForgotten => let blocked = false);
 
         let copy = hosted.lineage(rt).unwrap_or_default();
-        if let Some(best) = copying.best(|it| it.is_ahead_of(&copy, copying.caught_up)).filter(|_| !forgotten)
-        {
+        let best = copying.best(|it| it.is_ahead_of(&copy, copying.caught_up));
+        seeded_bug!(self.config, SetAsideLogForgotten => let best = None::<usize>);
+        if let Some(best) = best {
             let set_aside = &mut copying.set_aside[best];
             // A copy that has passed the bad batch can be completed, which gives a log without damage.
             let past_damage = set_aside.checkpoint.is_some_and(|it| it.damaged_at < copy.end);
@@ -304,7 +306,8 @@ impl<H: Clone> LogManager<H> {
         let mut reason = reason.to_owned();
         while let Some(set_aside) = copying.set_aside.last() {
             let replaced = healthy && copying.caught_up && set_aside.is_replaced_by(&copy, clean);
-            if replaced || self.config.has(SeededBug::SetAsideLogForgotten) {
+            seeded_bug!(self.config, SetAsideLogForgotten => let replaced = true);
+            if replaced {
                 let path = self.store.mark_deleted(&set_aside.path);
                 lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(path));
             } else {

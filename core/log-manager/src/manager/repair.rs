@@ -5,7 +5,7 @@
 //! 3. It copies from the leader as any follower does (see `copying`).
 
 use minikafka_metadata::{PartitionState, Recovery};
-use minikafka_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
+use minikafka_model::{LeaderEpoch, Offset, TopicPartition, Uuid, seeded_bug};
 use minikafka_replication::{IsrProposal, Replica, Severity};
 use minikafka_storage::{Checkpoint, LogError};
 
@@ -89,8 +89,9 @@ impl<H: Clone> LogManager<H> {
                     self.prepare_to_lead(rt, logs, &hosted, &state)
                 }
                 Some(Condition::Damaged { reason, fetched_in }) => {
-                    let forged = Unelectable::forged(self.config.has(SeededBug::RepairWhileElectable));
-                    match Unelectable::of(me, &state, fetched_in).or(forged) {
+                    let proof = Unelectable::of(me, &state, fetched_in);
+                    seeded_bug!(self.config, RepairWhileElectable => let proof = Unelectable::forged());
+                    match proof {
                         Some(_) if hosted.severity(rt) == Some(Severity::Shortened) => {
                             self.accept_log_end(rt, logs, &hosted, "it follows a more complete replica")
                         }
@@ -113,7 +114,8 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn resign(&self, rt: &impl Runtime, at: TopicPartition, state: &PartitionState) {
-        if state.replicas.len() > 1 && !self.config.has(SeededBug::DamagedReplicaStays) {
+        seeded_bug!(self.config, DamagedReplicaStays => return);
+        if state.replicas.len() > 1 {
             rt.resign(at, IsrProposal::resignation(state.leader_epoch, state.partition_epoch));
         }
     }
@@ -127,10 +129,9 @@ impl<H: Clone> LogManager<H> {
         reason: String,
     ) -> Result<(), LogError> {
         let has_successor = self.has_successor(logs, state);
-        if has_successor || self.config.has(SeededBug::ResignsWithoutSuccessor) {
-            self.resign(rt, hosted.at, state);
-        }
+        seeded_bug!(self.config, ResignsWithoutSuccessor => if !has_successor { self.resign(rt, hosted.at, state) });
         if has_successor {
+            self.resign(rt, hosted.at, state);
             self.set_stage(rt, hosted.at, RepairStage::Resigning, &reason);
             return Ok(());
         }

@@ -4,7 +4,7 @@
 //! would spread to the other replicas as the log start offset once it leads. Segments below the log start are the
 //! exception: their records are deleted already, whatever the settings are.
 
-use minikafka_model::Offset;
+use minikafka_model::{Offset, seeded_bug};
 use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Retained};
 
 use super::{Hosted, LogManager, State, lock};
@@ -17,21 +17,13 @@ use crate::tasks::{Garbage, Task};
 impl<H: Clone> LogManager<H> {
     /// Returns whether every log was visited.
     pub(super) fn apply_retention(&self, rt: &impl Runtime<Handle = H>) -> bool {
-        if self.config.has(SeededBug::RetentionBeforeMetadata) {
-            self.retain_with_defaults(rt);
-        }
-        if self.config.has(SeededBug::RetentionOnStaleMetadata) {
-            self.metadata_is_current(rt.now().mono);
-        }
+        seeded_bug!(self.config, RetentionBeforeMetadata => self.retain_with_defaults(rt));
+        seeded_bug!(self.config, RetentionOnStaleMetadata => self.metadata_is_current(rt.now().mono));
         self.while_current(rt, |hosted, current| self.retain(rt, hosted, current))
     }
 
     pub(super) fn delete_below_log_starts(&self, rt: &impl Runtime<Handle = H>) {
-        if self.config.has(SeededBug::DeletionNeedsLease)
-            && lock(&self.lease).current(rt.now().mono).is_none()
-        {
-            return;
-        }
+        seeded_bug!(self.config, DeletionNeedsLease => if lock(&self.lease).current(rt.now().mono).is_none() { return });
         for hosted in self.all_hosted() {
             self.delete_segments(rt, &hosted, |log, _| log.delete_below_start(rt.now().wall));
         }

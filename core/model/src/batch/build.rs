@@ -11,9 +11,7 @@ use super::records::{Header, put_varint};
 /// Id, epoch and first sequence of an idempotent producer's batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// The producer id.
     pub id: ProducerId,
-    /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// Sequence of the first record.
     pub sequence: Sequence,

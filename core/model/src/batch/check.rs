@@ -50,7 +50,6 @@ impl Default for CheckRules {
 /// A codec and its compression level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Compression {
-    /// The codec.
     pub codec: CompressionType,
     /// `compression.gzip.level` or `compression.zstd.level`, or `None` for the default. Other codecs ignore
     /// it.

@@ -4,21 +4,17 @@ use std::fmt;
 use std::io::{self, BufRead, Write};
 use std::str::FromStr;
 
-use super::decompressor::Decompressor;
-
 /// How the records of a batch are compressed (attribute bits 0-2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum CompressionType {
     /// No compression.
     #[default]
     None,
-    /// gzip.
     Gzip,
     /// Snappy. Reads raw and xerial-framed data, and writes the latter as Java does.
     Snappy,
     /// lz4 frames.
     Lz4,
-    /// zstd.
     Zstd,
 }
 
@@ -28,7 +24,6 @@ pub enum DecompressError {
     /// The data is invalid for the codec.
     #[error("records do not decompress as {codec}: {why}")]
     Damaged {
-        /// The codec.
         codec: CompressionType,
         /// The codec's error message.
         why: String,
@@ -139,17 +134,6 @@ impl CompressionType {
             }
             #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
             left_out => Err(io::Error::new(io::ErrorKind::Unsupported, DecompressError::LeftOut(left_out))),
-        }
-    }
-
-    /// Decompresses to at most `limit` bytes.
-    ///
-    /// # Errors
-    /// The payload is corrupt or exceeds the limit, or the codec is not built in.
-    pub fn decompress(self, packed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-        match self {
-            CompressionType::None => Ok(packed.to_vec()),
-            _ => Decompressor::new(self, packed, limit)?.into_vec(),
         }
     }
 }

@@ -6,9 +6,22 @@
 use std::fmt::Display;
 use std::io::{self, BufRead, Read};
 
-use super::{CompressionType, DecompressError};
+use super::compression::{CompressionType, DecompressError};
 
 const CHUNK_BYTES: usize = 64 << 10;
+
+impl CompressionType {
+    /// Decompresses to at most `limit` bytes.
+    ///
+    /// # Errors
+    /// The payload is corrupt or exceeds the limit, or the codec is not built in.
+    pub fn decompress(self, packed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
+        match self {
+            CompressionType::None => Ok(packed.to_vec()),
+            _ => Decompressor::new(self, packed, limit)?.into_vec(),
+        }
+    }
+}
 
 enum Source<'a> {
     Stream(Box<dyn Read + 'a>),

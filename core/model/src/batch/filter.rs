@@ -16,9 +16,7 @@ const CODEC_BITS: i16 = 0x07;
 /// What [`filter_batch`] does with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Removes it.
     Remove,
-    /// Keeps it.
     Keep,
     /// Keeps it, and sets the batch's delete horizon unless that makes the batch too large to decompress.
     KeepUntil(WallMs),

@@ -48,7 +48,6 @@ pub enum BatchError {
          computed"
     )]
     BadCrc {
-        /// Its base offset.
         base_offset: i64,
         /// The checksum in the header.
         stored: u32,
@@ -57,7 +56,6 @@ pub enum BatchError {
     },
 }
 
-/// The header of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record.

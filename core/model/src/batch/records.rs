@@ -15,7 +15,6 @@ pub enum RecordError {
     /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// An unknown codec.
     #[error("records are compressed by the unknown codec {0}")]
     UnknownCodec(u8),
     /// The payload does not decompress.
@@ -59,7 +58,6 @@ pub struct Header {
 /// One record of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset.
     pub offset: Offset,
     /// Its timestamp in milliseconds.
     pub timestamp: i64,
@@ -145,8 +143,8 @@ impl Records {
         let value = self.nullable(cursor, "its value is cut short")?;
         let count = cursor.varint().ok_or("its header count is not a valid varint")?;
         // A header takes two bytes at least.
-        let room = ((cursor.bytes.len() - cursor.at) / 2) as i64;
-        if !(0..=room).contains(&count) {
+        let capacity = ((cursor.bytes.len() - cursor.at) / 2) as i64;
+        if !(0..=capacity).contains(&count) {
             return Err("its header count is out of range");
         }
         let mut headers = Vec::with_capacity(if self.skip_headers { 0 } else { count as usize });

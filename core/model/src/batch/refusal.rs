@@ -42,7 +42,6 @@ pub enum BatchRefusal {
     TooLarge {
         /// Its size, header included.
         size: usize,
-        /// The limit.
         limit: usize,
         /// Whether the limit was exceeded only after recompression.
         recompressed: bool,
@@ -50,7 +49,6 @@ pub enum BatchRefusal {
     /// The checksum does not match.
     #[error("the checksum of the batch does not match its contents")]
     BadChecksum,
-    /// An unknown codec.
     #[error("the batch is compressed by the unknown codec {number}")]
     UnknownCodec {
         /// The unknown codec id (5 to 7).

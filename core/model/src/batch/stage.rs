@@ -43,12 +43,10 @@ pub struct Batch<Stage> {
 }
 
 impl<Stage> Batch<Stage> {
-    /// Its header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Its bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

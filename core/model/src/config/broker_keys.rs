@@ -426,6 +426,13 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.replica.fetcher.spread", String, Some("even"), OneOf(&["even", "kafka"]), ReadOnly),
 ];
 
+impl KeyDef {
+    /// Whether DescribeConfigs lists the key. Internal and `minikafka.*` keys appear only in `/v1/config`.
+    pub fn is_described(&self) -> bool {
+        !self.name.starts_with("minikafka.") && !INTERNAL_KEYS.contains(&self.name)
+    }
+}
+
 /// Keys that Kafka accepts but omits from DescribeConfigs.
 pub(super) const INTERNAL_KEYS: &[&str] = &[
     "allow.everyone.if.no.acl.found",

@@ -4,8 +4,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::broker_keys::INTERNAL_KEYS;
-
 /// The type of a key's value (Kafka's names).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -68,7 +66,6 @@ pub enum Update {
 /// The definition of a key.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct KeyDef {
-    /// Its name.
     pub name: &'static str,
     /// The type of its value.
     pub kind: Kind,
@@ -85,7 +82,6 @@ pub struct KeyDef {
 pub enum BadValue {
     /// The value has the wrong type or is out of range.
     Unfit {
-        /// The key.
         key: String,
         /// The rejected value, or `None` for a secret.
         value: Option<String>,
@@ -93,10 +89,7 @@ pub enum BadValue {
         reason: String,
     },
     /// A list with nothing between two commas.
-    EmptyItem {
-        /// The key.
-        key: String,
-    },
+    EmptyItem { key: String },
 }
 
 impl fmt::Display for BadValue {
@@ -158,11 +151,6 @@ impl KeyDef {
     /// Whether the value must not be shown.
     pub fn is_secret(&self) -> bool {
         self.kind == Kind::Password
-    }
-
-    /// Whether DescribeConfigs lists the key. Internal and `minikafka.*` keys appear only in `/v1/config`.
-    pub fn is_described(&self) -> bool {
-        !self.name.starts_with("minikafka.") && !INTERNAL_KEYS.contains(&self.name)
     }
 
     /// Validates a value for this key.

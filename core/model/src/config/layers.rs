@@ -3,51 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 
 use super::effect::{Scope, no_effect, setting_warning};
 use super::key::BadValue;
 use super::resolved::{Resolved, Value};
+use super::source::{Note, Source};
 use super::syntax::{ListenerKey, check_pem_value, is_key_like, misspelled_key};
 use super::topic_keys::SYNONYMS;
 use super::{broker_key, broker_keys, topic_key, topic_keys};
 
-/// The source of a value, lowest precedence first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Source {
-    /// Built in.
-    Default,
-    /// A line of a file.
-    File {
-        /// The file.
-        path: Arc<str>,
-        /// The line, from 1.
-        line: usize,
-    },
-    /// An environment variable.
-    Environment {
-        /// Its name.
-        variable: String,
-    },
-    /// `-X key=value`.
-    CommandLine,
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Source::Default => f.write_str("default"),
-            Source::File { path, line } => write!(f, "{path}:{line}"),
-            Source::Environment { variable } => f.write_str(variable),
-            Source::CommandLine => f.write_str("command line"),
-        }
-    }
-}
-
 /// A setting before validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Given {
-    /// The key.
     pub key: String,
     /// The value as written.
     pub value: String,
@@ -88,16 +55,6 @@ impl fmt::Display for Problem {
             Problem::BadValue { error, source } => write!(f, "{source}: {error}"),
             Problem::Conflict(text) => f.write_str(text),
         }
-    }
-}
-
-/// A warning about a usable configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Note(pub String);
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

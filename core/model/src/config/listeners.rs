@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::keys;
 use super::resolved::Resolved;
 use super::security::SecurityProtocol;
 use super::syntax::split_address;
@@ -11,16 +12,13 @@ use crate::ControllerId;
 /// The roles of a process (`process.roles`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
-    /// A broker.
     pub broker: bool,
-    /// A controller.
     pub controller: bool,
 }
 
 /// `NAME://host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listener {
-    /// Its name.
     pub name: String,
     /// The host; empty for all addresses of the machine.
     pub host: String,
@@ -31,11 +29,8 @@ pub struct Listener {
 /// `id@host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voter {
-    /// The controller.
     pub id: ControllerId,
-    /// Its host.
     pub host: String,
-    /// Its port.
     pub port: u16,
 }
 
@@ -88,13 +83,13 @@ fn voter(text: &str) -> Result<Voter, String> {
 impl Resolved {
     /// `process.roles`.
     pub fn roles(&self) -> Roles {
-        let roles = self.list("process.roles");
+        let roles = self.get(keys::PROCESS_ROLES);
         Roles { broker: roles.contains(&"broker"), controller: roles.contains(&"controller") }
     }
 
     /// `node.id`, or `None` if it is missing, which [`super::resolve`] reports.
     pub fn node_id(&self) -> Option<i32> {
-        self.maybe_int("node.id").and_then(|id| i32::try_from(id).ok())
+        self.get(keys::NODE_ID).and_then(|id| i32::try_from(id).ok())
     }
 
     /// `listeners`.
@@ -103,7 +98,7 @@ impl Resolved {
     /// An entry is malformed. This cannot happen if the configuration resolved without problems.
     pub fn listeners(&self) -> Result<Vec<Listener>, String> {
         let named = |text: String| format!("listeners: {text}");
-        self.list("listeners").into_iter().map(listener).collect::<Result<_, _>>().map_err(named)
+        self.get(keys::LISTENERS).into_iter().map(listener).collect::<Result<_, _>>().map_err(named)
     }
 
     /// `advertised.listeners`; where they are not given, the listeners that clients may use.
@@ -111,13 +106,17 @@ impl Resolved {
     /// # Errors
     /// As [`Resolved::listeners`].
     pub fn advertised_listeners(&self) -> Result<Vec<Listener>, String> {
-        if self.text("advertised.listeners").is_none() {
+        if self.text(keys::ADVERTISED_LISTENERS.name()).is_none() {
             let controllers = self.controller_listeners();
             let all = self.listeners()?;
             return Ok(all.into_iter().filter(|l| !controllers.contains(&l.name)).collect());
         }
         let named = |text: String| format!("advertised.listeners: {text}");
-        self.list("advertised.listeners").into_iter().map(listener).collect::<Result<_, _>>().map_err(named)
+        self.get(keys::ADVERTISED_LISTENERS)
+            .into_iter()
+            .map(listener)
+            .collect::<Result<_, _>>()
+            .map_err(named)
     }
 
     /// `controller.quorum.voters`.
@@ -126,7 +125,11 @@ impl Resolved {
     /// As [`Resolved::listeners`].
     pub fn voters(&self) -> Result<Vec<Voter>, String> {
         let named = |text: String| format!("controller.quorum.voters: {text}");
-        self.list("controller.quorum.voters").into_iter().map(voter).collect::<Result<_, _>>().map_err(named)
+        self.get(keys::CONTROLLER_QUORUM_VOTERS)
+            .into_iter()
+            .map(voter)
+            .collect::<Result<_, _>>()
+            .map_err(named)
     }
 
     /// `controller.quorum.bootstrap.servers` as host and port.
@@ -135,7 +138,7 @@ impl Resolved {
     /// As [`Resolved::listeners`].
     pub fn bootstrap_controllers(&self) -> Result<Vec<(String, u16)>, String> {
         let named = |text: String| format!("controller.quorum.bootstrap.servers: {text}");
-        let servers = self.list("controller.quorum.bootstrap.servers");
+        let servers = self.get(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS);
         servers.into_iter().map(address).collect::<Result<_, _>>().map_err(named)
     }
 
@@ -165,8 +168,8 @@ impl Resolved {
     /// the one that `security.inter.broker.protocol` names, else PLAINTEXT. As in Kafka, it is in capitals.
     pub fn inter_broker_listener(&self) -> String {
         let exists = |name: &&str| self.listeners().unwrap_or_default().iter().any(|it| it.name == *name);
-        let by_protocol = || self.text("security.inter.broker.protocol").filter(exists);
-        self.text("inter.broker.listener.name")
+        let by_protocol = || self.get(keys::SECURITY_INTER_BROKER_PROTOCOL).filter(exists);
+        self.get(keys::INTER_BROKER_LISTENER_NAME)
             .or_else(by_protocol)
             .unwrap_or("PLAINTEXT")
             .to_ascii_uppercase()
@@ -174,7 +177,7 @@ impl Resolved {
 
     /// `controller.listener.names`, in capitals.
     pub fn controller_listeners(&self) -> Vec<String> {
-        self.list("controller.listener.names").into_iter().map(str::to_ascii_uppercase).collect()
+        self.get(keys::CONTROLLER_LISTENER_NAMES).into_iter().map(str::to_ascii_uppercase).collect()
     }
 
     /// `listener.security.protocol.map`, names in capitals. Where it is not given, controller listeners speak
@@ -202,13 +205,13 @@ impl Resolved {
 
     /// `log.dirs`, else `log.dir`.
     pub fn log_dirs(&self) -> Vec<&str> {
-        let dirs = self.list("log.dirs");
-        if dirs.is_empty() { self.list("log.dir") } else { dirs }
+        let dirs = self.get(keys::LOG_DIRS);
+        if dirs.is_empty() { self.get(keys::LOG_DIR) } else { dirs }
     }
 
     /// `metadata.log.dir`, else the first of the log directories.
     pub fn metadata_log_dir(&self) -> &str {
-        self.text("metadata.log.dir").or_else(|| self.log_dirs().first().copied()).unwrap_or_default()
+        self.get(keys::METADATA_LOG_DIR).or_else(|| self.log_dirs().first().copied()).unwrap_or_default()
     }
 
     /// Returns a message for each missing or contradictory setting.
@@ -220,14 +223,14 @@ impl Resolved {
                 "process.roles is missing: set it to broker, controller or broker,controller".to_owned(),
             );
         }
-        match self.maybe_int("node.id") {
+        match self.get(keys::NODE_ID) {
             Some(id) if id >= 0 => {}
             _ => found.push(
                 "node.id is missing: set it to a non-negative number that is unique in the cluster"
                     .to_owned(),
             ),
         }
-        if self.list("log.dirs").len() > 1 {
+        if self.get(keys::LOG_DIRS).len() > 1 {
             found.push("log.dirs: only one directory is supported".to_owned());
         }
         let checks = [
@@ -315,7 +318,8 @@ impl Resolved {
                      other brokers can reach"
                 ));
             }
-            if self.text("advertised.listeners").is_none() || controllers.contains(&listener.name) {
+            if self.text(keys::ADVERTISED_LISTENERS.name()).is_none() || controllers.contains(&listener.name)
+            {
                 continue;
             }
             if listener.host.is_empty() {
@@ -339,7 +343,7 @@ impl Resolved {
         if ids.len() < voters.len() {
             found.push("controller.quorum.voters: a node id appears twice".to_owned());
         }
-        if voters.is_empty() && self.list("controller.quorum.bootstrap.servers").is_empty() {
+        if voters.is_empty() && self.get(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS).is_empty() {
             found.push(
                 "controller.quorum.voters is missing, for example 101@host:9093,102@host:9093".to_owned(),
             );

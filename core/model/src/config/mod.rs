@@ -1,7 +1,8 @@
 //! Configuration: the tables of keys, validation, and the effective values for nodes and topics.
 //!
 //! [`resolve`] merges the settings from a file, the environment and the command line, and reports all
-//! problems at once. [`Resolved`] looks values up by key, and [`Resolved::topic_value`] does so for a topic.
+//! problems at once. [`Resolved::get`] reads one of the typed [`keys`], and [`Resolved::topic_value`] resolves a
+//! key for a topic.
 
 mod broker_keys;
 mod changes;
@@ -9,13 +10,16 @@ mod documentation;
 mod effect;
 mod group_keys;
 mod key;
+pub mod keys;
 mod layers;
 mod listeners;
 mod resolved;
 mod security;
+mod source;
 mod syntax;
 mod topic;
 mod topic_keys;
+mod typed_key;
 
 pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags};
 pub use documentation::{documentation, reference};
@@ -25,12 +29,14 @@ pub use effect::{
 };
 pub use group_keys::GroupKey;
 pub use key::{BadValue, Check, KeyDef, Kind, Update};
-pub use layers::{Given, Note, Problem, Resolution, Source, nearest_key, resolve};
+pub use layers::{Given, Problem, Resolution, nearest_key, resolve};
 pub use listeners::{Listener, Roles, Voter};
-pub use resolved::{Resolved, Value};
+pub use resolved::{Dynamic, Resolved, Value};
 pub use security::SecurityProtocol;
+pub use source::{Note, Source};
 pub use syntax::{check_pem_value, is_key_like, misspelled_key, split_address};
-pub use topic::{ConfigSource, Dynamic, Synonym, TopicRefusal, TopicValue, check_topic};
+pub use topic::{ConfigSource, Synonym, TopicRefusal, TopicValue, check_topic};
+pub use typed_key::{Key, List, Setting, Text, TopicKey};
 
 /// Returns the broker and controller keys: Kafka's, then minikafka's, each sorted by name.
 pub fn broker_keys() -> impl Iterator<Item = &'static KeyDef> {

@@ -6,10 +6,18 @@ use std::time::Duration;
 
 use super::effect::{Scope, setting_warning};
 use super::key::{KeyDef, items};
-use super::layers::{Note, Source};
+use super::source::{Note, Source};
 use super::syntax::ListenerKey;
-use super::topic::Dynamic;
 use super::{broker_key, broker_keys};
+
+/// Values that were set while the cluster runs, by broker key.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Dynamic<'a> {
+    /// The overrides for this broker.
+    pub broker: Option<&'a BTreeMap<String, String>>,
+    /// The cluster-wide defaults.
+    pub all: Option<&'a BTreeMap<String, String>>,
+}
 
 /// A value and where it comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +46,8 @@ impl Value {
     }
 }
 
-/// The validated configuration of a node. The accessors panic on an unknown key or the wrong type, which are
-/// programming errors.
+/// The validated configuration of a node. Read it with [`Resolved::get`]. The accessors that take a string are
+/// for names that are computed, and panic on an unknown key or the wrong type.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Resolved {
     values: BTreeMap<&'static str, Value>,

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use super::effect::{STANDARD_AUTHORIZER, ignored_value, is_security_key, no_effect};
+use super::keys;
 use super::resolved::Resolved;
 use super::syntax::ListenerKey;
 
@@ -93,12 +94,12 @@ impl Resolved {
 
     /// Whether ACLs are enforced.
     pub fn has_authorizer(&self) -> bool {
-        self.text("authorizer.class.name") == Some(STANDARD_AUTHORIZER)
+        self.get(keys::AUTHORIZER_CLASS_NAME) == Some(STANDARD_AUTHORIZER)
     }
 
     /// The principals of `super.users`, such as `User:admin`.
     pub fn super_users(&self) -> Vec<&str> {
-        let users = self.text("super.users").unwrap_or_default().split(';');
+        let users = self.get(keys::SUPER_USERS).unwrap_or_default().split(';');
         users.map(str::trim).filter(|user| !user.is_empty()).collect()
     }
 
@@ -120,7 +121,7 @@ impl Resolved {
 
     /// Whether this node uses mutual TLS with any other node.
     fn authenticates_nodes(&self) -> bool {
-        let calls_brokers = self.roles().broker || self.is_given("inter.broker.listener.name");
+        let calls_brokers = self.roles().broker || self.is_given(keys::INTER_BROKER_LISTENER_NAME.name());
         let inter_broker = calls_brokers.then(|| self.inter_broker_listener());
         let mut listeners = self.controller_listeners().into_iter().chain(inter_broker);
         listeners.any(|name| self.listener_protocol(&name) != SecurityProtocol::Plaintext)
@@ -185,7 +186,7 @@ impl Resolved {
                 (!self.has_authorizer()).then_some("authorizer.class.name does not enable ACLs")
             }
             _ if !self.uses_protocol(|protocol| protocol != SecurityProtocol::Plaintext)
-                && !self.flag("minikafka.http.ssl.enable") =>
+                && !self.get(keys::MINIKAFKA_HTTP_SSL_ENABLE) =>
             {
                 Some("no listener uses TLS or SASL")
             }

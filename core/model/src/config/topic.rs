@@ -7,7 +7,7 @@ use std::fmt;
 use super::effect::ignored_value;
 use super::key::{BadValue, KeyDef};
 use super::layers::nearest_key;
-use super::resolved::Resolved;
+use super::resolved::{Dynamic, Resolved};
 use super::topic_keys::{SYNONYMS, Unit};
 use super::{topic_key, topic_keys};
 
@@ -47,7 +47,6 @@ pub struct Synonym {
 /// The value of a topic's key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicValue {
-    /// The key.
     pub key: &'static KeyDef,
     /// The effective value in [canonical](KeyDef::canonical) form, or `None` for null.
     pub value: Option<String>,
@@ -55,15 +54,6 @@ pub struct TopicValue {
     pub source: ConfigSource,
     /// The settings that supply a value, highest precedence first.
     pub synonyms: Vec<Synonym>,
-}
-
-/// Values that were set while the cluster runs, by broker key.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Dynamic<'a> {
-    /// The overrides for this broker.
-    pub broker: Option<&'a BTreeMap<String, String>>,
-    /// The cluster-wide defaults.
-    pub all: Option<&'a BTreeMap<String, String>>,
 }
 
 /// A rejected topic setting. The message matches Kafka's.

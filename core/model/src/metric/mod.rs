@@ -28,12 +28,10 @@ pub enum TimeUnit {
     Seconds,
 }
 
-/// One metric.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Metric {
     /// Its name, without the suffix that its kind adds.
     pub name: &'static str,
-    /// Its kind.
     pub kind: Kind,
     /// The names of its labels.
     pub labels: &'static [&'static str],

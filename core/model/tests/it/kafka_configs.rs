@@ -9,7 +9,7 @@ use minikafka_model::config::{
 };
 use serde_json::Value;
 
-fn answer(case: &str) -> Value {
+fn recorded(case: &str) -> Value {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/oracle/probe/answers-kafka-4.4.json");
     let text = std::fs::read_to_string(path).expect("the recorded answers");
     let mut all: Value = serde_json::from_str(&text).expect("JSON");
@@ -38,21 +38,21 @@ fn every_topic_key_has_kafkas_type_default_and_source() {
         .topic_values(&BTreeMap::new(), dynamic)
         .into_iter()
         .map(|v| {
-            let facts = serde_json::json!([v.value, v.source.code(), v.key.kind.code()]);
-            (v.key.name.to_owned(), facts)
+            let expected = serde_json::json!([v.value, v.source.code(), v.key.kind.code()]);
+            (v.key.name.to_owned(), expected)
         })
         .collect();
-    assert_eq!(serde_json::to_value(ours).expect("JSON"), answer("configs.describe.all-topic-keys"));
+    assert_eq!(serde_json::to_value(ours).expect("JSON"), recorded("configs.describe.all-topic-keys"));
 }
 
 #[test]
 fn every_broker_key_has_kafkas_type_and_flags() {
-    let recorded = answer("configs.describe.all-broker-keys");
+    let recorded = recorded("configs.describe.all-broker-keys");
     let recorded = recorded.as_object().expect("an object");
-    for (name, facts) in recorded {
+    for (name, expected) in recorded {
         let key = broker_key(name).unwrap_or_else(|| panic!("{name} is missing"));
         let ours = serde_json::json!([key.kind.code(), key.update == Update::ReadOnly, key.is_secret()]);
-        assert_eq!(&ours, facts, "{name}");
+        assert_eq!(&ours, expected, "{name}");
     }
     assert!(recorded.len() > 300);
     let names: BTreeSet<&str> = broker_keys().map(|key| key.name).collect();
@@ -62,13 +62,13 @@ fn every_broker_key_has_kafkas_type_and_flags() {
 
 #[test]
 fn brokers_have_kafkas_defaults() {
-    let recorded = answer("configs.describe.broker-defaults");
+    let recorded = recorded("configs.describe.broker-defaults");
     let resolved = with(&[]);
     let mut compared = 0;
-    for (name, facts) in recorded.as_object().expect("an object") {
-        if facts[1] == 5 {
-            assert_eq!(Resolved::default_of(name), facts[0].as_str(), "{name}");
-            assert_eq!(resolved.text(name), facts[0].as_str().filter(|text| !text.is_empty()), "{name}");
+    for (name, expected) in recorded.as_object().expect("an object") {
+        if expected[1] == 5 {
+            assert_eq!(Resolved::default_of(name), expected[0].as_str(), "{name}");
+            assert_eq!(resolved.text(name), expected[0].as_str().filter(|text| !text.is_empty()), "{name}");
             compared += 1;
         }
     }
@@ -77,7 +77,7 @@ fn brokers_have_kafkas_defaults() {
 
 #[test]
 fn synonyms_come_in_kafkas_order() {
-    let recorded = answer("configs.describe.synonyms");
+    let recorded = recorded("configs.describe.synonyms");
     let all = dynamic();
     let own = BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
     for config in recorded[0]["Configs"].as_array().expect("a list") {
@@ -109,11 +109,11 @@ fn error_messages_match_kafka() {
         ("max.message.bytes", "-1"),
         ("compression.type", "rar"),
     ];
-    let recorded = answer("configs.inc.bad-value");
-    assert_eq!(recorded.as_array().expect("a list").len(), refusals.len());
-    for ((key, value), recorded) in refusals.iter().zip(recorded.as_array().expect("a list")) {
+    let responses = recorded("configs.inc.bad-value");
+    assert_eq!(responses.as_array().expect("a list").len(), refusals.len());
+    for ((key, value), response) in refusals.iter().zip(responses.as_array().expect("a list")) {
         let ours = check_topic(key, value).expect_err(key).to_string();
-        assert_eq!(Some(ours.as_str()), recorded[0]["ErrorMessage"].as_str());
+        assert_eq!(Some(ours.as_str()), response[0]["ErrorMessage"].as_str());
     }
     for (case, key, value) in [
         ("create.config.unknown", "no.such.key", "1"),
@@ -123,7 +123,7 @@ fn error_messages_match_kafka() {
         ("create.config.broker-key", "log.retention.ms", "1"),
     ] {
         let ours = check_topic(key, value).expect_err(case).to_string();
-        assert_eq!(Some(ours.as_str()), answer(case)[0]["ErrorMessage"].as_str(), "{case}");
+        assert_eq!(Some(ours.as_str()), recorded(case)[0]["ErrorMessage"].as_str(), "{case}");
     }
 }
 

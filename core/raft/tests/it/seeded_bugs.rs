@@ -17,10 +17,10 @@ fn without_a_guard_a_transcript_changes() {
         let changed: Vec<_> = transcripts
             .iter()
             .filter(|path| {
-                let told = std::fs::read_to_string(path).expect("a text");
+                let transcript = std::fs::read_to_string(path).expect("a text");
                 // A failed invariant also counts as caught.
-                std::panic::catch_unwind(|| world::transcript::run(&told, Some(*bug)))
-                    .map_or(true, |now| now != told)
+                std::panic::catch_unwind(|| world::transcript::run(&transcript, Some(*bug)))
+                    .map_or(true, |now| now != transcript)
             })
             .filter_map(|path| path.file_name())
             .collect();

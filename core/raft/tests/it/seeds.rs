@@ -85,14 +85,14 @@ fn many_seeds() {
 fn the_same_seed_gives_the_same_run() {
     let trace = |seed| {
         let mut world = World::new(3, seed, None);
-        world.told = Some(Vec::new());
-        world.tell_messages = true;
+        world.transcript = Some(Vec::new());
+        world.record_messages = true;
         world.start_all();
         for _ in 0..40 {
             disturb(&mut world);
             world.run_for(Duration::from_millis(50));
         }
-        world.told.expect("told")
+        world.transcript.expect("told")
     };
     assert_eq!(trace(5), trace(5));
     assert_ne!(trace(5), trace(6));

@@ -16,15 +16,15 @@ fn every_transcript_matches() {
     assert!(transcripts.len() >= 9, "transcripts are missing: {transcripts:?}");
     let mut changed = Vec::new();
     for path in transcripts {
-        let told = std::fs::read_to_string(&path).expect("a text");
-        let now = world::transcript::run(&told, None);
-        if now == told {
+        let transcript = std::fs::read_to_string(&path).expect("a text");
+        let now = world::transcript::run(&transcript, None);
+        if now == transcript {
             continue;
         }
         if std::env::var_os("UPDATE_STORIES").is_some() {
             std::fs::write(&path, &now).expect("written");
         } else {
-            let first = told.lines().zip(now.lines()).find(|(a, b)| a != b);
+            let first = transcript.lines().zip(now.lines()).find(|(a, b)| a != b);
             changed.push(format!("{}: {first:?}", path.display()));
         }
     }

@@ -68,14 +68,14 @@ impl Follower {
     /// Fetches one batch from a leader whose log runs from `log_start` to 100.
     fn fetch(&mut self, log_start: i64) {
         let (log_start, log_end, out) = (Offset(log_start), Offset(100), &mut Vec::new());
-        let Some(fetch) = self.replica.ask() else { return };
-        let answer = if fetch.position < log_start {
+        let Some(fetch) = self.replica.restart_fetch() else { return };
+        let response = if fetch.position < log_start {
             FetchResponse::Error(ErrorCode::OffsetOutOfRange)
         } else {
             let records = vec![batch(fetch.position.0 / 10 * 10)];
             FetchResponse::Data { records, high_watermark: log_end, log_start }
         };
-        let next = self.replica.fetched(NOW, Fetched { generation: fetch.generation, answer }, out);
+        let next = self.replica.fetched(NOW, Fetched { generation: fetch.generation, answer: response }, out);
         if let Next::AskBounds { generation, .. } = next {
             self.replica.leader_bounds(NOW, generation, Ok(LeaderBounds { log_start, log_end }), out);
         }

@@ -4,11 +4,11 @@ use minikafka_replication::SeededBug;
 
 use crate::world;
 
-macro_rules! stories {
+macro_rules! transcripts {
     ($($file:literal,)*) => { [$(($file, include_str!(concat!("../data/", $file))),)*] };
 }
 
-const STORIES: &[(&str, &str)] = &stories! {
+const TRANSCRIPTS: &[(&str, &str)] = &transcripts! {
     "one-write.txt",
     "min-isr.txt",
     "isr-changes.txt",
@@ -18,7 +18,7 @@ const STORIES: &[(&str, &str)] = &stories! {
     "kafka-7415-empty-epoch.txt",
     "kafka-7128-epoch-start.txt",
     "kafka-7164-same-leader-new-epoch.txt",
-    "kafka-18991-late-answer.txt",
+    "kafka-18991-late-response.txt",
     "kafka-13141-diverging-does-not-count.txt",
     "kip-903-wiped-follower.txt",
     "kafka-15583-high-watermark-frozen.txt",
@@ -31,12 +31,12 @@ const STORIES: &[(&str, &str)] = &stories! {
 fn every_seeded_bug_changes_a_transcript() {
     let mut missed = Vec::new();
     for bug in SeededBug::ALL {
-        let changed: Vec<&str> = STORIES
+        let changed: Vec<&str> = TRANSCRIPTS
             .iter()
-            .filter(|(_, told)| {
+            .filter(|(_, transcript)| {
                 // An invariant violation also counts as detection.
-                std::panic::catch_unwind(|| world::run_with(told, Some(*bug)))
-                    .map_or(true, |actual| actual != *told)
+                std::panic::catch_unwind(|| world::run_with(transcript, Some(*bug)))
+                    .map_or(true, |actual| actual != *transcript)
             })
             .map(|(file, _)| *file)
             .collect();

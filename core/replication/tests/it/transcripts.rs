@@ -7,9 +7,9 @@ macro_rules! transcripts {
     ($($name:ident: $file:literal,)*) => { $(
         #[test]
         fn $name() {
-            let told = include_str!(concat!("../data/", $file));
-            let actual = world::run(told);
-            assert!(told == actual, "{} does not match. Actual transcript:\n{actual}", $file);
+            let transcript = include_str!(concat!("../data/", $file));
+            let actual = world::run(transcript);
+            assert!(transcript == actual, "{} does not match. Actual transcript:\n{actual}", $file);
         }
     )* };
 }
@@ -24,7 +24,7 @@ transcripts! {
     kafka_7415_empty_epoch: "kafka-7415-empty-epoch.txt",
     kafka_7128_epoch_start: "kafka-7128-epoch-start.txt",
     kafka_7164_same_leader: "kafka-7164-same-leader-new-epoch.txt",
-    kafka_18991_late_answer: "kafka-18991-late-answer.txt",
+    kafka_18991_late_response: "kafka-18991-late-response.txt",
     kafka_14704_high_watermark: "kafka-14704-high-watermark-after-truncation.txt",
     kafka_13141_diverging: "kafka-13141-diverging-does-not-count.txt",
     kafka_13091_shrink: "kafka-13091-shrink-completes-writes.txt",
@@ -56,7 +56,7 @@ fn an_unclean_election_empties_a_compacted_log_only_if_a_superseding_record_is_l
     for (early, late, kept) in [("fetch 2", "", 0), ("", "fetch 2", 3)] {
         let script = format!(
             "min-isr 1; eligible 2 no; lead 1 epoch=1 isr=1; produce 1 a.1; produce 1 b.1; {early};
-             produce 1 a.2; {late}; new-life 1 epoch=500; lead 1 epoch=2 isr=1; compact 1; fetch 3;
+             produce 1 a.2; {late}; restart 1 epoch=500; lead 1 epoch=2 isr=1; compact 1; fetch 3;
              produce 1 c.1; fetch 3; fetch 3; lead 2 epoch=3 isr=2; produce 2 d.1; fetch 1; fetch 3"
         );
         let output = world::run(&script.split(';').map(str::trim).collect::<Vec<_>>().join("\n"));

@@ -16,11 +16,9 @@ const VERSION: i64 = 1;
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// The cluster.
     pub cluster: ClusterId,
     /// `node.id`.
     pub node: i32,
-    /// Id of the directory.
     pub directory: DirectoryId,
 }
 

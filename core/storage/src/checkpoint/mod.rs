@@ -29,7 +29,6 @@ const MOST_BYTES: u64 = 64 << 20;
 /// A file that is to be replaced in one step: temporary file, sync, rename, sync of the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileWrite {
-    /// Its path.
     pub path: PathBuf,
     /// The complete new content of the file.
     pub bytes: Vec<u8>,

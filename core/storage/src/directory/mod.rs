@@ -3,7 +3,7 @@
 mod log_start_checksum;
 mod names;
 
-use names::FolderKind;
+use names::DirectoryKind;
 pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,8 @@ use crate::checkpoint::{
 use crate::config::LogConfig;
 use crate::disk::{Disk, EntryKind, OpenMode};
 use crate::error::{At, DiskOp, LogError, best_effort};
-use crate::log::{GuardedDir, Log, Opening, RecoveryReport};
+use crate::guarded_dir::GuardedDir;
+use crate::log::{Log, Opening, RecoveryReport};
 
 /// A log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +73,6 @@ pub enum DirectoryError {
 pub struct PartitionDir {
     /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The directory.
     pub path: PathBuf,
@@ -107,7 +107,6 @@ pub enum Checkpoint {
 impl Checkpoint {
     const ALL: [Checkpoint; 3] = [Checkpoint::HighWatermark, Checkpoint::RecoveryPoint, Checkpoint::LogStart];
 
-    /// Name of the file.
     pub const fn file_name(self) -> &'static str {
         match self {
             Checkpoint::HighWatermark => REPLICATION_CHECKPOINT,
@@ -119,7 +118,6 @@ impl Checkpoint {
 
 type Offsets = BTreeMap<CheckpointName, Offset>;
 
-/// The entries of one checkpoint.
 #[derive(Debug, Default)]
 struct CheckpointEntries {
     offsets: Offsets,
@@ -475,7 +473,7 @@ impl LogDirectory {
     }
 
     /// The earlier name of [`LogDirectory::remove_directory`].
-    #[doc(hidden)]
+    #[deprecated(note = "renamed to `remove_directory`")]
     pub fn remove_folder(&self, dir: &Path) -> Result<(), LogError> {
         self.remove_directory(dir)
     }
@@ -559,7 +557,7 @@ fn take_clean_mark(disk: &dyn Disk, dir: &Path) -> Result<Option<CleanShutdown>,
 /// A disk operation fails.
 pub fn is_kafka_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, LogError> {
     let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    if names::parse(name) != FolderKind::KafkaMetadata {
+    if names::parse(name) != DirectoryKind::KafkaMetadata {
         return Ok(false);
     }
     let path = dir.join(PARTITION_METADATA);
@@ -577,19 +575,19 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Contents, DirectoryError> {
             continue;
         }
         match names::parse(&entry.name) {
-            FolderKind::Partition(topic, partition) => {
+            DirectoryKind::Partition(topic, partition) => {
                 let file = path.join(PARTITION_METADATA);
                 let text = read_text(disk, &file)?;
                 let topic_id = text.map(|text| partition_metadata_from_text(&file, &text)).transpose()?;
                 contents.partitions.push(PartitionDir { topic, partition, path, topic_id });
             }
             // The remains of an interrupted move between directories are not used: the move restarts.
-            FolderKind::Deleted | FolderKind::Future => contents.deleted.push(path),
-            FolderKind::Stray => contents.stray.push(path),
-            FolderKind::KafkaMetadata if is_kafka_metadata(disk, &path)? => {
+            DirectoryKind::Deleted | DirectoryKind::Future => contents.deleted.push(path),
+            DirectoryKind::Stray => contents.stray.push(path),
+            DirectoryKind::KafkaMetadata if is_kafka_metadata(disk, &path)? => {
                 return Err(DirectoryError::KafkaMetadataLog { path });
             }
-            FolderKind::KafkaMetadata | FolderKind::Other => {}
+            DirectoryKind::KafkaMetadata | DirectoryKind::Other => {}
         }
     }
     Ok(contents)

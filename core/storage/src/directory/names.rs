@@ -33,7 +33,7 @@ impl DamagedCopy {
 
 /// A parsed directory name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum FolderKind {
+pub(crate) enum DirectoryKind {
     Partition(String, PartitionIndex),
     Deleted,
     Stray,
@@ -49,25 +49,25 @@ pub(crate) fn dir_name(topic: &str, partition: PartitionIndex) -> String {
     format!("{topic}-{partition}")
 }
 
-pub(crate) fn parse(name: &str) -> FolderKind {
+pub(crate) fn parse(name: &str) -> DirectoryKind {
     if let Some((_, suffix)) = name.rsplit_once('.') {
         match suffix.rsplit_once('-') {
-            Some((id, "delete")) if is_hex(id) => return FolderKind::Deleted,
-            Some((id, "stray")) if is_hex(id) => return FolderKind::Stray,
-            Some((id, "future")) if is_hex(id) => return FolderKind::Future,
+            Some((id, "delete")) if is_hex(id) => return DirectoryKind::Deleted,
+            Some((id, "stray")) if is_hex(id) => return DirectoryKind::Stray,
+            Some((id, "future")) if is_hex(id) => return DirectoryKind::Future,
             _ => {}
         }
     }
-    let Some((topic, partition)) = name.rsplit_once('-') else { return FolderKind::Other };
+    let Some((topic, partition)) = name.rsplit_once('-') else { return DirectoryKind::Other };
     if topic.is_empty() || !partition.bytes().all(|b| b.is_ascii_digit()) {
-        return FolderKind::Other;
+        return DirectoryKind::Other;
     }
     if topic == KAFKA_METADATA_TOPIC {
-        return FolderKind::KafkaMetadata;
+        return DirectoryKind::KafkaMetadata;
     }
     match partition.parse() {
-        Ok(partition) => FolderKind::Partition(topic.to_owned(), PartitionIndex(partition)),
-        Err(_) => FolderKind::Other,
+        Ok(partition) => DirectoryKind::Partition(topic.to_owned(), PartitionIndex(partition)),
+        Err(_) => DirectoryKind::Other,
     }
 }
 
@@ -98,13 +98,13 @@ mod tests {
 
     #[test]
     fn directory_names_are_classified() {
-        assert_eq!(parse("a-b-12"), FolderKind::Partition("a-b".to_owned(), PartitionIndex(12)));
-        assert_eq!(parse("__cluster_metadata-0"), FolderKind::KafkaMetadata);
-        assert_eq!(parse("metadata"), FolderKind::Other);
-        assert_eq!(parse("-3"), FolderKind::Other);
+        assert_eq!(parse("a-b-12"), DirectoryKind::Partition("a-b".to_owned(), PartitionIndex(12)));
+        assert_eq!(parse("__cluster_metadata-0"), DirectoryKind::KafkaMetadata);
+        assert_eq!(parse("metadata"), DirectoryKind::Other);
+        assert_eq!(parse("-3"), DirectoryKind::Other);
         let aside = set_aside(Path::new("/d"), &"x".repeat(249), PartitionIndex(7), Uuid(5), "delete");
         let name = aside.file_name().unwrap().to_str().unwrap();
-        assert_eq!((name.len(), parse(name)), (255, FolderKind::Deleted));
-        assert_eq!(parse("t-0.0000000000000000000000000000000a-stray"), FolderKind::Stray);
+        assert_eq!((name.len(), parse(name)), (255, DirectoryKind::Deleted));
+        assert_eq!(parse("t-0.0000000000000000000000000000000a-stray"), DirectoryKind::Stray);
     }
 }

@@ -1,11 +1,13 @@
 //! Decodes the files of a log directory for `log dump` and for tests. Field names follow Kafka's dump tool.
 
-mod facts;
+mod contents;
+mod deprecated;
 
-pub use facts::{
-    BatchFacts, CheckpointEntry, ControlFacts, EpochFacts, Facts, IndexFacts, OffsetIndexEntry,
-    ProducerFacts, RecordFacts, TimeIndexEntry, TransactionIndexEntry,
+pub use contents::{
+    BatchDump, CheckpointEntry, ControlDump, EpochDump, FileDump, IndexDump, OffsetIndexEntry, ProducerDump,
+    RecordDump, TimeIndexEntry, TransactionIndexEntry,
 };
+pub use deprecated::*;
 
 use std::path::{Path, PathBuf};
 
@@ -81,14 +83,14 @@ pub enum DumpError {
 ///
 /// # Errors
 /// See [`DumpError`]. Damaged batches are reported in the result.
-pub fn dump_file(disk: &dyn Disk, path: &Path, records: bool) -> Result<Facts, DumpError> {
+pub fn dump_file(disk: &dyn Disk, path: &Path, records: bool) -> Result<FileDump, DumpError> {
     refuse_kafka_metadata(disk, path)?;
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     match SegmentFile::parse(name) {
         Some((base, SegmentFile::Log)) => {
             let mut batches = Vec::new();
             let invalid_bytes = dump_log(disk, path, records, |batch| batches.push(batch))?;
-            Ok(Facts::Log { starting_offset: base.0, batches, invalid_bytes })
+            Ok(FileDump::Log { starting_offset: base.0, batches, invalid_bytes })
         }
         Some((base, kind)) => dump_side_file(disk, path, base, kind),
         None => dump_text(disk, path, name),
@@ -121,7 +123,7 @@ pub fn dump_log(
     disk: &dyn Disk,
     path: &Path,
     records: bool,
-    mut each: impl FnMut(BatchFacts),
+    mut each: impl FnMut(BatchDump),
 ) -> Result<u64, DumpError> {
     refuse_kafka_metadata(disk, path)?;
     let file = match disk.open(path, OpenMode::Read) {
@@ -148,7 +150,7 @@ pub fn dump_log(
         if bytes.len() < header.size {
             return Ok(left);
         }
-        let mut batch = BatchFacts::of(position, &header, &bytes, records);
+        let mut batch = BatchDump::of(position, &header, &bytes, records);
         if has_secrets {
             for payload in batch.records.iter_mut().flatten().filter_map(|record| record.payload.as_mut()) {
                 HIDDEN.clone_into(payload);
@@ -159,7 +161,12 @@ pub fn dump_log(
     }
 }
 
-fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile) -> Result<Facts, DumpError> {
+fn dump_side_file(
+    disk: &dyn Disk,
+    path: &Path,
+    base: Offset,
+    kind: SegmentFile,
+) -> Result<FileDump, DumpError> {
     let bytes = read_small(disk, path)?.ok_or_else(|| DumpError::Missing { path: path.to_owned() })?;
     let bad = |why: &str| DumpError::Bad { path: path.to_owned(), why: why.to_owned() };
     match kind {
@@ -170,7 +177,7 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
                 offset: offset(entry.relative),
                 position: entry.position,
             };
-            Ok(Facts::Index(IndexFacts { entries: entries.iter().map(entry).collect() }))
+            Ok(FileDump::Index(IndexDump { entries: entries.iter().map(entry).collect() }))
         }
         SegmentFile::TimeIndex => {
             let entries = times_from_bytes(&bytes).map_err(bad)?;
@@ -178,7 +185,7 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
                 timestamp: entry.timestamp,
                 offset: base.0.saturating_add(i64::from(entry.relative)),
             };
-            Ok(Facts::TimeIndex(IndexFacts { entries: entries.iter().map(entry).collect() }))
+            Ok(FileDump::TimeIndex(IndexDump { entries: entries.iter().map(entry).collect() }))
         }
         SegmentFile::TransactionIndex => {
             if !bytes.len().is_multiple_of(TRANSACTION_ENTRY_BYTES) {
@@ -186,12 +193,12 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
             }
             let entries =
                 bytes.chunks_exact(TRANSACTION_ENTRY_BYTES).map(TransactionIndexEntry::of).collect();
-            Ok(Facts::TransactionIndex(IndexFacts { entries }))
+            Ok(FileDump::TransactionIndex(IndexDump { entries }))
         }
         SegmentFile::Snapshot => {
             let entries = snapshot_from_bytes(&bytes)
                 .map_err(|error| DumpError::Snapshot { path: path.to_owned(), error })?;
-            Ok(Facts::Snapshot { producers: entries.iter().map(ProducerFacts::of).collect() })
+            Ok(FileDump::Snapshot { producers: entries.iter().map(ProducerDump::of).collect() })
         }
         SegmentFile::Log | SegmentFile::Window | SegmentFile::TransactionChecksum => {
             Err(DumpError::UnknownFile { path: path.to_owned() })
@@ -199,14 +206,14 @@ fn dump_side_file(disk: &dyn Disk, path: &Path, base: Offset, kind: SegmentFile)
     }
 }
 
-fn dump_text(disk: &dyn Disk, path: &Path, name: &str) -> Result<Facts, DumpError> {
+fn dump_text(disk: &dyn Disk, path: &Path, name: &str) -> Result<FileDump, DumpError> {
     let text = || read_text(disk, path)?.ok_or_else(|| DumpError::Missing { path: path.to_owned() });
     match name {
         LEADER_EPOCH_CHECKPOINT => {
             let history = epochs_from_text(path, &text()?)?;
             let entry =
-                |entry: &crate::EpochEntry| EpochFacts { epoch: entry.epoch.0, start_offset: entry.start.0 };
-            Ok(Facts::LeaderEpochs { epochs: history.entries().iter().map(entry).collect() })
+                |entry: &crate::EpochEntry| EpochDump { epoch: entry.epoch.0, start_offset: entry.start.0 };
+            Ok(FileDump::LeaderEpochs { epochs: history.entries().iter().map(entry).collect() })
         }
         REPLICATION_CHECKPOINT | RECOVERY_POINT_CHECKPOINT | LOG_START_CHECKPOINT => {
             let entry = |((topic, partition), offset): (crate::CheckpointName, Offset)| CheckpointEntry {
@@ -214,16 +221,16 @@ fn dump_text(disk: &dyn Disk, path: &Path, name: &str) -> Result<Facts, DumpErro
                 partition: partition.0,
                 offset: offset.0,
             };
-            Ok(Facts::Offsets {
+            Ok(FileDump::Offsets {
                 entries: offsets_from_text(path, &text()?)?.into_iter().map(entry).collect(),
             })
         }
-        PARTITION_METADATA => Ok(Facts::PartitionMetadata {
+        PARTITION_METADATA => Ok(FileDump::PartitionMetadata {
             topic_id: partition_metadata_from_text(path, &text()?)?.to_string(),
         }),
         META_PROPERTIES => {
             let meta = MetaProperties::from_text(path, &text()?)?;
-            Ok(Facts::MetaProperties {
+            Ok(FileDump::MetaProperties {
                 cluster_id: meta.cluster.0,
                 node_id: meta.node,
                 directory_id: meta.directory.to_string(),
@@ -231,16 +238,16 @@ fn dump_text(disk: &dyn Disk, path: &Path, name: &str) -> Result<Facts, DumpErro
         }
         CLEAN_SHUTDOWN_FILE => {
             let mark = CleanShutdown::from_text(path, &text()?)?;
-            Ok(Facts::CleanShutdown { broker_epoch: mark.broker_epoch.map(|epoch| epoch.0) })
+            Ok(FileDump::CleanShutdown { broker_epoch: mark.broker_epoch.map(|epoch| epoch.0) })
         }
         _ => Err(DumpError::UnknownFile { path: path.to_owned() }),
     }
 }
 
 /// Describes a single batch, for tests and tools.
-impl BatchFacts {
+impl BatchDump {
     /// Describes the batch that begins at `position` in its file.
-    pub fn of(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchFacts {
-        facts::batch_facts(position, header, batch, records)
+    pub fn of(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchDump {
+        contents::dump_batch(position, header, batch, records)
     }
 }

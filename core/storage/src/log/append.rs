@@ -220,6 +220,12 @@ impl Log {
         let mut aborts = false;
         for batch in run {
             let header = batch.header();
+            assert!(
+                header.base_offset >= self.end,
+                "batch {} overlaps the log end {}",
+                header.base_offset,
+                self.end
+            );
             if header.leader_epoch.is_some_and(|epoch| self.epochs.assign(epoch, header.base_offset)) {
                 self.epochs_changed = true;
                 self.epoch_file.changed();

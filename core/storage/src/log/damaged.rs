@@ -10,10 +10,11 @@ use super::epoch_recovery::read_epochs;
 use super::open::Found;
 use super::read::each_header;
 use super::transactions::replace_aborted;
-use super::{GuardedDir, Log, Opening};
+use super::{Log, Opening};
 use crate::config::LogConfig;
 use crate::disk::{Disk, File};
 use crate::error::{At, DiskOp, LogError, unless_damaged};
+use crate::guarded_dir::GuardedDir;
 use crate::segment::Segment;
 
 impl Log {

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{GuardedDir, Log};
+use super::Log;
 use crate::checkpoint::{FileWrite, LEADER_EPOCH_CHECKPOINT, epochs_to_text};
 use crate::disk::Disk;
 use crate::error::{LogError, Reach};
+use crate::guarded_dir::GuardedDir;
 
 #[derive(Debug, Default)]
 pub(super) struct EpochFile {

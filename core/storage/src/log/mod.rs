@@ -7,7 +7,6 @@ mod damaged;
 mod epoch_file;
 mod epoch_recovery;
 mod extent;
-mod guarded_dir;
 mod open;
 mod read;
 mod recovery;
@@ -46,12 +45,12 @@ use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epoch_history::EpochHistory;
 use crate::error::{Damage, LogError, Reach};
+use crate::guarded_dir::GuardedDir;
 use crate::producer::ProducerStates;
 use crate::segment::Segment;
 use crate::segment::tail::{PreparedSegment, SegmentPreparation, Tail};
 use epoch_file::EpochFile;
 use extent::{Cleaned, Extent};
-pub(crate) use guarded_dir::GuardedDir;
 
 /// The log of one replica.
 ///
@@ -238,6 +237,15 @@ impl Log {
         Ok(())
     }
 
+    /// Opening a log establishes this order whatever its files hold, and each change keeps it.
+    fn assert_offset_order(&self) {
+        let (start, end, recovery_point, active) =
+            (self.start, self.end, self.recovery_point, self.newest().base);
+        assert!(start <= end, "the log starts at {start}, above its end {end}");
+        assert!(recovery_point <= end, "the recovery point {recovery_point} is above the log end {end}");
+        assert!(active <= end, "the active segment begins at {active}, above the log end {end}");
+    }
+
     /// Runs an operation that changes files. Only a failure of the disk stops later ones.
     fn modify<T>(&mut self, work: impl FnOnce(&mut Log) -> Result<T, LogError>) -> Result<T, LogError> {
         self.check_online()?;
@@ -248,6 +256,9 @@ impl Log {
         let outcome = work(self).map_err(|error| self.dir.classify(&*self.disk, error));
         if outcome.as_ref().is_err_and(|error| error.reach() == Reach::Directory) {
             self.fail();
+        }
+        if outcome.is_ok() {
+            self.assert_offset_order();
         }
         outcome
     }

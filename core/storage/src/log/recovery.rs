@@ -64,7 +64,6 @@ pub struct RecoveryReport {
     pub clean: bool,
     /// First offset that may be read.
     pub log_start: Option<Offset>,
-    /// Log end offset.
     pub log_end: Option<Offset>,
     /// The checkpointed high watermark, clamped into the log.
     pub high_watermark: Option<Offset>,

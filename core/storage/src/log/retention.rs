@@ -26,14 +26,11 @@ pub enum DeletionReason {
     LogStart,
 }
 
-/// A deleted segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedSegment {
-    /// Its base offset.
     pub base: Offset,
     /// Its bytes.
     pub size: u64,
-    /// The reason.
     pub reason: DeletionReason,
 }
 

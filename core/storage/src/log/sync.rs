@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use minikafka_model::Offset;
 
-use super::{EpochCheckpoint, GuardedDir, Log};
+use super::{EpochCheckpoint, Log};
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, Reach};
+use crate::guarded_dir::GuardedDir;
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 

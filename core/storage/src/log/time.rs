@@ -15,9 +15,7 @@ use crate::segment::walk::Place;
 /// A record found by its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeHit {
-    /// Its timestamp.
     pub timestamp: WallMs,
-    /// Its offset.
     pub offset: Offset,
     /// Epoch of its batch.
     pub leader_epoch: Option<LeaderEpoch>,

@@ -96,6 +96,7 @@ impl Log {
     fn cut(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
         let (from, size) = (self.end, self.size());
         let keep = self.segments.partition_point(|segment| segment.base <= to);
+        assert!(keep > 0 && to < from, "offset {to} is not in a segment");
         let segment = Arc::clone(&self.segments[keep - 1]);
         let position = segment.locate(to)?.map_or(segment.size(), |(position, _)| position);
         let end = segment.offset_at(position)?;

@@ -22,7 +22,6 @@ pub const WINDOW: usize = 5;
 /// The most producers per partition for which a refused first batch is remembered.
 const MAX_REFUSED: usize = 1024;
 
-/// One batch of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerBatch {
     /// Sequence of its last record.
@@ -47,10 +46,8 @@ impl ProducerBatch {
     }
 }
 
-/// One producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// Its epoch.
     pub epoch: ProducerEpoch,
     /// Its newest batches of this epoch, oldest first, at most [`WINDOW`].
     pub batches: VecDeque<ProducerBatch>,
@@ -93,7 +90,6 @@ pub enum ProducerVerdict {
     Accept,
     /// A duplicate: return the original result and append nothing.
     Duplicate(ProducerBatch),
-    /// Refuse it.
     Refuse(ProducerRefusal),
 }
 
@@ -103,7 +99,6 @@ pub enum ProducerRefusal {
     /// A newer epoch of the producer has written.
     #[error("epoch {epoch} of producer {producer} is older than its current epoch {current}")]
     StaleEpoch {
-        /// The producer.
         producer: ProducerId,
         /// The epoch of the batch.
         epoch: ProducerEpoch,
@@ -113,11 +108,9 @@ pub enum ProducerRefusal {
     /// The batch does not follow the last one.
     #[error("out-of-order sequence {first} from producer {producer} (epoch {epoch}): expected {expected}")]
     OutOfOrder {
-        /// The producer.
         producer: ProducerId,
         /// The epoch of the batch.
         epoch: ProducerEpoch,
-        /// Its first sequence.
         first: Sequence,
         /// The sequence that would have followed.
         expected: Sequence,

@@ -15,9 +15,7 @@ const ENTRY_BYTES: usize = 46;
 /// One producer in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotEntry {
-    /// Its id.
     pub producer: ProducerId,
-    /// Its epoch.
     pub epoch: ProducerEpoch,
     /// Its newest batch; none if only markers are known of it.
     pub last_batch: Option<ProducerBatch>,
@@ -106,7 +104,6 @@ fn entry_from_bytes(bytes: &[u8]) -> SnapshotEntry {
     }
 }
 
-/// The bytes of a snapshot.
 pub fn snapshot_to_bytes(entries: &[SnapshotEntry]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + entries.len() * ENTRY_BYTES);
     bytes.extend(SNAPSHOT_VERSION.to_be_bytes());

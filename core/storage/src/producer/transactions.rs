@@ -7,7 +7,6 @@ use minikafka_model::{Offset, ProducerId};
 /// A transaction that is open, or whose marker the high watermark has not passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UnstableTransaction {
-    /// The producer.
     pub producer: ProducerId,
     /// The offset of its first record.
     pub first_offset: Offset,

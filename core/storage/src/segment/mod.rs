@@ -19,7 +19,7 @@ use minikafka_model::{Offset, WallMs};
 
 use crate::disk::{Disk, File};
 use crate::error::{At, Damage, DiskOp, LogError};
-use crate::log::GuardedDir;
+use crate::guarded_dir::GuardedDir;
 use index::Indexes;
 use names::SegmentFile;
 use transaction_index::TransactionIndex;

@@ -14,7 +14,7 @@ use super::names::SegmentFile;
 use crate::config::LogConfig;
 use crate::disk::{Disk, File, OpenMode};
 use crate::error::{At, DiskOp, LogError, best_effort};
-use crate::log::GuardedDir;
+use crate::guarded_dir::GuardedDir;
 
 /// Index entries are written in groups of this size. Those lost in a crash are rebuilt by recovery.
 const INDEX_BACKLOG: usize = 128;

@@ -7,7 +7,6 @@ use crate::error::EMFILE;
 
 /// Kinds of operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum SimOp {
     Open,
     Create,

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use minikafka_storage::dump::{BatchFacts, Facts, RecordFacts};
+use minikafka_storage::dump::{BatchDump, FileDump, RecordDump};
 
-pub(crate) fn compare(file: &Path, facts: &Facts, kafkas: &str) {
+pub(crate) fn compare(file: &Path, dump: &FileDump, kafkas: &str) {
     let printed: Vec<&str> = kafkas.lines().skip(1).take_while(|line| *line != "# stderr").collect();
     let stopped = kafkas.contains("NoSuchElementException");
-    let mut ours = lines(file, facts);
+    let mut ours = lines(file, dump);
     if stopped {
         // Kafka's tool died at an index entry that names a torn batch.
         ours.truncate(printed.len());
@@ -28,9 +28,9 @@ fn optional(value: Option<i64>) -> String {
     value.map_or("OptionalLong.empty".to_owned(), |value| format!("OptionalLong[{value}]"))
 }
 
-fn lines(file: &Path, facts: &Facts) -> Vec<String> {
-    match facts {
-        Facts::Log { starting_offset, batches, invalid_bytes } => {
+fn lines(file: &Path, dump: &FileDump) -> Vec<String> {
+    match dump {
+        FileDump::Log { starting_offset, batches, invalid_bytes } => {
             let mut lines = vec![format!("Log starting offset: {starting_offset}")];
             for batch in batches {
                 assert_eq!(batch.records_error, None);
@@ -43,17 +43,17 @@ fn lines(file: &Path, facts: &Facts) -> Vec<String> {
             }
             lines
         }
-        Facts::Index(index) => index
+        FileDump::Index(index) => index
             .entries
             .iter()
             .map(|it| format!("offset: {} position: {}", it.offset, it.position))
             .collect(),
-        Facts::TimeIndex(index) => index
+        FileDump::TimeIndex(index) => index
             .entries
             .iter()
             .map(|it| format!("timestamp: {} offset: {}", it.timestamp, it.offset))
             .collect(),
-        Facts::TransactionIndex(index) => {
+        FileDump::TransactionIndex(index) => {
             let line = |it: &minikafka_storage::dump::TransactionIndexEntry| {
                 format!(
                     "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
@@ -62,8 +62,8 @@ fn lines(file: &Path, facts: &Facts) -> Vec<String> {
             };
             index.entries.iter().map(line).collect()
         }
-        Facts::Snapshot { producers } => {
-            let line = |it: &minikafka_storage::dump::ProducerFacts| {
+        FileDump::Snapshot { producers } => {
+            let line = |it: &minikafka_storage::dump::ProducerDump| {
                 format!(
                     "producerId: {} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} \
                      lastTimestamp: {} firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} timestamp: {}",
@@ -85,7 +85,7 @@ fn lines(file: &Path, facts: &Facts) -> Vec<String> {
     }
 }
 
-fn batch_line(it: &BatchFacts) -> String {
+fn batch_line(it: &BatchDump) -> String {
     format!(
         "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} \
          producerEpoch: {} \
@@ -113,7 +113,7 @@ fn batch_line(it: &BatchFacts) -> String {
     )
 }
 
-fn record_line(batch: &BatchFacts, it: &RecordFacts) -> String {
+fn record_line(batch: &BatchDump, it: &RecordDump) -> String {
     let mut line = format!(
         "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]",
         it.offset,

@@ -30,17 +30,17 @@ fn produce_of(records: Bytes) -> ProduceRequest {
 }
 
 #[test]
-fn api_versions_in_an_unknown_version_is_answered_with_its_own_range() {
+fn api_versions_in_an_unknown_version_returns_its_own_range() {
     // Neither a client id nor a body need be there (recorded: frame.apiversions.v99-empty-body).
     for version in [99, 6, -1] {
         let refusal = RequestFrame::parse(request_bytes(18, version, b"")).expect_err("unknown version");
         assert_eq!(refusal, RequestRefusal::ApiVersionsFallback { version, correlation_id: 7 });
     }
-    let answer = encode_api_versions_fallback(7).to_bytes();
-    assert_eq!(answer[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
+    let response = encode_api_versions_fallback(7).to_bytes();
+    assert_eq!(response[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     // A client that asked in version 5 reads it as version 0.
     let read: ApiVersionsResponse =
-        decode_response::<ApiVersionsRequest>(&answer.slice(4..), 7, 5).expect("a fallback answer");
+        decode_response::<ApiVersionsRequest>(&response.slice(4..), 7, 5).expect("a fallback answer");
     assert_eq!((read.error_code, read.api_keys.len(), read.api_keys[0].max_version), (35, 1, 5));
     // The response of librdkafka's mock cluster matches no version, apart from its error code.
     let odd = Bytes::from_static(&[0, 0, 0, 7, 0, 35, 1, 0, 18, 0, 0, 0, 2, 0, 0, 0, 0]);

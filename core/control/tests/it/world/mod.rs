@@ -148,11 +148,11 @@ impl World {
 
     /// The registration of a new process, or of the same one again.
     pub fn registration(&mut self, broker: BrokerId, new_process: bool) -> RegisterBroker {
-        let life = self.incarnations.entry(broker).or_insert(0);
+        let incarnation = self.incarnations.entry(broker).or_insert(0);
         if new_process {
-            *life += 1;
+            *incarnation += 1;
         }
-        let incarnation = IncarnationId(Uuid((broker.0 as u128) << 64 | *life));
+        let incarnation = IncarnationId(Uuid((broker.0 as u128) << 64 | *incarnation));
         RegisterBroker {
             broker,
             cluster: ClusterId("cluster".into()),

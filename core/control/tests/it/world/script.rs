@@ -62,29 +62,29 @@ fn brokers(list: &str) -> Vec<BrokerId> {
 
 pub(super) fn run(transcript: &str, faults: Faults) -> String {
     let mut world = World::new(faults);
-    let mut told = String::new();
+    let mut lines = String::new();
     for line in transcript.lines().filter(|line| !line.starts_with(' ')) {
-        told.push_str(line);
-        told.push('\n');
+        lines.push_str(line);
+        lines.push('\n');
         if !line.is_empty() && !line.starts_with('#') {
             let line = Line::parse(line);
             for actual in world.perform(&line) {
-                writeln!(told, "    {actual}").expect("writing to memory");
+                writeln!(lines, "    {actual}").expect("writing to memory");
             }
         }
     }
-    told
+    lines
 }
 
 impl World {
     fn perform(&mut self, line: &Line<'_>) -> Vec<String> {
         match line.word(0) {
             "start" => {
-                let mut told = self.register(line, true);
+                let mut lines = self.register(line, true);
                 let beat = self.beat(line.broker());
-                told.extend(self.tell(Command::Heartbeat(beat)));
+                lines.extend(self.submit(Command::Heartbeat(beat)));
                 self.alive.insert(line.broker());
-                told
+                lines
             }
             "register" => self.register(line, !line.has("again")),
             "kill" => {
@@ -98,7 +98,7 @@ impl World {
             "heartbeat" => self.heartbeat(line),
             "wait" => {
                 let decisions = self.wait(number(line.word(1)));
-                decisions.into_iter().flat_map(|(decision, at)| told(&decision, at, false)).collect()
+                decisions.into_iter().flat_map(|(decision, at)| lines(&decision, at, false)).collect()
             }
             "crashed" => {
                 let epoch = BrokerEpoch(line.number("epoch").expect("epoch=N"));
@@ -116,9 +116,9 @@ impl World {
                 let from = self.identity(line.broker());
                 let epoch = line.number("epoch").map_or(from.epoch, BrokerEpoch);
                 let from = minikafka_control::BrokerIdentity { epoch, ..from };
-                self.tell(Command::AllocateProducerIds(from))
+                self.submit(Command::AllocateProducerIds(from))
             }
-            "unregister" => self.tell(Command::UnregisterBroker(line.broker())),
+            "unregister" => self.submit(Command::UnregisterBroker(line.broker())),
             _ => self.perform_admin(line),
         }
     }
@@ -174,7 +174,7 @@ impl World {
             }),
             other => panic!("no command {other}"),
         };
-        self.tell(command)
+        self.submit(command)
     }
 
     fn register(&mut self, line: &Line<'_>, new_process: bool) -> Vec<String> {
@@ -190,7 +190,7 @@ impl World {
             it.previous_epoch = Some(self.epoch(line.broker()));
         }
         it.rack = line.named.get("rack").map(|rack| (*rack).to_owned());
-        self.tell(Command::RegisterBroker(it))
+        self.submit(Command::RegisterBroker(it))
     }
 
     fn heartbeat(&mut self, line: &Line<'_>) -> Vec<String> {
@@ -206,7 +206,7 @@ impl World {
         if let Some(dirs) = line.named.get("offline") {
             beat.offline_log_dirs = dirs.split(',').map(|id| DirectoryId(Uuid(number(id)))).collect();
         }
-        self.tell(Command::Heartbeat(beat))
+        self.submit(Command::Heartbeat(beat))
     }
 
     fn alter_isr(&mut self, line: &Line<'_>) -> Vec<String> {
@@ -234,7 +234,7 @@ impl World {
         if let Some(epoch) = line.number("epoch") {
             from.epoch = BrokerEpoch(epoch);
         }
-        self.tell(Command::AlterPartition(AlterPartition {
+        self.submit(Command::AlterPartition(AlterPartition {
             from,
             items: vec![NewIsr {
                 at,
@@ -246,9 +246,9 @@ impl World {
         }))
     }
 
-    fn tell(&mut self, command: Command) -> Vec<String> {
+    fn submit(&mut self, command: Command) -> Vec<String> {
         let decision = self.command(command);
-        told(&decision, self.offset(), true)
+        lines(&decision, self.offset(), true)
     }
 
     fn show(&self, topic: &str) -> Vec<String> {
@@ -272,9 +272,9 @@ impl World {
     }
 }
 
-fn told(decision: &Decision, offset: i64, with_answer: bool) -> Vec<String> {
-    let mut told: Vec<String> = decision.events.iter().map(ToString::to_string).collect();
-    for line in &mut told {
+fn lines(decision: &Decision, offset: i64, with_response: bool) -> Vec<String> {
+    let mut lines: Vec<String> = decision.events.iter().map(ToString::to_string).collect();
+    for line in &mut lines {
         if let Some(from) = line.find("topic ID ") {
             let from = from + "topic ID ".len();
             line.replace_range(from..from + 22, "<id>");
@@ -283,12 +283,12 @@ fn told(decision: &Decision, offset: i64, with_answer: bool) -> Vec<String> {
     if !decision.records.is_empty() {
         let names: Vec<&str> =
             decision.records.iter().map(|r| r.type_name().trim_end_matches("Record")).collect();
-        told.push(format!("entry {offset}: {}", names.join(" ")));
+        lines.push(format!("entry {offset}: {}", names.join(" ")));
     }
-    if with_answer {
-        told.extend(answer(&decision.answer));
+    if with_response {
+        lines.extend(response(&decision.answer));
     }
-    told
+    lines
 }
 
 fn list(ids: &[BrokerId]) -> String {
@@ -390,9 +390,9 @@ fn outcome(what: &str, outcome: &Result<(), Refusal>) -> String {
     }
 }
 
-fn answer(answer: &Response) -> Vec<String> {
+fn response(response: &Response) -> Vec<String> {
     let named = |at: &PartitionName| format!("{}-{}", at.topic, at.partition);
-    match answer {
+    match response {
         Response::Refused(refusal) => vec![refused(refusal)],
         Response::Registered(epoch) => vec![format!("broker epoch {epoch}")],
         Response::Heartbeat(reply) => {
@@ -417,12 +417,12 @@ fn answer(answer: &Response) -> Vec<String> {
         Response::CreatedTopics(results) => results
             .iter()
             .map(|result| match &result.outcome {
-                Ok(facts) => format!(
+                Ok(metadata) => format!(
                     "{}: {} partitions, replication factor {}, {} configs",
                     result.name,
-                    facts.partitions,
-                    facts.replication_factor,
-                    facts.configs.len()
+                    metadata.partitions,
+                    metadata.replication_factor,
+                    metadata.configs.len()
                 ),
                 Err(refusal) => format!("{}: {}", result.name, refused(refusal)),
             })

@@ -75,8 +75,8 @@ pub struct World {
     seed: u64,
     bug: Option<SeededBug>,
     /// The transcript lines, if one is being recorded.
-    pub told: Option<Vec<String>>,
-    pub tell_messages: bool,
+    pub transcript: Option<Vec<String>>,
+    pub record_messages: bool,
     /// Snapshot chunks already sent, for scenarios that replay them.
     pieces: BTreeMap<(ControllerId, ControllerId), Vec<Message>>,
     /// Nodes whose disks do not sync for now.
@@ -109,8 +109,8 @@ impl World {
             seen: BTreeMap::new(),
             seed,
             bug,
-            told: None,
-            tell_messages: false,
+            transcript: None,
+            record_messages: false,
             pieces: BTreeMap::new(),
             no_sync: BTreeSet::new(),
         }
@@ -128,8 +128,8 @@ impl World {
         *self.seen.entry(what).or_default() += 1;
     }
 
-    fn tell(&mut self, line: impl FnOnce() -> String) {
-        if let Some(told) = &mut self.told {
+    fn record(&mut self, line: impl FnOnce() -> String) {
+        if let Some(transcript) = &mut self.transcript {
             // Directories by the number of the node, with a dash for each time it was wiped.
             let name = |line: String, id: &ControllerId| {
                 (0..3).fold(line, |line, wipes| {
@@ -137,7 +137,7 @@ impl World {
                     line.replace(&directory(*id, wipes).to_string(), &short)
                 })
             };
-            told.push(self.nodes.keys().fold(line(), name));
+            transcript.push(self.nodes.keys().fold(line(), name));
         }
     }
 
@@ -245,7 +245,7 @@ impl World {
                 self.post(id, to, &message);
             }
             Effect::Committed { end } => {
-                self.tell(|| format!("  {id} committed up to {end}"));
+                self.record(|| format!("  {id} committed up to {end}"));
                 self.committed(id, end);
             }
             Effect::InstallSnapshot(info) => self.node(id).pending_snapshot = Some(info),
@@ -253,14 +253,14 @@ impl World {
                 if role == RoleName::Leader {
                     self.elected(id, term);
                 }
-                self.tell(|| {
+                self.record(|| {
                     let leader = leader.map_or("nobody".to_owned(), |it| it.to_string());
                     format!("  {id} is {role} in term {term}, leader {leader}")
                 });
             }
-            Effect::Event(event) => self.tell(|| format!("  {id} {event}")),
+            Effect::Event(event) => self.record(|| format!("  {id} {event}")),
             Effect::Halt(broken) => panic!("controller {id} halts: {broken}"),
-            Effect::Refused { why, .. } => self.tell(|| format!("  {id} refuses: {why:?}")),
+            Effect::Refused { why, .. } => self.record(|| format!("  {id} refuses: {why:?}")),
             Effect::Proposed { .. } | Effect::WriteSnapshot { .. } => {}
         }
     }
@@ -302,19 +302,19 @@ impl World {
                 let saved = disk.hard.term == vote.term && disk.hard.voted_for == Some(id);
                 assert!(saved, "{id} campaigns with a vote for itself that is not durable");
             }
-            Message::AppendResponse(answer) => {
+            Message::AppendResponse(response) => {
                 let durable = disk.start + disk.synced as i64;
-                assert!(answer.durable.0 <= durable, "{id} acknowledges what is not durable");
+                assert!(response.durable.0 <= durable, "{id} acknowledges what is not durable");
             }
             _ => {}
         }
     }
 
     fn post(&mut self, from: ControllerId, to: ControllerId, message: &Message) {
-        if self.tell_messages {
-            self.tell(|| format!("  {from} -> {to} {}", transcript::words(message)));
+        if self.record_messages {
+            self.record(|| format!("  {from} -> {to} {}", transcript::words(message)));
         }
-        if self.told.is_some() && matches!(message, Message::SnapshotRequest(_)) {
+        if self.transcript.is_some() && matches!(message, Message::SnapshotRequest(_)) {
             self.pieces.entry((from, to)).or_default().push(message.clone());
         }
         if self.cut.contains(&(from, to)) || (self.lossy && self.rng.below(10) == 0) {
@@ -419,7 +419,7 @@ impl World {
     pub fn pass_message(&mut self, from: ControllerId, to: ControllerId) {
         let under_way = self.wire.iter().enumerate().filter(|(_, it)| it.from == from && it.to == to);
         let Some((at, _)) = under_way.min_by_key(|(_, it)| it.at) else {
-            return self.tell(|| format!("  nothing is under way from {from} to {to}"));
+            return self.record(|| format!("  nothing is under way from {from} to {to}"));
         };
         let it = self.wire.remove(at);
         self.input(to, Input::Message { from, message: it.message });

@@ -12,13 +12,13 @@ use super::World;
 /// Replays the commands and returns the resulting transcript.
 pub fn run(text: &str, bug: Option<SeededBug>) -> String {
     let mut world = World::new(3, 1, bug);
-    world.told = Some(Vec::new());
+    world.transcript = Some(Vec::new());
     let mut lines = Vec::new();
     for line in text.lines() {
         if let Some(command) = line.strip_prefix("> ") {
             lines.push(line.to_owned());
             world = perform(world, command);
-            lines.append(world.told.as_mut().expect("a transcript is told"));
+            lines.append(world.transcript.as_mut().expect("a transcript is told"));
         } else if line.starts_with('#') || line.is_empty() {
             lines.push(line.to_owned());
         }
@@ -38,7 +38,7 @@ fn perform(mut world: World, command: &str) -> World {
     match (*verb, who.as_slice()) {
         ("quorum", [size]) => {
             world = World::new(size.0, 1, world.bug);
-            world.told = Some(Vec::new());
+            world.transcript = Some(Vec::new());
         }
         ("start", all) => all.iter().for_each(|id| world.start(*id)),
         ("crash", all) => all.iter().for_each(|id| world.crash(*id, false)),
@@ -73,7 +73,7 @@ fn perform(mut world: World, command: &str) -> World {
         ("transfer", [id]) => world.input(*id, Input::TransferLeadership { to: None }),
         ("transfer", [id, to]) => world.input(*id, Input::TransferLeadership { to: Some(*to) }),
         ("compact", [id]) => world.compact(*id),
-        ("messages", []) => world.tell_messages = rest == ["on"],
+        ("messages", []) => world.record_messages = rest == ["on"],
         ("show", []) => show(&mut world),
         _ => panic!("the transcript commands '{command}', which nobody understands"),
     }
@@ -103,7 +103,7 @@ fn show(world: &mut World) {
             if node.disk.start > 0 { format!("snapshot up to {}, ", node.disk.start) } else { String::new() };
         lines.push(format!("  {} {state}; log {from}[{}]", node.id, entries.join(" ")));
     }
-    lines.into_iter().for_each(|line| world.tell(|| line));
+    lines.into_iter().for_each(|line| world.record(|| line));
 }
 
 /// A message in a few words.

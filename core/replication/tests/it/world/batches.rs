@@ -22,7 +22,7 @@ pub(super) fn batch(value: &str, from: Option<ProducerStamp>, timestamp: i64) ->
 }
 
 /// Offset, epoch and value of each stored batch.
-pub(super) fn told(records: &Bytes) -> Vec<String> {
+pub(super) fn transcript(records: &Bytes) -> Vec<String> {
     split_batches(records.clone())
         .map(|bytes| {
             let bytes = bytes.expect("whole batches");

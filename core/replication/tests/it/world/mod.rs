@@ -31,10 +31,10 @@ pub(crate) struct World {
     brokers: Brokers,
     replicas: BTreeMap<BrokerId, Replica>,
     /// The fetch state of each follower.
-    asks: BTreeMap<BrokerId, FetchState>,
+    fetches: BTreeMap<BrokerId, FetchState>,
     /// Responses in flight to each follower.
-    answers: BTreeMap<BrokerId, VecDeque<Fetched>>,
-    told: BTreeMap<BrokerId, (Offset, Offset)>,
+    responses: BTreeMap<BrokerId, VecDeque<Fetched>>,
+    transcript: BTreeMap<BrokerId, (Offset, Offset)>,
     /// Additional streams named by the script. Their wake-ups appear in the transcript.
     named_streams: BTreeSet<StreamId>,
     proposals: VecDeque<(BrokerId, IsrProposal)>,
@@ -52,17 +52,17 @@ pub(crate) struct World {
 
 impl World {
     fn new(ids: &[BrokerId], config: &ReplicaConfig) -> World {
-        let facts = |id: &BrokerId| {
+        let metadata = |id: &BrokerId| {
             (*id, BrokerMetadata { epoch: BrokerEpoch(100 + i64::from(id.0)), eligible: true })
         };
         let mut world = World {
             now: Mono(0),
             config: ReplicaConfig { lag_time_max: Duration::from_secs(10), ..config.clone() },
-            brokers: ids.iter().map(facts).collect(),
+            brokers: ids.iter().map(metadata).collect(),
             replicas: BTreeMap::new(),
-            asks: BTreeMap::new(),
-            answers: BTreeMap::new(),
-            told: BTreeMap::new(),
+            fetches: BTreeMap::new(),
+            responses: BTreeMap::new(),
+            transcript: BTreeMap::new(),
             named_streams: BTreeSet::new(),
             proposals: VecDeque::new(),
             hold_epochs: false,
@@ -104,7 +104,7 @@ impl World {
         Now { mono: self.now, wall: WallMs(1_000_000 + i64::try_from(self.now.0 / 1000).expect("short")) }
     }
 
-    fn say(&mut self, line: impl Into<String>) {
+    fn print(&mut self, line: impl Into<String>) {
         self.lines.push(line.into());
     }
 
@@ -119,14 +119,14 @@ impl World {
                 Effect::Produced { ticket, done } => {
                     let what = self.tickets.remove(&ticket).expect("a ticket is answered once");
                     let written = done.written();
-                    self.say(format!("write {what} at {}: {}", written.base_offset, done.code()));
+                    self.print(format!("write {what} at {}: {}", written.base_offset, done.code()));
                 }
                 Effect::WakeFetch { ticket } => {
                     let what = self.tickets.remove(&ticket).expect("a parked fetch is woken once");
-                    self.say(format!("wakes {what}"));
+                    self.print(format!("wakes {what}"));
                 }
                 Effect::WakeStream { stream } if self.named_streams.contains(&stream) => {
-                    self.say(format!("wakes stream {}", stream.0));
+                    self.print(format!("wakes stream {}", stream.0));
                 }
                 Effect::WakeStream { .. } => {}
                 Effect::ProposeIsr(proposal) => {
@@ -137,7 +137,7 @@ impl World {
                             format!("{id}@{}", epoch.map_or("?".to_owned(), |e| e.to_string()))
                         })
                         .collect();
-                    self.say(format!(
+                    self.print(format!(
                         "{id} proposes {} on partition epoch {}",
                         members.join(","),
                         proposal.partition_epoch
@@ -148,7 +148,7 @@ impl World {
                 Effect::WriteEpochs { leader_epoch, checkpoint } => {
                     checkpoint.run().expect("written");
                     if self.hold_epochs {
-                        self.say(format!("{id} writes its epoch checkpoint"));
+                        self.print(format!("{id} writes its epoch checkpoint"));
                         self.unwritten.push_back((id, leader_epoch));
                     } else {
                         self.epochs_written(id, leader_epoch);
@@ -157,13 +157,13 @@ impl World {
                 Effect::SaveEpochs(checkpoint) => checkpoint.run().expect("written"),
                 Effect::RemoveFiles(_) | Effect::SyncDue(_) => {}
                 Effect::AskChanged => {
-                    self.asks.remove(&id);
-                    if let Some(ask) = self.replica(id).ask() {
-                        self.asks.insert(id, ask);
+                    self.fetches.remove(&id);
+                    if let Some(fetch) = self.replica(id).restart_fetch() {
+                        self.fetches.insert(id, fetch);
                     }
                 }
-                Effect::Emit(event) => self.say(format!("{id}: {event}")),
-                Effect::LogFailed { error, .. } => self.say(format!("{id} log failed: {error}")),
+                Effect::Emit(event) => self.print(format!("{id}: {event}")),
+                Effect::LogFailed { error, .. } => self.print(format!("{id} log failed: {error}")),
             }
         }
     }
@@ -181,18 +181,18 @@ impl World {
     /// Performs the fetcher step that replica `id` returned.
     fn follow(&mut self, id: BrokerId, next: Next) {
         match next {
-            Next::Ask(ask) => {
-                self.asks.insert(id, ask);
+            Next::Ask(fetch) => {
+                self.fetches.insert(id, fetch);
             }
-            Next::AskAt(ask, at) => {
-                self.say(format!("{id} asks again in {} ms", at.since(self.now).as_millis()));
-                self.asks.insert(id, ask);
+            Next::AskAt(fetch, at) => {
+                self.print(format!("{id} fetches again in {} ms", at.since(self.now).as_millis()));
+                self.fetches.insert(id, fetch);
             }
             Next::Held => {}
             Next::AskBounds { leader, leader_epoch, generation } => {
                 let bounds =
                     self.replica(leader).bounds_for_follower(leader_epoch).map_err(|refused| refused.code());
-                self.say(format!("{id} asks {leader} for its bounds: {bounds:?}"));
+                self.print(format!("{id} requests the bounds of {leader}: {bounds:?}"));
                 let now = self.at();
                 let mut out = Vec::new();
                 let next = self.replica(id).leader_bounds(now, generation, bounds, &mut out);
@@ -200,79 +200,88 @@ impl World {
                 self.follow(id, next);
             }
             Next::Stop => {
-                self.asks.remove(&id);
-                self.say(format!("{id} stops fetching"));
+                self.fetches.remove(&id);
+                self.print(format!("{id} stops fetching"));
             }
-            Next::Ignore => self.say(format!("{id} ignores it")),
+            Next::Ignore => self.print(format!("{id} ignores it")),
         }
     }
 
     /// Sends a follower's fetch and queues the response. `to` redirects it to a broker other than the leader.
-    fn ask(&mut self, id: BrokerId, to: Option<BrokerId>, life: Option<BrokerEpoch>, over: Option<StreamId>) {
-        let Some(ask) = self.asks.get(&id).copied() else {
-            self.say(format!("{id} has nothing to ask"));
+    fn fetch(
+        &mut self,
+        id: BrokerId,
+        to: Option<BrokerId>,
+        broker_epoch: Option<BrokerEpoch>,
+        over: Option<StreamId>,
+    ) {
+        let Some(fetch) = self.fetches.get(&id).copied() else {
+            self.print(format!("{id} has nothing to fetch"));
             return;
         };
-        let leader = to.unwrap_or(ask.leader);
+        let leader = to.unwrap_or(fetch.leader);
         self.named_streams.extend(over);
-        let follower_ask = FollowerFetch {
+        let request = FollowerFetch {
             broker: id,
-            broker_epoch: life.unwrap_or(self.brokers[&id].epoch),
+            broker_epoch: broker_epoch.unwrap_or(self.brokers[&id].epoch),
             stream: over.unwrap_or(StreamId(u64::try_from(id.0).expect("positive"))),
-            leader_epoch: ask.leader_epoch,
-            position: ask.position,
-            last_epoch: ask.last_epoch,
-            set_aside: ask.set_aside,
-            acknowledged: Some(ask.position),
-            log_start: ask.log_start,
-            cannot_append: ask.cannot_append,
-            told: self.told.get(&id).copied(),
+            leader_epoch: fetch.leader_epoch,
+            position: fetch.position,
+            last_epoch: fetch.last_epoch,
+            set_aside: fetch.set_aside,
+            acknowledged: Some(fetch.position),
+            log_start: fetch.log_start,
+            cannot_append: fetch.cannot_append,
+            told: self.transcript.get(&id).copied(),
             marks_may_wait: false,
             limit: ReadLimit { max_bytes: 1 << 20, at_least_one: true },
         };
         let now = self.now;
         let mut out = Vec::new();
-        let answer = self.replica(leader).follower_fetch(now, &follower_ask, &mut out);
-        let answer = self.answer_of(id, answer);
+        let response = self.replica(leader).follower_fetch(now, &request, &mut out);
+        let response = self.response_for(id, response);
         self.perform(leader, out);
-        if let Some(answer) = answer {
-            self.answers.entry(id).or_default().push_back(Fetched { generation: ask.generation, answer });
+        if let Some(response) = response {
+            self.responses
+                .entry(id)
+                .or_default()
+                .push_back(Fetched { generation: fetch.generation, answer: response });
         }
     }
 
-    fn answer_of(&mut self, id: BrokerId, answer: FollowerFetchResult) -> Option<FetchResponse> {
+    fn response_for(&mut self, id: BrokerId, response: FollowerFetchResult) -> Option<FetchResponse> {
         let data = |records, bounds: minikafka_replication::Bounds| FetchResponse::Data {
             records,
             high_watermark: bounds.high_watermark,
             log_start: bounds.log_start,
         };
-        match answer {
+        match response {
             FollowerFetchResult::Read { plan, bounds } => {
-                self.told.insert(id, (bounds.high_watermark, bounds.log_start));
+                self.transcript.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(plan.run().expect("readable").batches, bounds))
             }
             FollowerFetchResult::News { bounds } => {
-                self.told.insert(id, (bounds.high_watermark, bounds.log_start));
+                self.transcript.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(Vec::new(), bounds))
             }
             FollowerFetchResult::Later => unreachable!("the limit is never zero here"),
             FollowerFetchResult::Parked { .. } => {
-                self.say(format!("{id} is parked"));
+                self.print(format!("{id} is parked"));
                 None
             }
             FollowerFetchResult::Diverging(divergence) => {
-                self.say(format!(
+                self.print(format!(
                     "{id} diverges: epoch {} ends at {}",
                     divergence.epoch, divergence.end_offset
                 ));
                 Some(FetchResponse::Diverging(divergence))
             }
             FollowerFetchResult::OutOfRange => {
-                self.say(format!("{id} is out of range"));
+                self.print(format!("{id} is out of range"));
                 Some(FetchResponse::Error(minikafka_model::ErrorCode::OffsetOutOfRange))
             }
             FollowerFetchResult::Refused(refused) => {
-                self.say(format!("{id} is refused: {}", refused.code()));
+                self.print(format!("{id} is refused: {}", refused.code()));
                 Some(FetchResponse::Error(refused.code()))
             }
         }
@@ -280,7 +289,7 @@ impl World {
 
     /// Delivers the oldest queued response to `id`.
     fn deliver(&mut self, id: BrokerId) {
-        let Some(fetched) = self.answers.get_mut(&id).and_then(VecDeque::pop_front) else { return };
+        let Some(fetched) = self.responses.get_mut(&id).and_then(VecDeque::pop_front) else { return };
         let now = self.at();
         let mut out = Vec::new();
         let next = self.replica(id).fetched(now, fetched, &mut out);
@@ -301,33 +310,33 @@ impl World {
 
     /// Delivers the records of `from` at `position` as the response to the current fetch of `id`.
     fn craft(&mut self, id: BrokerId, from: BrokerId, position: Offset) {
-        let Some(generation) = self.asks.get(&id).map(|ask| ask.generation) else { return };
+        let Some(generation) = self.fetches.get(&id).map(|fetch| fetch.generation) else { return };
         let records = self.read(from, position).unwrap_or_default();
-        let answer =
+        let response =
             FetchResponse::Data { records: vec![records], high_watermark: Offset(0), log_start: Offset(0) };
-        self.answers.entry(id).or_default().push_back(Fetched { generation, answer });
+        self.responses.entry(id).or_default().push_back(Fetched { generation, answer: response });
         self.deliver(id);
     }
 
-    fn metadata(&mut self, facts: &PartitionMetadata, to: &[BrokerId]) {
+    fn metadata(&mut self, metadata: &PartitionMetadata, to: &[BrokerId]) {
         for id in to {
             let (now, brokers) = (self.at(), self.brokers.clone());
             let mut out = Vec::new();
-            self.replica(*id).metadata(now, facts, &brokers, &mut out);
-            self.told.remove(id);
+            self.replica(*id).metadata(now, metadata, &brokers, &mut out);
+            self.transcript.remove(id);
             self.perform(*id, out);
         }
     }
 
-    fn isr_answer(&mut self, answer: impl FnOnce(&IsrProposal) -> IsrResponse) {
+    fn respond_to_proposal(&mut self, response: impl FnOnce(&IsrProposal) -> IsrResponse) {
         let Some((id, proposal)) = self.proposals.pop_front() else {
-            self.say("nothing was proposed");
+            self.print("nothing was proposed");
             return;
         };
-        let answer = answer(&proposal);
+        let response = response(&proposal);
         let now = self.now;
         let mut out = Vec::new();
-        self.replica(id).isr_answered(now, &proposal, answer, &mut out);
+        self.replica(id).handle_isr_response(now, &proposal, response, &mut out);
         self.perform(id, out);
     }
 
@@ -372,7 +381,7 @@ impl World {
     }
 }
 
-fn facts(
+fn metadata(
     leader: Option<BrokerId>,
     epoch: i32,
     partition_epoch: i32,

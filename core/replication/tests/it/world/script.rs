@@ -15,8 +15,8 @@ use minikafka_replication::{
 
 use minikafka_storage::{CompactionConfig, LogConfig, Reach, SimFault, SimOp, SyncUpto};
 
-use super::batches::{batch, told};
-use super::{World, facts};
+use super::batches::{batch, transcript};
+use super::{World, metadata};
 
 struct Line<'a> {
     words: Vec<&'a str>,
@@ -54,24 +54,24 @@ fn number<T: std::str::FromStr>(text: &str) -> T {
 
 pub(super) fn run(script: &str, config: &ReplicaConfig) -> String {
     let mut world = World::new(&[BrokerId(1), BrokerId(2), BrokerId(3)], config);
-    let mut told = String::new();
+    let mut transcript = String::new();
     for line in script.lines() {
         if line.starts_with(' ') {
             continue;
         }
-        told.push_str(line);
-        told.push('\n');
+        transcript.push_str(line);
+        transcript.push('\n');
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         world.command(&Line::parse(line));
         for actual in std::mem::take(&mut world.lines) {
-            told.push_str("    ");
-            told.push_str(&actual);
-            told.push('\n');
+            transcript.push_str("    ");
+            transcript.push_str(&actual);
+            transcript.push('\n');
         }
     }
-    told
+    transcript
 }
 
 impl World {
@@ -89,19 +89,19 @@ impl World {
             "produce" => self.produce(line),
             "fetch" => {
                 let id = line.broker(1);
-                self.ask(id, None, None, None);
+                self.fetch(id, None, None, None);
                 self.deliver(id);
             }
             "fetch-without-space" => {
-                self.ask(line.broker(1), None, None, None);
+                self.fetch(line.broker(1), None, None, None);
                 self.disk.fail_next(SimOp::Write, SimFault::NoSpace);
                 self.deliver(line.broker(1));
             }
-            "ask" => {
-                self.ask(
+            "send-fetch" => {
+                self.fetch(
                     line.broker(1),
                     line.number("to").map(BrokerId),
-                    line.number("life").map(BrokerEpoch),
+                    line.number("broker-epoch").map(BrokerEpoch),
                     line.number("stream").map(StreamId),
                 );
             }
@@ -113,7 +113,7 @@ impl World {
             }
             "deliver" => self.deliver(line.broker(1)),
             "drop" => {
-                self.answers.remove(&line.broker(1));
+                self.responses.remove(&line.broker(1));
             }
             "reconnect" => self.perform(line.broker(1), vec![minikafka_replication::Effect::AskChanged]),
             "hold-epochs" => self.hold_epochs = true,
@@ -129,20 +129,20 @@ impl World {
                 self.brokers.get_mut(&line.broker(1)).expect("known").eligible = eligible;
                 self.brokers_changed();
             }
-            "new-life" => self.new_life(line),
+            "restart" => self.restart(line),
             "select" => {
                 let rack = line.brokers("rack").expect("rack=IDS");
                 let position = Offset(line.number("from").unwrap_or(0));
                 let replica = self.replica(line.broker(1));
                 let selected = replica.preferred_read_replica(position, |id| rack.contains(&id));
-                self.say(selected.map_or("no redirect".to_owned(), |id| format!("read from {id}")));
+                self.print(selected.map_or("no redirect".to_owned(), |id| format!("read from {id}")));
             }
             "consume" => self.consume(line),
             "park" => {
                 let ticket = self.ticket(format!("a consumer of {}", line.word(1)));
                 let position = Offset(line.number("from").unwrap_or(0));
                 let parked = self.replica(line.broker(1)).park(ticket, position);
-                self.say(if parked { "parked" } else { "not parked: look again" });
+                self.print(if parked { "parked" } else { "not parked: look again" });
             }
             "offsets" => self.offsets(line),
             "epoch-end" => self.epoch_end(line),
@@ -150,7 +150,7 @@ impl World {
                 let mut out = Vec::new();
                 let to = Offset(line.number("to").expect("to=OFFSET"));
                 let done = self.replica(line.broker(1)).delete_records(Some(to), &mut out);
-                self.say(format!("delete: {done:?}"));
+                self.print(format!("delete: {done:?}"));
                 self.perform(line.broker(1), out);
             }
             "flush-messages" => {
@@ -165,7 +165,7 @@ impl World {
             "begin-sync" => {
                 self.sync = self.replica(line.broker(1)).log().and_then(|log| log.sync_plan(SyncUpto::End));
                 if self.sync.is_none() {
-                    self.say("nothing to sync");
+                    self.print("nothing to sync");
                 }
             }
             "end-sync" => {
@@ -228,8 +228,8 @@ impl World {
         let isr: BTreeSet<BrokerId> = line.brokers("isr").expect("isr=IDS").into_iter().collect();
         let epoch = line.number("epoch").expect("epoch=N");
         let replicas = line.brokers("replicas").unwrap_or_else(|| all.clone());
-        let facts = facts(leader, epoch, line.number("pe").unwrap_or(epoch), isr, replicas);
-        self.metadata(&facts, &line.brokers("to").unwrap_or(all));
+        let metadata = metadata(leader, epoch, line.number("pe").unwrap_or(epoch), isr, replicas);
+        self.metadata(&metadata, &line.brokers("to").unwrap_or(all));
     }
 
     /// `produce 1 word [acks=all|1] [pid=5 pepoch=0 seq=3] [wait=1000]`.
@@ -254,7 +254,7 @@ impl World {
         if !matches!(produced, Produced::Waiting(_)) {
             self.tickets.remove(&ticket);
         }
-        self.say(match produced {
+        self.print(match produced {
             Produced::Done(written) if written.duplicate => {
                 format!("done: was at {} already", written.base_offset)
             }
@@ -282,10 +282,10 @@ impl World {
             }
         };
         match line.word(1) {
-            "accept" => self.isr_answer(accepted(line.number("pe").expect("pe=N"))),
-            "not-applied" => self.isr_answer(|_| IsrResponse::NotApplied),
-            "await" => self.isr_answer(|_| IsrResponse::AwaitMetadata),
-            "again" => self.isr_answer(|_| IsrResponse::TryAgain),
+            "accept" => self.respond_to_proposal(accepted(line.number("pe").expect("pe=N"))),
+            "not-applied" => self.respond_to_proposal(|_| IsrResponse::NotApplied),
+            "await" => self.respond_to_proposal(|_| IsrResponse::AwaitMetadata),
+            "again" => self.respond_to_proposal(|_| IsrResponse::TryAgain),
             other => panic!("isr {other}"),
         }
     }
@@ -299,8 +299,8 @@ impl World {
         self.perform(id, out);
     }
 
-    /// `new-life 2 epoch=200`: restarts and registers the broker, on an empty disk with `wiped=yes`.
-    fn new_life(&mut self, line: &Line<'_>) {
+    /// `new-broker_epoch 2 epoch=200`: restarts and registers the broker, on an empty disk with `wiped=yes`.
+    fn restart(&mut self, line: &Line<'_>) {
         let id = line.broker(1);
         self.brokers.get_mut(&id).expect("known").epoch = BrokerEpoch(line.number("epoch").expect("epoch=N"));
         self.brokers_changed();
@@ -312,8 +312,8 @@ impl World {
         let log = if wiped { None } else { log };
         let high_watermark = if wiped { None } else { high_watermark };
         let log = log.unwrap_or_else(|| self.new_log(id));
-        self.asks.remove(&id);
-        self.answers.remove(&id);
+        self.fetches.remove(&id);
+        self.responses.remove(&id);
         let replica = minikafka_replication::Replica::new(
             super::PARTITION,
             id,
@@ -324,7 +324,7 @@ impl World {
         self.replicas.insert(id, replica.with_group_commit());
     }
 
-    fn consumer_ask(line: &Line<'_>) -> ConsumerFetch {
+    fn consumer_fetch(line: &Line<'_>) -> ConsumerFetch {
         ConsumerFetch {
             leader_epoch: line.number("epoch").map(LeaderEpoch),
             position: Offset(line.number("from").unwrap_or(0)),
@@ -335,11 +335,11 @@ impl World {
     }
 
     fn consume(&mut self, line: &Line<'_>) {
-        let answer = self.replica(line.broker(1)).consumer_fetch(&World::consumer_ask(line));
-        self.say(match answer {
+        let response = self.replica(line.broker(1)).consumer_fetch(&World::consumer_fetch(line));
+        self.print(match response {
             ConsumerFetchResult::Read { plan, bounds } => {
                 let records = plan.run().expect("readable").batches.concat().into();
-                format!("{} (hw {})", told(&records).join(" "), bounds.high_watermark)
+                format!("{} (hw {})", transcript(&records).join(" "), bounds.high_watermark)
             }
             ConsumerFetchResult::Empty { bounds } => format!("nothing (hw {})", bounds.high_watermark),
             ConsumerFetchResult::Diverging(divergence, _) => {
@@ -358,15 +358,15 @@ impl World {
             "max" => OffsetSpec::MaxTimestamp,
             time => OffsetSpec::AtOrAfter(WallMs(number(time.trim_start_matches("at:")))),
         };
-        let answer = match self.replica(line.broker(1)).list_offsets(
+        let response = match self.replica(line.broker(1)).list_offsets(
             line.number("epoch").map(LeaderEpoch),
             spec,
             false,
         ) {
             ListOffsetsResult::Lookup(lookup) => lookup.run().expect("readable"),
-            answer => answer,
+            response => response,
         };
-        self.say(match answer {
+        self.print(match response {
             ListOffsetsResult::At { offset, timestamp, leader_epoch } => format!(
                 "offset {offset}{}{}",
                 timestamp.map_or(String::new(), |time| format!(", time {}", time.0)),
@@ -381,8 +381,9 @@ impl World {
 
     fn epoch_end(&mut self, line: &Line<'_>) {
         let asked = LeaderEpoch(line.number("of").expect("of=EPOCH"));
-        let answer = self.replica(line.broker(1)).end_of_epoch(line.number("epoch").map(LeaderEpoch), asked);
-        self.say(match answer {
+        let response =
+            self.replica(line.broker(1)).end_of_epoch(line.number("epoch").map(LeaderEpoch), asked);
+        self.print(match response {
             EpochEndResult::Found(end) => format!("epoch {} ends at {}", end.epoch, end.end_offset),
             EpochEndResult::Unknown => "unknown".to_owned(),
             EpochEndResult::Refused(refused) => format!("refused: {}", refused.code()),
@@ -396,6 +397,6 @@ impl World {
         let log = self.replica(id).log().expect("online");
         let epochs: Vec<String> =
             log.epochs().entries().iter().map(|entry| format!("{}@{}", entry.epoch, entry.start)).collect();
-        self.say(format!("{} | epochs {}", told(&records).join(" "), epochs.join(" ")));
+        self.print(format!("{} | epochs {}", transcript(&records).join(" "), epochs.join(" ")));
     }
 }

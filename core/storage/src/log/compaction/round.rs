@@ -16,8 +16,9 @@ use super::rules::Rules;
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::{At, DiskOp, LogError, best_effort};
+use crate::guarded_dir::GuardedDir;
 use crate::log::removal::{Removal, remove};
-use crate::log::{Cleaned, Extent, GuardedDir, Log};
+use crate::log::{Cleaned, Extent, Log};
 use crate::segment::Segment;
 use crate::segment::walk::Place;
 

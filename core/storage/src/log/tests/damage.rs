@@ -108,7 +108,7 @@ fn a_flipped_bit_ends_the_log_above_the_recovery_point_and_is_damage_below() {
 }
 
 #[test]
-fn a_bad_batch_in_front_of_good_ones_is_told_apart_from_a_torn_tail() {
+fn a_bad_batch_in_front_of_good_ones_is_not_a_torn_tail() {
     let (disk, written) = closed();
     let path = log_file(RECOVERY_POINT);
     disk.flip_bit(&path, 70, 0).unwrap();
@@ -171,8 +171,8 @@ fn the_epoch_file_is_rebuilt_or_refused() {
             let disk = disk.copy();
             disk.put(&path, &content[..cut]);
             let (log, report) = reopen(&disk, opening, &written).unwrap();
-            let told = report.epochs_rebuilt.is_some() || cut == content.len() - 1;
-            assert!(told, "cut at {cut}: {report:?}");
+            let reported = report.epochs_rebuilt.is_some() || cut == content.len() - 1;
+            assert!(reported, "cut at {cut}: {report:?}");
             assert_eq!(epochs(&log), [(0, 0), (1, 9), (2, 18)]);
         }
         let disk = disk.copy();

@@ -10,31 +10,31 @@ use crate::producer::SnapshotEntry;
 /// The decoded contents of one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", rename_all_fields = "camelCase")]
-pub enum Facts {
+pub enum FileDump {
     /// `.log`.
     Log {
         /// From its name.
         starting_offset: i64,
         /// In the order of the file.
-        batches: Vec<BatchFacts>,
+        batches: Vec<BatchDump>,
         /// Bytes at the end that are no batch.
         invalid_bytes: u64,
     },
     /// `.index`.
-    Index(IndexFacts<OffsetIndexEntry>),
+    Index(IndexDump<OffsetIndexEntry>),
     /// `.timeindex`.
-    TimeIndex(IndexFacts<TimeIndexEntry>),
+    TimeIndex(IndexDump<TimeIndexEntry>),
     /// `.txnindex`.
-    TransactionIndex(IndexFacts<TransactionIndexEntry>),
+    TransactionIndex(IndexDump<TransactionIndexEntry>),
     /// `.snapshot`.
     Snapshot {
         /// In the order of the file.
-        producers: Vec<ProducerFacts>,
+        producers: Vec<ProducerDump>,
     },
     /// `leader-epoch-checkpoint`.
     LeaderEpochs {
         /// Rising.
-        epochs: Vec<EpochFacts>,
+        epochs: Vec<EpochDump>,
     },
     /// One of the checkpoints with an offset per partition.
     Offsets {
@@ -64,7 +64,7 @@ pub enum Facts {
 
 /// The entries of an index in use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct IndexFacts<Entry> {
+pub struct IndexDump<Entry> {
     /// In the order of the file, without the zeros of a preallocated one.
     pub entries: Vec<Entry>,
 }
@@ -72,7 +72,6 @@ pub struct IndexFacts<Entry> {
 /// An entry of `.index`, the offset absolute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
 pub struct OffsetIndexEntry {
     pub offset: i64,
     pub position: u32,
@@ -81,7 +80,6 @@ pub struct OffsetIndexEntry {
 /// An entry of `.timeindex`, the offset absolute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
 pub struct TimeIndexEntry {
     pub timestamp: i64,
     pub offset: i64,
@@ -90,7 +88,6 @@ pub struct TimeIndexEntry {
 /// An entry of `.txnindex`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
 pub struct TransactionIndexEntry {
     pub version: i16,
     pub producer_id: i64,
@@ -115,8 +112,7 @@ impl TransactionIndexEntry {
 /// A producer of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
-pub struct ProducerFacts {
+pub struct ProducerDump {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
@@ -129,10 +125,10 @@ pub struct ProducerFacts {
     pub timestamp: i64,
 }
 
-impl ProducerFacts {
-    pub(super) fn of(entry: &SnapshotEntry) -> ProducerFacts {
+impl ProducerDump {
+    pub(super) fn of(entry: &SnapshotEntry) -> ProducerDump {
         let batch = entry.last_batch.as_ref();
-        ProducerFacts {
+        ProducerDump {
             producer_id: entry.producer.0,
             producer_epoch: entry.epoch.0,
             coordinator_epoch: entry.coordinator_epoch.unwrap_or(-1),
@@ -150,8 +146,7 @@ impl ProducerFacts {
 /// An entry of `leader-epoch-checkpoint`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
-pub struct EpochFacts {
+pub struct EpochDump {
     pub epoch: i32,
     pub start_offset: i64,
 }
@@ -159,7 +154,6 @@ pub struct EpochFacts {
 /// An entry of a checkpoint of offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct CheckpointEntry {
     pub topic: String,
     pub partition: i32,
@@ -169,8 +163,7 @@ pub struct CheckpointEntry {
 /// A batch of `.log`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
-pub struct BatchFacts {
+pub struct BatchDump {
     pub base_offset: i64,
     pub last_offset: i64,
     pub count: i32,
@@ -194,7 +187,7 @@ pub struct BatchFacts {
     pub isvalid: bool,
     /// If they were asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub records: Option<Vec<RecordFacts>>,
+    pub records: Option<Vec<RecordDump>>,
     /// Why not all records could be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records_error: Option<String>,
@@ -203,8 +196,7 @@ pub struct BatchFacts {
 /// A record of a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
-pub struct RecordFacts {
+pub struct RecordDump {
     pub offset: i64,
     pub timestamp: i64,
     /// -1 for null.
@@ -219,20 +211,19 @@ pub struct RecordFacts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub control: Option<ControlFacts>,
+    pub control: Option<ControlDump>,
 }
 
 /// A transaction marker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[allow(missing_docs, reason = "the names are Kafka's")]
-pub struct ControlFacts {
+pub struct ControlDump {
     /// `COMMIT` or `ABORT`.
     pub end_txn_marker: &'static str,
     pub coordinator_epoch: i32,
 }
 
-pub(super) fn batch_facts(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchFacts {
+pub(super) fn dump_batch(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchDump {
     let sequence =
         |base: i32, delta: i32| if base < 0 { -1 } else { minikafka_model::Sequence(base).plus(delta).0 };
     let codec = match header.compression() {
@@ -241,7 +232,7 @@ pub(super) fn batch_facts(position: u64, header: &BatchHeader, batch: &Bytes, re
     };
     let isvalid = header.verify(batch).is_ok();
     let (records, records_error) = if records { records_of(header, batch) } else { (None, None) };
-    BatchFacts {
+    BatchDump {
         base_offset: header.base_offset.0,
         last_offset: header.last_offset().0,
         count: header.count,
@@ -269,31 +260,31 @@ pub(super) fn batch_facts(position: u64, header: &BatchHeader, batch: &Bytes, re
     }
 }
 
-fn records_of(header: &BatchHeader, batch: &Bytes) -> (Option<Vec<RecordFacts>>, Option<String>) {
-    let mut facts = Vec::new();
+fn records_of(header: &BatchHeader, batch: &Bytes) -> (Option<Vec<RecordDump>>, Option<String>) {
+    let mut dump = Vec::new();
     let records = match Records::of(batch) {
         Ok(records) => records,
-        Err(error) => return (Some(facts), Some(error.to_string())),
+        Err(error) => return (Some(dump), Some(error.to_string())),
     };
     for record in records {
         match record {
-            Ok(record) => facts.push(record_facts(header, &record)),
-            Err(error) => return (Some(facts), Some(error.to_string())),
+            Ok(record) => dump.push(dump_record(header, &record)),
+            Err(error) => return (Some(dump), Some(error.to_string())),
         }
     }
-    (Some(facts), None)
+    (Some(dump), None)
 }
 
-fn record_facts(header: &BatchHeader, record: &Record) -> RecordFacts {
+fn dump_record(header: &BatchHeader, record: &Record) -> RecordDump {
     let text =
         |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
-    let control = Marker::from_record(header, record).map(|marker| ControlFacts {
+    let control = Marker::from_record(header, record).map(|marker| ControlDump {
         end_txn_marker: if marker.commit { "COMMIT" } else { "ABORT" },
         coordinator_epoch: marker.coordinator_epoch,
     });
     let delta = record.offset.since(header.base_offset) as i32;
-    RecordFacts {
+    RecordDump {
         offset: record.offset.0,
         timestamp: record.timestamp,
         key_size: size(&record.key),

@@ -15,13 +15,12 @@ pub struct NodeReport {
     /// The maximum age of the report.
     pub age_ms: u64,
     /// The node's state, or the reason the query failed.
-    pub said: Result<Facts, String>,
+    pub said: Result<NodeDiagnostics, String>,
 }
 
 /// Identifies a node. Each role of a combined node is queried separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Node {
-    /// A broker.
     Broker(BrokerId),
     /// A controller, by its id or, where that is not known, by its address.
     Controller(String),
@@ -38,16 +37,16 @@ impl fmt::Display for Node {
 
 /// The state of one node in the queried role.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Facts {
+pub struct NodeDiagnostics {
     /// As a broker.
-    pub broker: Option<BrokerFacts>,
+    pub broker: Option<BrokerDiagnostics>,
     /// As a controller.
-    pub controller: Option<ControllerFacts>,
+    pub controller: Option<ControllerDiagnostics>,
 }
 
 /// A partition as a node's metadata has it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionFacts {
+pub struct PartitionDiagnostics {
     /// The assigned replicas.
     pub replicas: Vec<BrokerId>,
     /// The in-sync replicas.
@@ -56,11 +55,8 @@ pub struct PartitionFacts {
     pub elr: Vec<BrokerId>,
     /// The last leader before the partition became leaderless.
     pub last_known_leader: Option<BrokerId>,
-    /// The leader.
     pub leader: Option<BrokerId>,
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch.
     pub partition_epoch: PartitionEpoch,
     /// `unclean.leader.election.enable`.
     pub unclean_allowed: bool,
@@ -68,8 +64,7 @@ pub struct PartitionFacts {
 
 /// The state of a broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokerFacts {
-    /// The broker id.
+pub struct BrokerDiagnostics {
     pub id: BrokerId,
     /// Whether it believes itself fenced.
     pub fenced: bool,
@@ -78,9 +73,9 @@ pub struct BrokerFacts {
     /// The last metadata offset applied.
     pub metadata_offset: Option<MetadataOffset>,
     /// The partition in it.
-    pub partition: Option<PartitionFacts>,
+    pub partition: Option<PartitionDiagnostics>,
     /// Its replica of the partition.
-    pub replica: Option<ReplicaFacts>,
+    pub replica: Option<ReplicaDiagnostics>,
     /// The size limits for a write.
     pub limits: Limits,
     /// Recent write failures on the partition, newest last.
@@ -154,14 +149,11 @@ pub enum Role {
 
 /// One replica as its broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaFacts {
-    /// Its role.
+pub struct ReplicaDiagnostics {
     pub role: Role,
     /// The leader epoch it follows or leads in.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Its log end.
     pub log_end: Option<Offset>,
-    /// Its high watermark.
     pub high_watermark: Option<Offset>,
     /// The reason it is offline or, on a working leader, the disk-full error of the last write.
     pub offline_because: Option<String>,
@@ -174,7 +166,7 @@ pub struct ReplicaFacts {
     /// On a leader: an ISR change that the controllers have not decided.
     pub isr_change: Option<IsrChange>,
     /// On a leader: its followers.
-    pub followers: Vec<FollowerFacts>,
+    pub followers: Vec<FollowerDiagnostics>,
     /// `replica.lag.time.max.ms`.
     pub lag_limit_ms: u64,
     /// On a leader: why it would refuse this producer's next batch, with the error's number.
@@ -194,7 +186,7 @@ pub struct IsrChange {
 
 /// A follower as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FollowerFacts {
+pub struct FollowerDiagnostics {
     /// The follower's broker id.
     pub id: BrokerId,
     /// The log end offset it reported. Unknown until it fetches in this leader epoch.
@@ -202,12 +194,12 @@ pub struct FollowerFacts {
     /// Time since it was last caught up.
     pub caught_up_ms_ago: Option<u64>,
     /// Its fetch stream; none: it has opened none here.
-    pub stream: Option<StreamFacts>,
+    pub stream: Option<StreamDiagnostics>,
 }
 
 /// A follower's fetch stream on the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamFacts {
+pub struct StreamDiagnostics {
     /// Whether it is open.
     pub open: bool,
     /// When its last request came.
@@ -233,19 +225,17 @@ pub struct Fetching {
 
 /// The state of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ControllerFacts {
-    /// The controller id.
+pub struct ControllerDiagnostics {
     pub id: ControllerId,
     /// Whether it is the active controller.
     pub active: bool,
-    /// The term.
     pub term: Term,
     /// How many voters there are.
     pub voters: usize,
     /// The last metadata offset applied.
     pub metadata_offset: Option<MetadataOffset>,
     /// The partition in it.
-    pub partition: Option<PartitionFacts>,
+    pub partition: Option<PartitionDiagnostics>,
     /// The registered brokers.
     pub brokers: Vec<BrokerLiveness>,
     /// What it lacks, if its disk is full or a write waits for file descriptors.
@@ -256,7 +246,6 @@ pub struct ControllerFacts {
 /// A broker as the controllers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerLiveness {
-    /// The broker id.
     pub id: BrokerId,
     /// Whether it is fenced.
     pub fenced: bool,

@@ -8,10 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The subject of an explanation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Query {
-    /// A write.
-    Write(Question),
+    Write(PartitionQuery),
     /// A write to the worst partition of a topic.
-    Topic(Question),
+    Topic(PartitionQuery),
     /// The consumer group with this id.
     Group(String),
     /// The nodes and the controller quorum.
@@ -19,7 +18,7 @@ pub enum Query {
 }
 
 impl Query {
-    /// Parses the parameters of `/v1/explain`: `group=ID`, `cluster`, or those of a [`Question`].
+    /// Parses the parameters of `/v1/explain`: `group=ID`, `cluster`, or those of a [`PartitionQuery`].
     ///
     /// # Errors
     /// Returns a message that names the invalid parameter.
@@ -29,9 +28,9 @@ impl Query {
             None if params.contains_key("cluster") => ("cluster", Query::Cluster),
             // A producer's sequence belongs to one partition.
             None if params.contains_key("partition") || params.contains_key("producer_id") => {
-                return Question::from_words(params).map(Query::Write);
+                return PartitionQuery::from_words(params).map(Query::Write);
             }
-            None => return Question::from_words(params).map(Query::Topic),
+            None => return PartitionQuery::from_words(params).map(Query::Topic),
         };
         match params.keys().find(|other| *other != key) {
             Some(other) => Err(format!("parameter '{other}' cannot be combined with '{key}'")),
@@ -54,10 +53,9 @@ pub enum Acks {
 
 /// A hypothetical write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct PartitionQuery {
     /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// `acks`.
     pub acks: Acks,
@@ -72,9 +70,7 @@ pub struct Question {
 /// An idempotent producer's id, epoch and sequence. Set all or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ProducerParams {
-    /// Its id.
     pub producer_id: Option<i64>,
-    /// Its epoch.
     pub producer_epoch: Option<i16>,
     /// The sequence number of its next record.
     pub sequence: Option<i32>,
@@ -83,10 +79,10 @@ pub struct ProducerParams {
 /// The clients' usual deadline.
 pub(crate) const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 
-impl Question {
+impl PartitionQuery {
     /// A write with acks=all and the clients' usual deadline.
-    pub fn new(topic: &str, partition: i32) -> Question {
-        Question {
+    pub fn new(topic: &str, partition: i32) -> PartitionQuery {
+        PartitionQuery {
             topic: topic.to_owned(),
             partition,
             acks: Acks::All,
@@ -97,28 +93,28 @@ impl Question {
     }
 
     /// Asks for the nodes' own state only: no topic has an empty name.
-    pub fn without_partition() -> Question {
-        Question::new("", 0)
+    pub fn without_partition() -> PartitionQuery {
+        PartitionQuery::new("", 0)
     }
 
     /// Parses query parameters. Only `topic` is required.
     ///
     /// # Errors
     /// Returns a message that names the invalid parameter.
-    pub fn from_words(words: &BTreeMap<String, String>) -> Result<Question, String> {
+    pub fn from_words(words: &BTreeMap<String, String>) -> Result<PartitionQuery, String> {
         let topic = words.get("topic").ok_or("topic is missing: ?topic=NAME&partition=N")?;
-        let mut question = Question::new(topic, 0);
+        let mut query = PartitionQuery::new(topic, 0);
         for (key, value) in words {
             match key.as_str() {
                 "topic" => {}
-                "partition" => question.partition = number(key, value)?,
-                "timeout_ms" => question.timeout_ms = number(key, value)?,
-                "size" => question.size = Some(number(key, value)?),
-                "producer_id" => question.producer.producer_id = Some(number(key, value)?),
-                "producer_epoch" => question.producer.producer_epoch = Some(number(key, value)?),
-                "sequence" => question.producer.sequence = Some(number(key, value)?),
+                "partition" => query.partition = number(key, value)?,
+                "timeout_ms" => query.timeout_ms = number(key, value)?,
+                "size" => query.size = Some(number(key, value)?),
+                "producer_id" => query.producer.producer_id = Some(number(key, value)?),
+                "producer_epoch" => query.producer.producer_epoch = Some(number(key, value)?),
+                "sequence" => query.producer.sequence = Some(number(key, value)?),
                 "acks" => {
-                    question.acks = match value.as_str() {
+                    query.acks = match value.as_str() {
                         "all" | "-1" => Acks::All,
                         "1" => Acks::Leader,
                         "0" => Acks::None,
@@ -128,7 +124,7 @@ impl Question {
                 _ => return Err(format!("unknown parameter '{key}'")),
             }
         }
-        Ok(question)
+        Ok(query)
     }
 }
 

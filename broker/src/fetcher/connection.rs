@@ -1,0 +1,259 @@
+//! A fetcher's gRPC stream to a leader, with its timeouts and injected network faults.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_node::{Count, Direction, FaultKind, IdleTimeout, Transport, net};
+use minikafka_proto::channel::connect_with;
+use minikafka_proto::replica::replica_client::ReplicaClient;
+use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
+use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
+use minikafka_replication::{LeaderBounds, SessionRequest};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Request;
+use tonic::transport::{Channel, Endpoint};
+
+use super::call::FetchResponses;
+use super::messages::message;
+use super::state::Fetcher;
+use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A quiet leader is pinged after this, so that a healthy connection always carries bytes.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection without traffic for this long is dead: a paused process leaves TCP open.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request is lost if its response makes no progress for this long after the fetch wait.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bytes within [`STALL_TIMEOUT`] that count as progress of a response. Pings amount to far less.
+const MIN_PROGRESS: u64 = 16 << 10;
+/// Capacity of the outgoing request queue.
+const REQUESTS: usize = 4;
+
+/// Why a stream ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StreamEnd {
+    #[error("stopped")]
+    Stop,
+    #[error("no address of broker {0} is known yet")]
+    Unknown(i32),
+    #[error("no partition is ready to fetch")]
+    NothingToFetch,
+    #[error("could not open a stream to {address}: {why}")]
+    Open { address: String, why: String },
+    #[error("lost the stream: {0}")]
+    Lost(String),
+    #[error("the leader sent a malformed response: {0}")]
+    Malformed(#[from] Malformed),
+}
+
+/// What the fetch loop waits for.
+pub(super) enum Event {
+    Response(FetchResponse),
+    /// The result of [`LeaderConnection::request_bounds`].
+    Bounds {
+        partition: TopicPartition,
+        generation: u64,
+        bounds: Result<LeaderBounds, ErrorCode>,
+    },
+    /// The inbox has changed.
+    Commands,
+    Timer,
+}
+
+pub(super) struct LeaderConnection {
+    client: ReplicaClient<Channel>,
+    hello: Hello,
+    requests: mpsc::Sender<FetchRequest>,
+    responses: FetchResponses,
+    /// In-flight requests for the leader's log start and end offsets.
+    bounds: FuturesUnordered<Pin<Box<dyn Future<Output = Event> + Send>>>,
+    /// Bytes read from the connection.
+    received: Arc<Count>,
+    /// When a response last made progress, and the value of `received` then.
+    progress: (Instant, u64),
+}
+
+impl LeaderConnection {
+    /// Connects, and then opens the stream with `first_request`.
+    pub(super) async fn open(
+        fetcher: &Fetcher,
+        first_request: impl FnOnce() -> Option<SessionRequest>,
+    ) -> Result<LeaderConnection, StreamEnd> {
+        let settings = &fetcher.context.settings;
+        let image = fetcher.context.metadata.image();
+        let listener = image
+            .broker(fetcher.source)
+            .and_then(|broker| broker.listener(&settings.inter_broker_listener))
+            .ok_or(StreamEnd::Unknown(fetcher.source.0))?;
+        let address = net::host_port(&listener.host, listener.port);
+        let broker_epoch = fetcher.context.epoch.get().ok_or(StreamEnd::Unknown(fetcher.context.id.0))?;
+        let hello = Hello::from(&PeerBroker {
+            cluster: fetcher.context.cluster.clone(),
+            broker: fetcher.context.id,
+            directory: fetcher.context.directory,
+            broker_epoch,
+            protocol_level: PROTOCOL_LEVEL,
+            fetcher: u32::try_from(fetcher.index).unwrap_or(u32::MAX),
+        });
+        fetcher.traffic.record_request(fetcher.context.clock.mono());
+        // The first request opens the stream.
+        pass_faults(fetcher, Direction::Out).await?;
+        let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
+        let received = Arc::new(Count::default());
+        let channel =
+            connect(&address, &fetcher.context.transport, Arc::clone(&received)).await.map_err(fail)?;
+        let client = ReplicaClient::new(channel.clone());
+        let (requests, queue) = mpsc::channel(REQUESTS);
+        // The leader responds to the call only after reading the first message, so queue it now.
+        let first = first_request().ok_or(StreamEnd::NothingToFetch)?;
+        let first = FetchRequest { hello: Some(hello.clone()), ..message(&first) };
+        requests.try_send(first).map_err(|_| fail("the queue is full".to_owned()))?;
+        let opened = tokio::select! {
+            opened = timeout(PEER_TIMEOUT, FetchResponses::open(channel, queue)) => opened,
+            () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
+        };
+        let responses = match opened {
+            Ok(Ok(responses)) => responses,
+            Ok(Err(status)) => return Err(fail(status.message().to_owned())),
+            Err(_) => return Err(fail(format!("no response within {PEER_TIMEOUT:?}"))),
+        };
+        let progress = (Instant::now(), received.get());
+        Ok(LeaderConnection {
+            client,
+            hello,
+            requests,
+            responses,
+            bounds: FuturesUnordered::new(),
+            received,
+            progress,
+        })
+    }
+
+    /// Ends a stream that has stalled, or that the lab has stopped.
+    pub(super) fn check(&mut self, fetcher: &Fetcher) -> Result<(), StreamEnd> {
+        if Instant::now() >= self.stall_deadline(fetcher) {
+            if self.received.get() - self.progress.1 < MIN_PROGRESS {
+                return Err(StreamEnd::Lost(format!("no response for {STALL_TIMEOUT:?}")));
+            }
+            self.progress = (Instant::now(), self.received.get());
+        }
+        fetcher.context.faults.fetching_stopped().map_or(Ok(()), |_| Err(StreamEnd::Stop))
+    }
+
+    fn stall_deadline(&self, fetcher: &Fetcher) -> Instant {
+        self.progress.0 + fetcher.context.settings.replica_fetch_wait + STALL_TIMEOUT
+    }
+
+    pub(super) async fn send(
+        &mut self,
+        fetcher: &Fetcher,
+        request: &SessionRequest,
+    ) -> Result<(), StreamEnd> {
+        fetcher.traffic.record_request(fetcher.context.clock.mono());
+        pass_faults(fetcher, Direction::Out).await?;
+        let sent = self.requests.send(message(request)).await;
+        sent.map_err(|_| StreamEnd::Lost("the request channel is closed".to_owned()))?;
+        fetcher.traffic.requests.one();
+        Ok(())
+    }
+
+    pub(super) fn request_bounds(
+        &mut self,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        generation: u64,
+    ) {
+        let bounds = list_offsets(self.client.clone(), self.hello.clone(), partition, leader_epoch);
+        self.bounds
+            .push(Box::pin(async move { Event::Bounds { partition, generation, bounds: bounds.await } }));
+    }
+
+    /// Waits for an event, at most until `wake`.
+    pub(super) async fn next_event(
+        &mut self,
+        fetcher: &Fetcher,
+        wake: Option<Mono>,
+    ) -> Result<Event, StreamEnd> {
+        let wake = wake.map_or(self.stall_deadline(fetcher), |at| fetcher.context.clock.instant(at));
+        let received = tokio::select! {
+            received = self.responses.message() => received,
+            Some(bounds) = self.bounds.next() => return Ok(bounds),
+            () = fetcher.inbox.changed() => return Ok(Event::Commands),
+            () = sleep_until(wake) => return Ok(Event::Timer),
+            () = fetcher.context.faults.changed() => return Ok(Event::Timer),
+        };
+        let response = received
+            .map_err(|status| StreamEnd::Lost(status.message().to_owned()))?
+            .ok_or_else(|| StreamEnd::Lost("the leader closed it".to_owned()))?;
+        pass_faults(fetcher, Direction::In).await?;
+        fetcher.traffic.record_response();
+        self.progress = (Instant::now(), self.received.get());
+        if response.error_code != 0 {
+            return Err(StreamEnd::Lost(format!(
+                "refused with {}: {}",
+                response.error_code, response.message
+            )));
+        }
+        Ok(Event::Response(response))
+    }
+}
+
+/// Applies the lab's faults on the link to the leader.
+async fn pass_faults(fetcher: &Fetcher, direction: Direction) -> Result<(), StreamEnd> {
+    tokio::select! {
+        passed = fetcher.context.faults.pass(FaultKind::Replication, fetcher.source.0, direction) => {
+            passed.map_err(|blocked| StreamEnd::Lost(blocked.to_string()))
+        }
+        () = fetcher.inbox.stopped() => Err(StreamEnd::Stop),
+    }
+}
+
+pub(crate) async fn connect(
+    address: &str,
+    transport: &Transport,
+    received: Arc<Count>,
+) -> Result<Channel, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| format!("invalid address: {error}"))?
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PEER_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        // The receiver sets the frame size. At the default of 16 KiB, a megabyte takes 64 reads.
+        .max_frame_size(FRAME);
+    let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(received);
+    connect_with(endpoint, transport, CONNECT_TIMEOUT, watch).await.map_err(|error| error.to_string())
+}
+
+async fn list_offsets(
+    mut client: ReplicaClient<Channel>,
+    hello: Hello,
+    partition: TopicPartition,
+    leader_epoch: LeaderEpoch,
+) -> Result<LeaderBounds, ErrorCode> {
+    let key = PartitionKey::from(partition);
+    let mut request = Request::new(ReplicaOffsetsRequest {
+        caller: Some(hello),
+        topic_id: key.topic_id,
+        partition: key.partition,
+        current_leader_epoch: leader_epoch.0,
+    });
+    request.set_timeout(PEER_TIMEOUT);
+    match client.list_offsets(request).await.map(tonic::Response::into_inner) {
+        Ok(response) if response.error_code == 0 => Ok(LeaderBounds {
+            log_start: Offset(response.log_start_offset),
+            log_end: Offset(response.log_end_offset),
+        }),
+        Ok(response) => {
+            let code = i16::try_from(response.error_code).ok().and_then(ErrorCode::from_code);
+            Err(code.unwrap_or(ErrorCode::UnknownServerError))
+        }
+        Err(_) => Err(ErrorCode::NetworkException),
+    }
+}

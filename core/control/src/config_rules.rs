@@ -1,0 +1,78 @@
+//! The interface for validating configuration keys.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use minikafka_metadata::Record;
+use minikafka_model::ErrorCode;
+use minikafka_model::config::{ConfigSource, Resolved};
+
+use crate::command::NamedResource;
+
+/// One effective configuration value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigEntry {
+    /// The key.
+    pub name: String,
+    /// The value; none where there is none or it is secret.
+    pub value: Option<String>,
+    /// It cannot be changed while the cluster runs.
+    pub read_only: bool,
+    /// Where it comes from.
+    pub source: ConfigSource,
+    /// It is secret.
+    pub sensitive: bool,
+}
+
+/// A rejected configuration value, with Kafka's error code and message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigRefusal {
+    /// `INVALID_CONFIG` or `INVALID_REQUEST`.
+    pub code: ErrorCode,
+    /// The error message.
+    pub message: String,
+}
+
+/// Validates and resolves values using the key definitions and this node's static configuration.
+pub trait ConfigRules: fmt::Debug + Send + Sync {
+    /// Whether a topic may have this value.
+    ///
+    /// # Errors
+    /// An unknown key or a bad value.
+    fn check_topic(&self, key: &str, value: &str) -> Result<(), ConfigRefusal>;
+
+    /// Validates a dynamic value for one broker or, if `one_broker` is false, for all. `None` deletes it.
+    ///
+    /// # Errors
+    /// A read-only key or an invalid value. Unknown keys are accepted.
+    fn check_broker(&self, key: &str, value: Option<&str>, one_broker: bool) -> Result<(), ConfigRefusal>;
+
+    /// The built-in value of a key whose value is a list, so that it can be appended to; none for other keys.
+    fn default_list(&self, resource: &NamedResource, key: &str) -> Option<&'static str>;
+
+    /// The effective value of a topic's key: the topic's own, else the cluster's dynamic default under the
+    /// broker's name of the key, else this node's static value, else the default.
+    fn topic_value(
+        &self,
+        key: &str,
+        topic: &BTreeMap<String, String>,
+        cluster: &BTreeMap<String, String>,
+    ) -> Option<String>;
+
+    /// All effective values of a topic, sorted by name, for the CreateTopics response.
+    fn topic_entries(
+        &self,
+        topic: &BTreeMap<String, String>,
+        cluster: &BTreeMap<String, String>,
+    ) -> Vec<ConfigEntry>;
+
+    /// The static configuration of this node, if the rules are based on one.
+    fn node_config(&self) -> Option<&Resolved> {
+        None
+    }
+
+    /// The records that this node's configuration adds to a new cluster, such as its first credentials.
+    fn initial_records(&self) -> &[Record] {
+        &[]
+    }
+}

@@ -1,0 +1,134 @@
+//! Keys whose names and types are checked at compile time.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use super::broker_keys::{BROKER_KEYS, OWN_KEYS};
+use super::key::{KeyDef, Kind};
+use super::resolved::Resolved;
+use super::topic_keys::TOPIC_KEYS;
+
+/// A broker or controller key that is read as a `T`. The constants are in [`keys`](super::keys).
+#[derive(Debug, Clone, Copy)]
+pub struct Key<T> {
+    name: &'static str,
+    read_as: PhantomData<T>,
+}
+
+impl<T: Setting> Key<T> {
+    /// # Panics
+    /// If the key does not exist or cannot be read as a `T`. In a constant, that is a compile error:
+    ///
+    /// ```compile_fail
+    /// # use minikafka_model::config::Key;
+    /// const TYPO: Key<usize> = Key::new("num.replica.fetcher");
+    /// ```
+    ///
+    /// ```compile_fail
+    /// # use minikafka_model::config::Key;
+    /// const WRONG_TYPE: Key<bool> = Key::new("num.replica.fetchers");
+    /// ```
+    pub const fn new(name: &'static str) -> Key<T> {
+        let key = match find(BROKER_KEYS, name) {
+            Some(key) => key,
+            None => find(OWN_KEYS, name).expect("there is no such key"),
+        };
+        assert!(T::KINDS & (1 << key.kind as u16) != 0, "the key has another type");
+        assert!(T::OPTIONAL || key.default.is_some(), "the key has no default");
+        Key { name, read_as: PhantomData }
+    }
+
+    pub const fn name(&self) -> &'static str {
+        self.name
+    }
+}
+
+/// A topic key. The constants are in [`keys::topic`](super::keys::topic).
+#[derive(Debug, Clone, Copy)]
+pub struct TopicKey(&'static str);
+
+impl TopicKey {
+    /// # Panics
+    /// If the key does not exist.
+    pub const fn new(name: &'static str) -> TopicKey {
+        TopicKey(find(TOPIC_KEYS, name).expect("there is no such topic key").name)
+    }
+
+    pub const fn name(self) -> &'static str {
+        self.0
+    }
+}
+
+const fn find(mut table: &'static [KeyDef], name: &str) -> Option<&'static KeyDef> {
+    while let [key, rest @ ..] = table {
+        let (mut a, mut b) = (key.name.as_bytes(), name.as_bytes());
+        while let ([x, more_a @ ..], [y, more_b @ ..]) = (a, b)
+            && *x == *y
+        {
+            (a, b) = (more_a, more_b);
+        }
+        if a.is_empty() && b.is_empty() {
+            return Some(key);
+        }
+        table = rest;
+    }
+    None
+}
+
+/// A type that a key can be read as.
+pub trait Setting {
+    type Value<'a>;
+    /// One bit for each [`Kind`] that it can read.
+    const KINDS: u16;
+    /// Whether it can read a key without a default.
+    const OPTIONAL: bool = false;
+
+    fn read<'a>(config: &'a Resolved, name: &str) -> Self::Value<'a>;
+}
+
+/// Reads any key as text, which is `None` if it is null or empty.
+#[derive(Debug, Clone, Copy)]
+pub struct Text;
+
+/// Reads the items of a list.
+#[derive(Debug, Clone, Copy)]
+pub struct List;
+
+const NUMBERS: u16 = 1 << Kind::Short as u16 | 1 << Kind::Int as u16 | 1 << Kind::Long as u16;
+
+macro_rules! settings {
+    ($($type:ty => $value:ty, $kinds:expr, optional: $optional:literal, $read:expr;)*) => {$(
+        impl Setting for $type {
+            type Value<'a> = $value;
+            const KINDS: u16 = $kinds;
+            const OPTIONAL: bool = $optional;
+
+            fn read<'a>(config: &'a Resolved, name: &str) -> $value {
+                $read(config, name)
+            }
+        }
+    )*};
+}
+
+settings! {
+    bool => bool, 1 << Kind::Boolean as u16, optional: false, Resolved::flag;
+    i64 => i64, NUMBERS, optional: false, Resolved::int;
+    Option<i64> => Option<i64>, NUMBERS, optional: true, Resolved::maybe_int;
+    usize => usize, NUMBERS, optional: false, Resolved::size;
+    Duration => Duration, NUMBERS, optional: false, duration;
+    f64 => f64, 1 << Kind::Double as u16, optional: false, Resolved::fraction;
+    Text => Option<&'a str>, u16::MAX, optional: true, Resolved::text;
+    List => Vec<&'a str>, 1 << Kind::List as u16, optional: true, Resolved::list;
+}
+
+/// The name of a key ends with its unit.
+fn duration(config: &Resolved, name: &str) -> Duration {
+    if name.ends_with(".seconds") { config.seconds(name) } else { config.millis(name) }
+}
+
+impl Resolved {
+    /// The value of a key. Negative sizes and durations are 0.
+    pub fn get<T: Setting>(&self, key: Key<T>) -> T::Value<'_> {
+        T::read(self, key.name)
+    }
+}

@@ -1,0 +1,40 @@
+//! The macro that plants a bug for the tests to catch.
+
+/// Plants a bug on a line of its own. Read a rule as if that line were absent: without the cargo feature
+/// `seeded-bugs` it does nothing. With it, `source.has(bug)` says whether a test has enabled the bug.
+///
+/// - `seeded_bug!(source, Name => action)` performs the action, such as an early `return`.
+/// - `seeded_bug!(source, Name => let variable = value)` replaces a variable.
+///
+/// `Name` is a variant of the `SeededBug` that is in scope, or a path to a variant of another enum.
+#[macro_export]
+macro_rules! seeded_bug {
+    (@enabled $source:expr, $bug:path) => {{
+        #[allow(unused_imports)]
+        use $crate::SeededBugs as _;
+        cfg!(feature = "seeded-bugs") && $source.has($bug)
+    }};
+    ($source:expr, $bug:ident => $($action:tt)+) => {
+        $crate::seeded_bug!($source, SeededBug::$bug => $($action)+);
+    };
+    ($source:expr, $bug:path => let $variable:ident = $value:expr) => {
+        let $variable = if $crate::seeded_bug!(@enabled $source, $bug) { $value } else { $variable };
+    };
+    ($source:expr, $bug:path => $action:expr) => {
+        if $crate::seeded_bug!(@enabled $source, $bug) {
+            $action;
+        }
+    };
+}
+
+/// Lets an `Option` be the source of [`seeded_bug!`].
+#[doc(hidden)]
+pub trait SeededBugs<Bug> {
+    fn has(&self, bug: Bug) -> bool;
+}
+
+impl<Bug: PartialEq> SeededBugs<Bug> for Option<Bug> {
+    fn has(&self, bug: Bug) -> bool {
+        *self == Some(bug)
+    }
+}

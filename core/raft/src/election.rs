@@ -1,0 +1,225 @@
+//! Elections (section 5.2 of the Raft paper) and pre-votes (KIP-996).
+//!
+//! A leader needs the votes of a majority, and a voter has one vote per term. Two majorities share a voter, so
+//! a term has at most one leader.
+
+use minikafka_model::{ControllerId, Mono, Term, seeded_bug};
+
+use crate::event::RaftEvent;
+use crate::leader::Leader;
+use crate::log::RaftLog;
+use crate::message::{Message, VoteRefusal, VoteRequest, VoteResponse};
+use crate::node::Node;
+use crate::raft::{Candidate, Raft, Role};
+use crate::seeded::SeededBug;
+use crate::step::{Broken, Effect};
+
+impl Raft {
+    /// Finds out whether an election could be won, without entering a new term. Otherwise a voter that is cut
+    /// off would raise its term at each timeout, and depose a healthy leader when it returns.
+    pub(crate) fn start_pre_vote(
+        &mut self,
+        now: Mono,
+        log: &dyn RaftLog,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Broken> {
+        let term = self.term().next();
+        out.push(Effect::Event(RaftEvent::PreVoteStarted { term }));
+        self.request_votes(now, term, true, false, out);
+        self.count_votes(now, log, out)
+    }
+
+    /// Enters the next term and votes for itself. `transfer` means that the leader requested the election.
+    pub(crate) fn start_election(
+        &mut self,
+        now: Mono,
+        log: &dyn RaftLog,
+        transfer: bool,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Broken> {
+        let term = self.term().next();
+        self.node.enter_term(term, Some(self.node.config.id), out);
+        out.push(Effect::Event(RaftEvent::ElectionStarted { term, transfer }));
+        self.request_votes(now, term, false, transfer, out);
+        self.count_votes(now, log, out)
+    }
+
+    fn request_votes(
+        &mut self,
+        now: Mono,
+        term: Term,
+        pre_vote: bool,
+        transfer: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        let node = &mut self.node;
+        let (directory, log) = (node.config.directory, node.view.log_end());
+        let granted = [(node.config.id, directory)].into();
+        self.role = Role::Candidate(Candidate { pre_vote, granted, voted_for_others: Vec::new() });
+        node.reset_election_timer(now, node.config.timers.retry);
+        for to in node.other_voters() {
+            let request = VoteRequest {
+                term,
+                pre_vote,
+                log,
+                directory,
+                expected: node.expected_directory(to),
+                transfer,
+            };
+            out.push(Effect::Send { to, message: Message::VoteRequest(request) });
+        }
+    }
+
+    /// Why this voter refuses its vote, if it does.
+    fn check_vote_request(
+        &self,
+        now: Mono,
+        from: ControllerId,
+        request: &VoteRequest,
+    ) -> Result<(), VoteRefusal> {
+        let node = &self.node;
+        if request.term < node.term() || (request.pre_vote && request.term == node.term()) {
+            return Err(VoteRefusal::OldTerm);
+        }
+
+        // A candidate that only has a bad link to the leader must not replace it.
+        let has_leader = match &self.role {
+            Role::Leader(_) => true,
+            Role::Follower(it) => {
+                it.leader != from && now.since(it.last_contact) < node.config.timers.election_timeout().min
+            }
+            Role::Unattached | Role::Candidate(_) => false,
+        };
+        seeded_bug!(node.faults, ForsakesLiveLeader => let has_leader = false);
+        if has_leader && !request.transfer {
+            return Err(VoteRefusal::HasLeader);
+        }
+
+        let are_members = node.may_vote_for(from, request);
+        seeded_bug!(node.faults, WipedVoterVotes => let are_members = true);
+        if !are_members {
+            return Err(VoteRefusal::NotAdmitted);
+        }
+
+        // A committed entry is on a majority, so one of the candidate's voters has it (section 5.4.1). Without
+        // this check, voter 3 could miss an entry that 1 and 2 committed, win 2's vote and overwrite the entry.
+        let is_up_to_date = request.log >= node.view.log_end();
+        seeded_bug!(node.faults, VotesForShorterLogs => let is_up_to_date = true);
+        if !is_up_to_date {
+            return Err(VoteRefusal::LogBehind);
+        }
+
+        // With a second vote, voter 2 could elect both 1 and 3.
+        let has_voted = request.term == node.term() && node.hard.voted_for.is_some_and(|other| other != from);
+        seeded_bug!(node.faults, VotesTwice => let has_voted = false);
+        if has_voted && !request.pre_vote {
+            return Err(VoteRefusal::AlreadyVoted);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn handle_vote_request(
+        &mut self,
+        now: Mono,
+        from: ControllerId,
+        request: &VoteRequest,
+        out: &mut Vec<Effect>,
+    ) {
+        let refusal = self.check_vote_request(now, from, request).err();
+        let (term, pre_vote) = (request.term, request.pre_vote);
+        // These rejections keep the term, so a candidate cannot depose a leader that a majority can reach.
+        if !pre_vote && !matches!(refusal, Some(VoteRefusal::HasLeader | VoteRefusal::OldTerm)) {
+            self.adopt_term(now, term, from, out);
+        }
+        match refusal {
+            Some(why) => {
+                out.push(Effect::Event(RaftEvent::VoteRefused { candidate: from, term, pre_vote, why }))
+            }
+            None if pre_vote => {}
+            None => {
+                self.node.vote_for(from, out);
+                self.become_unattached(now);
+            }
+        }
+        let response = VoteResponse {
+            term: if refusal.is_none() { term } else { self.term() },
+            pre_vote,
+            refusal,
+            directory: self.node.config.directory,
+            log_is_empty: self.node.view.log_end().is_empty(),
+            committed: self.node.committed,
+        };
+        out.push(Effect::Send { to: from, message: Message::VoteResponse(response) });
+    }
+
+    pub(crate) fn handle_vote_response(
+        &mut self,
+        now: Mono,
+        log: &dyn RaftLog,
+        from: ControllerId,
+        response: &VoteResponse,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Broken> {
+        if response.refusal.is_some() {
+            self.adopt_term(now, response.term, from, out);
+        }
+        match &mut self.role {
+            Role::Candidate(candidate) if candidate.pre_vote == response.pre_vote => {
+                candidate.record_vote(&mut self.node, now, from, response)?;
+                self.count_votes(now, log, out)
+            }
+            // The round that it belongs to is over.
+            _ => Ok(()),
+        }
+    }
+
+    fn count_votes(&mut self, now: Mono, log: &dyn RaftLog, out: &mut Vec<Effect>) -> Result<(), Broken> {
+        let Role::Candidate(candidate) = &self.role else { unreachable!("only a candidate counts votes") };
+        if candidate.granted.len() < self.node.votes_needed() {
+            return Ok(());
+        }
+        if candidate.pre_vote {
+            return self.start_election(now, log, false, out);
+        }
+        self.role = Role::Leader(Leader::elected(&mut self.node, now, log, candidate.granted.clone(), out)?);
+        Ok(())
+    }
+}
+
+impl Candidate {
+    fn record_vote(
+        &mut self,
+        node: &mut Node,
+        now: Mono,
+        from: ControllerId,
+        response: &VoteResponse,
+    ) -> Result<(), Broken> {
+        let requested_term = if self.pre_vote { node.term().next() } else { node.term() };
+        let counts = node.counts(from, response.directory)
+            && (node.trusted_voters().is_some() || response.log_is_empty);
+        if response.refusal.is_none() && response.term == requested_term && counts {
+            if response.committed > node.view.end() {
+                return Err(Broken::LostCommitted { peer: from, end: response.committed });
+            }
+            self.granted.insert(from, response.directory);
+        }
+        self.voted_for_others.retain(|voter| *voter != from);
+        self.voted_for_others.extend((response.refusal == Some(VoteRefusal::AlreadyVoted)).then_some(from));
+        // That suggests a split vote. Unless this election is won first, retry before the full timeout.
+        if !self.pre_vote && !self.voted_for_others.is_empty() {
+            node.campaign_soon(now);
+        }
+        Ok(())
+    }
+}
+
+impl Node {
+    /// The vote is durable before it is sent. A voter that forgot it in a restart could vote again.
+    fn vote_for(&mut self, candidate: ControllerId, out: &mut Vec<Effect>) {
+        let previous = self.hard.voted_for.replace(candidate);
+        seeded_bug!(self.faults, VoteNotSaved => return);
+        if previous != Some(candidate) {
+            out.push(Effect::SaveVote(self.hard.clone()));
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The follower role: appends the leader's entries and acknowledges them (section 5.3 of the Raft paper).
+
+use minikafka_model::{ControllerId, MetadataOffset, Mono, seeded_bug};
+
+use crate::entry::Entry;
+use crate::event::RaftEvent;
+use crate::log::SnapshotInfo;
+use crate::message::{AppendRequest, AppendResponse, Conflict, Message};
+use crate::node::Node;
+use crate::seeded::SeededBug;
+use crate::step::{Broken, Effect};
+
+/// What a follower knows about its leader in the current term.
+#[derive(Debug, Clone)]
+pub(crate) struct Follower {
+    pub(crate) leader: ControllerId,
+    pub(crate) last_contact: Mono,
+    /// Up to here the log equals the leader's.
+    pub(crate) verified: MetadataOffset,
+    /// The commit offset in the leader's newest request.
+    pub(crate) leader_committed: Option<MetadataOffset>,
+    /// The sequence number and send time of that request.
+    pub(crate) sequence: u64,
+    pub(crate) sent_at: Mono,
+    /// The snapshot that is arriving, and the next byte of it.
+    pub(crate) receiving: Option<(SnapshotInfo, u64)>,
+}
+
+impl Follower {
+    pub(crate) fn new(leader: ControllerId, now: Mono) -> Follower {
+        Follower {
+            leader,
+            last_contact: now,
+            verified: MetadataOffset::ZERO,
+            leader_committed: None,
+            sequence: 0,
+            sent_at: Mono(0),
+            receiving: None,
+        }
+    }
+
+    /// The paper's AppendEntries. The leader's commit offset applies only to the verified part of the log:
+    /// entries beyond it may be left over from an earlier leader.
+    pub(crate) fn append_entries(
+        &mut self,
+        node: &mut Node,
+        request: AppendRequest,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Broken> {
+        let (sequence, sent_at) = (request.sequence, request.sent_at);
+        if sequence > self.sequence {
+            (self.sequence, self.sent_at, self.leader_committed) =
+                (sequence, sent_at, Some(request.committed));
+        }
+        let conflict = check_consistency(node, &request);
+        if conflict.is_none() {
+            let end = MetadataOffset(request.start.0 + request.entries.len() as i64);
+            self.append_new(node, request.entries, out)?;
+            self.verified = self.verified.max(end);
+            node.commit(request.committed.min(self.verified), out);
+        }
+        let message = node.append_response(self.verified, conflict, sequence, sent_at);
+        out.push(Effect::Send { to: self.leader, message });
+        Ok(())
+    }
+
+    /// Appends the entries that the log lacks, after removing any that conflict with them. Entries that match
+    /// are kept: a delayed request must not cut off later ones, which may have been acknowledged.
+    fn append_new(&self, node: &mut Node, entries: Vec<Entry>, out: &mut Vec<Effect>) -> Result<(), Broken> {
+        let view = &node.view;
+        let is_known = |entry: &Entry| {
+            entry.offset < view.start()
+                || (entry.offset < view.end() && view.term_before(entry.offset.next()) == Some(entry.term))
+        };
+        let new: Vec<Entry> = entries.into_iter().skip_while(is_known).collect();
+        let Some(first) = new.first().map(|entry| entry.offset) else { return Ok(()) };
+        if first < view.end() {
+            if first < node.committed {
+                return Err(Broken::CommittedConflict {
+                    leader: self.leader,
+                    term: node.term(),
+                    offset: first,
+                });
+            }
+            out.push(Effect::Event(RaftEvent::Truncated {
+                from: view.end(),
+                to: first,
+                leader: self.leader,
+            }));
+            out.push(Effect::Truncate { to: first });
+            node.view.truncate(first);
+            node.durable = node.durable.min(first);
+        }
+        node.view.append(&new);
+        out.push(Effect::Append(new));
+        out.push(Effect::Sync);
+        Ok(())
+    }
+
+    /// Reports that more of the log is durable.
+    pub(crate) fn acknowledge(&self, node: &Node, out: &mut Vec<Effect>) {
+        let message = node.append_response(self.verified, None, self.sequence, self.sent_at);
+        out.push(Effect::Send { to: self.leader, message });
+    }
+}
+
+/// The entry before the new ones must have the term that the leader names. By induction, the two logs are
+/// then equal up to there. Without it, a tail from a deposed leader would stay under the new entries.
+fn check_consistency(node: &Node, request: &AppendRequest) -> Option<Conflict> {
+    // Entries before the log start are in a snapshot, so they are committed and cannot conflict.
+    if request.start < node.view.start() {
+        return None;
+    }
+    seeded_bug!(node.faults, TakesEntriesBlindly => if request.start <= node.view.end() { return None });
+    match node.view.term_before(request.start) {
+        Some(term) if term == request.start_term => None,
+        Some(term) => Some(Conflict { term: Some(term), offset: node.view.run_start(request.start) }),
+        None => Some(Conflict { term: None, offset: node.view.end() }),
+    }
+}
+
+impl Node {
+    /// The leader commits by `durable`. If it counted unsynced entries, a power failure could leave a
+    /// committed entry on a minority.
+    pub(crate) fn append_response(
+        &self,
+        received: MetadataOffset,
+        conflict: Option<Conflict>,
+        sequence: u64,
+        sent_at: Mono,
+    ) -> Message {
+        let durable = received.min(self.durable);
+        seeded_bug!(self.faults, CountsBeforeSync => let durable = received);
+        let (term, directory) = (self.term(), self.config.directory);
+        Message::AppendResponse(AppendResponse {
+            term,
+            durable,
+            received,
+            conflict,
+            directory,
+            sequence,
+            sent_at,
+        })
+    }
+}

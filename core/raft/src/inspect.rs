@@ -1,0 +1,156 @@
+//! What the runtime can read from a Raft node.
+
+use minikafka_model::{ControllerId, MetadataOffset, Mono, Term};
+
+use crate::entry::VotersAt;
+use crate::leader::Leader;
+use crate::raft::{Candidate, Raft, Role};
+use crate::status::{RoleName, Status, VoterStatus, Waiting};
+use crate::step::RefusedProposal;
+
+impl Raft {
+    pub(crate) fn as_leader(&self) -> Option<&Leader> {
+        match &self.role {
+            Role::Leader(leader) => Some(leader),
+            Role::Unattached | Role::Follower(_) | Role::Candidate(_) => None,
+        }
+    }
+
+    pub fn leads(&self) -> bool {
+        self.as_leader().is_some()
+    }
+
+    /// The leader, if known.
+    pub fn leader(&self) -> Option<ControllerId> {
+        match &self.role {
+            Role::Leader(_) => Some(self.node.config.id),
+            Role::Follower(follower) => Some(follower.leader),
+            Role::Unattached | Role::Candidate(_) => None,
+        }
+    }
+
+    /// The newest term this node has seen.
+    pub fn term(&self) -> Term {
+        self.node.term()
+    }
+
+    /// The end of the entries known to be committed (exclusive).
+    pub fn committed(&self) -> MetadataOffset {
+        self.node.committed
+    }
+
+    /// The offset of the next entry.
+    pub fn log_end(&self) -> MetadataOffset {
+        self.node.view.end()
+    }
+
+    /// The newest voter set known to be committed: what a snapshot of the committed state carries.
+    pub fn committed_voters(&self) -> Option<&VotersAt> {
+        self.node.hard.voters.as_ref()
+    }
+
+    /// Whether this node may campaign.
+    pub fn is_admitted(&self) -> bool {
+        self.node.is_admitted()
+    }
+
+    /// When `step` wants a `Tick` at the latest.
+    pub fn deadline(&self) -> Mono {
+        let last_sent =
+            self.as_leader().and_then(|leader| leader.progress.values().map(|it| it.last_sent).min());
+        last_sent.map_or(self.node.election_deadline, |sent| sent.after(self.node.config.timers.heartbeat))
+    }
+
+    /// Whether a proposal would be appended now.
+    ///
+    /// # Errors
+    /// The reason it would be rejected.
+    pub fn accepts_proposals(&self) -> Result<(), RefusedProposal> {
+        let leader = self.as_leader().ok_or(RefusedProposal::NotLeader { leader: self.leader() })?;
+        leader.check_proposal(&self.node, 1)
+    }
+
+    /// The latest time at which a majority still followed this leader; `None` on other nodes.
+    pub fn leadership_confirmed_at(&self, now: Mono) -> Option<Mono> {
+        self.as_leader()?.confirmed_at(&self.node, now)
+    }
+
+    /// Whether this node has a leader and has committed everything that the leader is known to have.
+    pub fn is_caught_up(&self) -> bool {
+        let has_leaders_commits = match &self.role {
+            Role::Leader(_) => true,
+            Role::Follower(follower) => follower.leader_committed.is_some_and(|end| end <= self.committed()),
+            Role::Unattached | Role::Candidate(_) => false,
+        };
+        // A new leader's commit offset is stale until it has committed an entry of its own term.
+        has_leaders_commits && self.node.view.term_before(self.committed()) == Some(self.term())
+    }
+
+    pub(crate) fn role_name(&self) -> RoleName {
+        match &self.role {
+            Role::Unattached | Role::Follower(_) => RoleName::Follower,
+            Role::Candidate(Candidate { pre_vote: true, .. }) => RoleName::PreCandidate,
+            Role::Candidate(_) => RoleName::Candidate,
+            Role::Leader(_) => RoleName::Leader,
+        }
+    }
+
+    pub fn status(&self) -> Status {
+        let node = &self.node;
+        Status {
+            id: node.config.id,
+            role: self.role_name(),
+            term: node.term(),
+            leader: self.leader(),
+            committed: node.committed,
+            log_start: node.view.start(),
+            log_end: node.view.end(),
+            durable: node.durable,
+            voters: node.config.voters.iter().map(|id| self.voter_status(*id)).collect(),
+            waiting: self.waiting(),
+            transferring_to: self.as_leader().and_then(|leader| leader.transfer).map(|transfer| transfer.to),
+        }
+    }
+
+    fn voter_status(&self, id: ControllerId) -> VoterStatus {
+        let node = &self.node;
+        let progress = self.as_leader().and_then(|leader| leader.progress.get(&id));
+        let (directory, match_end) = if id == node.config.id {
+            (Some(node.config.directory), Some(node.durable))
+        } else {
+            let directory = progress.and_then(|it| it.directory).or(node.expected_directory(id));
+            (directory, progress.filter(|it| it.contact.is_some()).map(|it| it.matched))
+        };
+        VoterStatus {
+            id,
+            directory,
+            match_end,
+            last_contact: progress.and_then(|it| it.contact),
+            last_caught_up: progress.and_then(|it| it.caught_up),
+            counts: directory.is_some_and(|directory| node.counts(id, directory)),
+            snapshot: progress.is_some_and(|it| it.snapshot.is_some()),
+        }
+    }
+
+    fn waiting(&self) -> Option<Waiting> {
+        let node = &self.node;
+        if self.leader().is_some() {
+            return None;
+        }
+        if let Some(set) = node.trusted_voters()
+            && !node.is_admitted()
+        {
+            let known = set.voters.directory(node.config.id)?;
+            return Some(Waiting::Admission { known, own: node.config.directory });
+        }
+        let mut missing = node.other_voters();
+        if let Role::Candidate(candidate) = &self.role {
+            missing.retain(|id| !candidate.granted.contains_key(id));
+        }
+        Some(if node.trusted_voters().is_none() && node.may_bootstrap {
+            Waiting::FirstStart { missing }
+        } else {
+            Waiting::Majority { missing }
+        })
+    }
+}

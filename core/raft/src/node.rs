@@ -1,0 +1,67 @@
+//! The state that a Raft node has in every role.
+
+use minikafka_model::{ControllerId, MetadataOffset, Mono, Term};
+
+use crate::config::{RaftConfig, Span};
+use crate::entry::HardState;
+use crate::random::Random;
+use crate::seeded::Faults;
+use crate::step::Effect;
+use crate::view::View;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Node {
+    pub(crate) config: RaftConfig,
+    /// The paper's `currentTerm` and `votedFor`.
+    pub(crate) hard: HardState,
+    pub(crate) view: View,
+    /// The paper's `commitIndex`, as an exclusive end.
+    pub(crate) committed: MetadataOffset,
+    /// The end of the entries that are synced to disk.
+    pub(crate) durable: MetadataOffset,
+    /// When a node that does not lead starts its next pre-vote.
+    pub(crate) election_deadline: Mono,
+    pub(crate) random: Random,
+    pub(crate) may_bootstrap: bool,
+    pub(crate) faults: Faults,
+}
+
+impl Node {
+    pub(crate) fn term(&self) -> Term {
+        self.hard.term
+    }
+
+    pub(crate) fn other_voters(&self) -> Vec<ControllerId> {
+        self.config.voters.iter().copied().filter(|id| *id != self.config.id).collect()
+    }
+
+    /// Enters a later term. The effect makes it durable before any message of that term is sent.
+    pub(crate) fn enter_term(&mut self, term: Term, voted_for: Option<ControllerId>, out: &mut Vec<Effect>) {
+        assert!(term > self.hard.term, "the term would go from {} to {term}", self.hard.term);
+        (self.hard.term, self.hard.voted_for) = (term, voted_for);
+        out.push(Effect::SaveVote(self.hard.clone()));
+    }
+
+    /// The timeout is random, so that one voter usually starts its election before the others do.
+    pub(crate) fn reset_election_timer(&mut self, now: Mono, timeout: Span) {
+        self.election_deadline = now.after(self.random.draw(timeout));
+    }
+
+    /// Brings the next pre-vote forward.
+    pub(crate) fn campaign_soon(&mut self, now: Mono) {
+        let soon = now.after(self.random.draw(self.config.timers.backoff()));
+        self.election_deadline = self.election_deadline.min(soon);
+    }
+
+    /// Advances the commit offset. It never decreases.
+    pub(crate) fn commit(&mut self, end: MetadataOffset, out: &mut Vec<Effect>) {
+        if end <= self.committed {
+            return;
+        }
+        assert!(end <= self.view.end(), "committing up to {end} in a log that ends at {}", self.view.end());
+        self.committed = end;
+        out.push(Effect::Committed { end });
+        self.view.forget_tail_below(end.min(self.durable));
+        self.learn_committed_voters(out);
+    }
+}

@@ -1,0 +1,89 @@
+//! What a replica may still do once its log is known to be damaged.
+//!
+//! A damaged replica keeps serving what is intact, because it may be the last eligible one.
+
+use minikafka_storage::{Log, Reach};
+
+use crate::damage::{ReplicaDamage, Severity};
+use crate::effect::Effect;
+use crate::leader::Leader;
+use crate::outcome::ProduceDone;
+use crate::replica::Replica;
+use crate::state::ReplicaState;
+
+impl Replica {
+    /// Records damage and reports it with [`Effect::LogFailed`]. Repeated reports have no effect.
+    pub fn mark_damaged(&mut self, reason: String, severity: Severity, out: &mut Vec<Effect>) {
+        self.run(out, |role, replica, out| {
+            replica.mark_damaged(role.as_leader_mut(), reason, severity, out);
+            Ok(())
+        });
+    }
+
+    /// The known damage, if any.
+    pub fn damage(&self) -> Option<&ReplicaDamage> {
+        self.state()?.damage.as_ref()
+    }
+
+    /// Forgets damage that retention or DeleteRecords has removed from the log. Returns whether it did.
+    pub fn clear_deleted_damage(&mut self, out: &mut Vec<Effect>) -> bool {
+        let cleared = self.run(out, |_, replica, _| {
+            let start = replica.log.start_offset();
+            Ok(replica.damage.take_if(|it| {
+                // Damage that begins below the log start can extend beyond it.
+                matches!(it.severity, Severity::Unreadable(at) if at < start)
+                    && replica.log.reader().verify(start, 1).is_ok()
+            }))
+        });
+        cleared.flatten().inspect(|_| out.push(Effect::AskChanged)).is_some()
+    }
+
+    /// Takes a [`Severity::Shortened`] or [`Severity::Restored`] log as it is. A leader starts to accept writes.
+    pub fn accept_log_end(&mut self, out: &mut Vec<Effect>) {
+        self.run(out, |role, replica, out| {
+            let intact =
+                |it: &mut ReplicaDamage| matches!(it.severity, Severity::Shortened | Severity::Restored);
+            if replica.damage.take_if(intact).is_none() {
+                return Ok(());
+            }
+            if let Some(leader) = role.as_leader() {
+                // The checkpoint written below includes the change.
+                let _ = replica.log.assign_epoch(replica.leader_epoch, leader.epoch_start);
+                out.push(replica.write_epochs());
+            }
+            out.push(Effect::AskChanged);
+            Ok(())
+        });
+    }
+
+    /// The log, unless the replica is offline or its files must not be changed.
+    pub fn writable_log(&self) -> Option<&Log> {
+        self.state().filter(|replica| !replica.is_read_only()).map(|replica| &replica.log)
+    }
+}
+
+impl ReplicaState {
+    /// `leader` is this replica's role, if it leads.
+    pub(crate) fn mark_damaged(
+        &mut self,
+        leader: Option<&mut Leader>,
+        reason: String,
+        severity: Severity,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.damage.as_ref().is_some_and(|known| known.severity >= severity) {
+            return;
+        }
+        let found_in = self.damage.as_ref().map_or(self.leader_epoch, |known| known.found_in);
+        self.damage = Some(ReplicaDamage { reason: reason.clone(), severity, found_in });
+        if self.is_read_only() {
+            self.fetch_generation += 1;
+            if let Some(leader) = leader {
+                leader.accepts_writes = false;
+                leader.fail_waiting_writes(ProduceDone::Offline, out);
+            }
+            out.push(Effect::AskChanged);
+        }
+        out.push(Effect::LogFailed { error: reason, reach: Reach::Replica });
+    }
+}

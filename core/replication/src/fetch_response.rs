@@ -1,0 +1,260 @@
+//! The follower's side of a fetch: it appends what the leader sent, and adopts the leader's high watermark.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use minikafka_model::batch::{Batch, BatchHeader, Replicated, split_batches};
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, seeded_bug};
+use minikafka_storage::{LogError, Reach};
+
+use crate::effect::Effect;
+use crate::event::ReplicaEvent;
+use crate::follower::{FetchResponse, FetchState, Fetched, Follower, Next, Phase, Received};
+use crate::invariant::invariant;
+use crate::reason::Reason;
+use crate::replica::{Online, Replica};
+use crate::seeded::SeededBug;
+use crate::state::ReplicaState;
+
+/// Initial backoff when the leader has not applied its election yet. Doubles up to
+/// `replica.fetch.backoff.ms`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+
+impl Replica {
+    /// Starts a new fetch generation, so earlier responses are ignored. Returns `None` if the replica cannot
+    /// fetch. The fetcher calls it when it adds the partition to its session or reconnects.
+    pub fn restart_fetch(&mut self) -> Option<FetchState> {
+        let Online { role, state } = self.online_mut()?;
+        role.as_follower_mut()?.restart_fetch(state)
+    }
+
+    /// Applies the leader's fetch response.
+    pub fn fetched(&mut self, now: Now, fetched: Fetched, out: &mut Vec<Effect>) -> Next {
+        self.run_as_follower(now.mono, out, |follower, replica, out| {
+            follower.handle_fetch_response(replica, now, fetched, out)
+        })
+    }
+}
+
+impl Follower {
+    /// Applies a response only if its request is still current (KAFKA-13207, KAFKA-18991). A response from the
+    /// previous leader can arrive after an election, and would add records that the new leader never had.
+    fn handle_fetch_response(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        fetched: Fetched,
+        out: &mut Vec<Effect>,
+    ) -> Result<Next, LogError> {
+        let Fetched { generation, answer: response } = fetched;
+        let is_current = generation == replica.fetch_generation;
+        seeded_bug!(replica.config, StaleAnswerApplied => let is_current = true);
+        if !is_current || !matches!(self.phase, Phase::Fetching) || self.leader.is_none() {
+            return Ok(Next::Ignore);
+        }
+        match response {
+            FetchResponse::Data { records, high_watermark, log_start } => {
+                replica.drop_unverifiable_tail(log_start, now.wall, out)?;
+                let (batches, invalid) = valid_prefix(replica, records);
+                let is_complete = invalid.is_none();
+                out.extend(invalid.map(Effect::Emit));
+                if replica.predates_assignment && skips_records(replica.log.end_offset(), &batches) {
+                    replica.discard_old_log(log_start, now.wall, out)?;
+                    return Ok(self.fetch_again(replica));
+                }
+                let next = self.append(replica, now, Received { batches, high_watermark, log_start }, out)?;
+                Ok(if is_complete { next } else { self.back_off(replica, now.mono) })
+            }
+            FetchResponse::Diverging(divergence) => {
+                self.truncate_to_common_prefix(replica, now, divergence, out)
+            }
+            FetchResponse::Error(code) => Ok(self.handle_fetch_error(replica, now.mono, code, out)),
+        }
+    }
+
+    /// Appends up to the first batch of a new epoch, and holds the rest until `leader-epoch-checkpoint` has
+    /// that epoch. After a crash, the checkpoint then covers every record that the log has.
+    fn append(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        mut received: Received,
+        out: &mut Vec<Effect>,
+    ) -> Result<Next, LogError> {
+        let (last_epoch, log_end) = (replica.log.last_epoch(), replica.log.end_offset());
+        let known = received.batches.iter().take_while(|it| it.header().leader_epoch <= last_epoch).count();
+        let batches: Vec<Batch<Replicated>> = received.batches.drain(..known).collect();
+        let result = replica.log.append_fetched(&batches, received.high_watermark, now.wall);
+        self.cannot_append = result.as_ref().is_err_and(LogError::is_resource_exhaustion);
+        let appended = match result {
+            Ok(appended) => appended,
+            Err(error) if error.reach() == Reach::Call => {
+                let (reason, at) = (error.to_string(), replica.log.end_offset());
+                out.push(Effect::Emit(ReplicaEvent::BadReplicaData { reason, at }));
+                seeded_bug!(replica.config, FailedAppendIgnoresOffsets => return Ok(self.back_off(replica, now.mono)));
+                // The log was restarted at the base of a batch that spans the leader's log start.
+                if at < log_end {
+                    replica.restart_log_at(log_end, now.wall, out)?;
+                }
+                // The leader's log start is what frees a full disk.
+                self.adopt_leader_offsets(replica, &received, out)?;
+                return Ok(self.back_off(replica, now.mono));
+            }
+            Err(error) => return Err(error),
+        };
+        if replica.after_append(appended, out).is_some() {
+            replica.flush(out)?;
+        }
+        self.adopt_leader_offsets(replica, &received, out)?;
+
+        let Some(new_epoch) = received.batches.front().and_then(|batch| batch.header().leader_epoch) else {
+            return Ok(self.fetch_state(replica).map_or(Next::Stop, Next::Ask));
+        };
+        invariant!("I8", new_epoch <= replica.leader_epoch, "a batch of the future leader epoch {new_epoch}");
+        // This effect's checkpoint includes the change.
+        let _ = replica.log.assign_epoch(new_epoch, replica.log.end_offset());
+        out.push(replica.write_epochs());
+        self.phase = Phase::Held(received);
+        Ok(Next::Held)
+    }
+
+    /// Appends the held batches once their epoch is checkpointed, unless the state has changed since.
+    pub(crate) fn append_held(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        leader_epoch: LeaderEpoch,
+        out: &mut Vec<Effect>,
+    ) -> Result<Next, LogError> {
+        if leader_epoch != replica.leader_epoch {
+            return Ok(Next::Ignore);
+        }
+        let Some(received) = self.take_held() else { return Ok(Next::Ignore) };
+        Ok(match self.append(replica, now, received, out)? {
+            // Pipelined responses that arrived in the meantime were dropped, so fetch them again.
+            Next::Ask(_) => self.fetch_again(replica),
+            other => other,
+        })
+    }
+
+    /// Adopts the leader's high watermark, capped at the local log end, and its log start offset.
+    ///
+    /// The leader commits a record when this follower's *next* fetch arrives, so a follower's high watermark
+    /// is at least one round trip old. Records above it may well be committed.
+    fn adopt_leader_offsets(
+        &mut self,
+        replica: &mut ReplicaState,
+        leaders: &Received,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), LogError> {
+        self.leader_high_watermark = Some(leaders.high_watermark);
+        let committed = leaders.high_watermark.min(replica.log.end_offset());
+        replica.high_watermark = replica.high_watermark.max(committed);
+        replica.log.forget_stable_transactions(replica.high_watermark);
+        let log_start = leaders.log_start.min(replica.high_watermark);
+        if log_start > replica.log.start_offset() {
+            out.extend(replica.log.advance_start(log_start)?.map(Effect::SaveEpochs));
+        }
+        replica.assert_offset_order();
+        replica.wake_consumers_below_high_watermark(out);
+        Ok(())
+    }
+
+    fn handle_fetch_error(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        code: ErrorCode,
+        out: &mut Vec<Effect>,
+    ) -> Next {
+        let (leader, leader_epoch) = (self.leader.expect("a leader has responded"), replica.leader_epoch);
+        let event =
+            |reason| Effect::Emit(ReplicaEvent::fetch_error(code, reason, Some(leader), leader_epoch));
+        match code {
+            ErrorCode::OffsetOutOfRange => {
+                self.phase = Phase::ListingOffsets;
+                replica.fetch_generation += 1;
+                Next::AskBounds { leader, leader_epoch, generation: replica.fetch_generation }
+            }
+            ErrorCode::FencedLeaderEpoch => {
+                self.phase = Phase::Fenced;
+                replica.fetch_generation += 1;
+                out.push(event(Reason::Fenced));
+                Next::Stop
+            }
+            // Brokers apply the same metadata a few milliseconds apart. Kafka's one-second backoff would
+            // delay every acks=all write after an election.
+            ErrorCode::UnknownLeaderEpoch | ErrorCode::NotLeaderOrFollower => {
+                let delay = INITIAL_BACKOFF * 2_u32.saturating_pow(self.early_fetches);
+                self.early_fetches = self.early_fetches.saturating_add(1);
+                out.push(event(Reason::TooEarly));
+                self.fetch_after(replica, now, delay.min(replica.config.fetch_backoff))
+            }
+            _ => {
+                self.leader_storage_error = code == ErrorCode::KafkaStorageError;
+                out.push(event(Reason::AskedAgain));
+                self.back_off(replica, now)
+            }
+        }
+    }
+}
+
+/// Returns the valid batches at the start of a response, and an event if an invalid one follows. Valid batches
+/// are complete and in order, and their epochs neither decrease nor exceed the leader's (KAFKA-18723).
+///
+/// Gaps are accepted under any cleanup policy, because the topic may have been compacted earlier. The leader
+/// checks them against its extent, and no response of a generation is skipped.
+fn valid_prefix(
+    replica: &ReplicaState,
+    records: Vec<Bytes>,
+) -> (VecDeque<Batch<Replicated>>, Option<ReplicaEvent>) {
+    let mut valid = VecDeque::new();
+    let (mut log_end, mut last_epoch) = (replica.log.end_offset(), replica.log.last_epoch());
+    for bytes in records.into_iter().flat_map(split_batches) {
+        // After a full truncation the log may start inside a batch. Accept that entire batch.
+        let may_overlap = valid.is_empty() && replica.log.is_empty();
+        let checked =
+            bytes.and_then(Batch::from_leader).map_err(|error| error.to_string()).and_then(|batch| {
+                check_offsets(batch.header(), log_end, may_overlap)?;
+                check_epoch(batch.header(), last_epoch, replica.leader_epoch)?;
+                Ok(batch)
+            });
+        match checked {
+            Ok(batch) => {
+                (log_end, last_epoch) = (batch.header().next_offset(), batch.header().leader_epoch);
+                valid.push_back(batch);
+            }
+            Err(reason) => return (valid, Some(ReplicaEvent::BadReplicaData { reason, at: log_end })),
+        }
+    }
+    (valid, None)
+}
+
+fn check_offsets(batch: &BatchHeader, log_end: Offset, may_overlap: bool) -> Result<(), String> {
+    if batch.base_offset >= log_end || (may_overlap && batch.last_offset() >= log_end) {
+        return Ok(());
+    }
+    Err(format!("the batch starts at {}, below the log end", batch.base_offset))
+}
+
+fn check_epoch(batch: &BatchHeader, last: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), String> {
+    match batch.leader_epoch {
+        None => Err("the batch has no leader epoch".to_owned()),
+        Some(epoch) if Some(epoch) < last || epoch > current => {
+            Err(format!("the batch has the unexpected leader epoch {epoch}"))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Whether compaction has removed records from batches that are to be appended at `end`.
+pub(crate) fn skips_records<'a>(
+    mut end: Offset,
+    batches: impl IntoIterator<Item = &'a Batch<Replicated>>,
+) -> bool {
+    batches.into_iter().map(Batch::header).any(|header| {
+        let expected = std::mem::replace(&mut end, header.next_offset());
+        header.base_offset > expected || header.count <= header.last_offset_delta
+    })
+}

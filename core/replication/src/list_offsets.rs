@@ -1,0 +1,155 @@
+//! ListOffsets and OffsetForLeaderEpoch.
+
+use minikafka_model::{LeaderEpoch, Offset, WallMs};
+use minikafka_storage::{LogError, LogReader, TimeHit};
+
+use crate::consumer::Isolation;
+use crate::outcome::{Divergence, NotServed};
+use crate::replica::Replica;
+
+/// The offset that a ListOffsets request looks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// -2 and -4: the log start offset.
+    Earliest,
+    /// -1: the high watermark, or the last stable offset for `read_committed`.
+    Latest,
+    /// -3: the record with the largest timestamp.
+    MaxTimestamp,
+    /// The first record with a timestamp not below this one.
+    AtOrAfter(WallMs),
+}
+
+/// The result of ListOffsets.
+#[derive(Debug, Clone)]
+pub enum ListOffsetsResult {
+    /// The log must be searched. Run the lookup without the lock; it returns one of the other variants.
+    Lookup(OffsetLookup),
+    /// A matching offset was found.
+    At {
+        offset: Offset,
+        /// The record's timestamp, for the lookups by time.
+        timestamp: Option<WallMs>,
+        /// The leader epoch at that offset.
+        leader_epoch: Option<LeaderEpoch>,
+    },
+    /// No committed record matches.
+    NotFound,
+    /// OFFSET_NOT_AVAILABLE (78): the high watermark has not reached the start of this leader's epoch, so the
+    /// result could be lower than one the previous leader returned (KIP-207).
+    NotAvailable,
+    /// The replica cannot serve the request.
+    Refused(NotServed),
+}
+
+/// The result of OffsetForLeaderEpoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EpochEndResult {
+    /// The largest epoch not above the requested one, and its end offset. The latest epoch ends at the log
+    /// end, not at the high watermark.
+    Found(Divergence),
+    /// The epoch is not in the epoch history.
+    Unknown,
+    /// The replica cannot serve the request.
+    Refused(NotServed),
+}
+
+impl Replica {
+    /// ListOffsets for one partition. `any_role` lets a follower respond, for debugging.
+    pub fn list_offsets(
+        &self,
+        leader_epoch: Option<LeaderEpoch>,
+        spec: OffsetSpec,
+        any_role: bool,
+    ) -> ListOffsetsResult {
+        self.list_offsets_with(leader_epoch, spec, any_role, Isolation::ReadUncommitted)
+    }
+
+    /// Like [`Replica::list_offsets`], at an isolation level.
+    pub fn list_offsets_with(
+        &self,
+        leader_epoch: Option<LeaderEpoch>,
+        spec: OffsetSpec,
+        any_role: bool,
+        isolation: Isolation,
+    ) -> ListOffsetsResult {
+        let replica = match self.readable_state(leader_epoch, any_role) {
+            Ok(replica) => replica,
+            Err(error) => return ListOffsetsResult::Refused(error),
+        };
+        let behind_epoch_start =
+            self.as_leader().is_some_and(|(leader, _)| replica.high_watermark < leader.epoch_start);
+        let upto = replica.readable_end(isolation);
+        let at_or_after = match spec {
+            OffsetSpec::Earliest => {
+                let offset = replica.log.start_offset();
+                let leader_epoch = replica.log.epochs().epoch_at(offset);
+                return ListOffsetsResult::At { offset, timestamp: None, leader_epoch };
+            }
+            OffsetSpec::Latest if behind_epoch_start => return ListOffsetsResult::NotAvailable,
+            OffsetSpec::Latest => {
+                let leader_epoch = Some(replica.leader_epoch);
+                return ListOffsetsResult::At { offset: upto, timestamp: None, leader_epoch };
+            }
+            OffsetSpec::MaxTimestamp => None,
+            OffsetSpec::AtOrAfter(time) => Some(time),
+        };
+        ListOffsetsResult::Lookup(OffsetLookup {
+            reader: replica.log.reader(),
+            at_or_after,
+            upto,
+            behind_epoch_start,
+        })
+    }
+
+    /// OffsetForLeaderEpoch for one partition.
+    pub fn end_of_epoch(&self, leader_epoch: Option<LeaderEpoch>, epoch: LeaderEpoch) -> EpochEndResult {
+        match self.readable_state(leader_epoch, false) {
+            Err(error) => EpochEndResult::Refused(error),
+            Ok(replica) if replica.has_lost_tail() => EpochEndResult::Refused(NotServed::Offline),
+            Ok(replica) => {
+                replica.end_offset_for_epoch(epoch).map_or(EpochEndResult::Unknown, EpochEndResult::Found)
+            }
+        }
+    }
+}
+
+/// A timestamp lookup (ListOffsets) on a snapshot of the log.
+#[derive(Debug, Clone)]
+pub struct OffsetLookup {
+    reader: LogReader,
+    /// None: the record with the largest timestamp.
+    at_or_after: Option<WallMs>,
+    /// The high watermark or the last stable offset.
+    upto: Offset,
+    behind_epoch_start: bool,
+}
+
+impl OffsetLookup {
+    /// Performs the lookup. A match that the consumer cannot read yet is reported as not found, or as not
+    /// available until the high watermark reaches the start of the leader's epoch.
+    ///
+    /// # Errors
+    /// An I/O error or corrupt data.
+    pub fn run(self) -> Result<ListOffsetsResult, LogError> {
+        let found = match self.at_or_after {
+            Some(time) => self.reader.lookup_time(time),
+            None => self.reader.max_timestamp(),
+        };
+        let found: Option<TimeHit> = match found {
+            Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
+                return Ok(ListOffsetsResult::NotAvailable);
+            }
+            found => found?,
+        };
+        Ok(match found {
+            Some(hit) if hit.offset < self.upto => ListOffsetsResult::At {
+                offset: hit.offset,
+                timestamp: Some(hit.timestamp),
+                leader_epoch: hit.leader_epoch,
+            },
+            _ if self.behind_epoch_start => ListOffsetsResult::NotAvailable,
+            _ => ListOffsetsResult::NotFound,
+        })
+    }
+}

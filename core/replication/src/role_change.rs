@@ -1,0 +1,235 @@
+//! Applies the controller's decisions: a replica becomes a leader or a follower, or its ISR changes.
+
+use minikafka_model::{LeaderEpoch, Mono, Now, seeded_bug};
+use minikafka_storage::LogError;
+
+use crate::config::ReplicaConfig;
+use crate::effect::Effect;
+use crate::event::ReplicaEvent;
+use crate::follower::{Follower, Next};
+use crate::invariant::invariant;
+use crate::leader::Leader;
+use crate::metadata::{Brokers, PartitionMetadata, Recovery};
+use crate::outcome::{ProduceDone, Written};
+use crate::reason::Reason;
+use crate::replica::{Online, Replica, Role};
+use crate::seeded::SeededBug;
+use crate::state::ReplicaState;
+
+impl Replica {
+    /// Applies committed metadata, ignoring anything older than the current state.
+    pub fn metadata(
+        &mut self,
+        now: Now,
+        metadata: &PartitionMetadata,
+        brokers: &Brokers,
+        out: &mut Vec<Effect>,
+    ) {
+        self.run(out, |role, replica, out| {
+            role.set_brokers(replica, brokers);
+            role.apply_metadata(replica, now, metadata, out)
+        });
+    }
+
+    /// The brokers' registrations changed: fenced, unfenced, in controlled shutdown, a new epoch.
+    pub fn brokers_changed(&mut self, now: Mono, brokers: &Brokers, out: &mut Vec<Effect>) {
+        if let Some(Online { role, state }) = self.online_mut() {
+            role.set_brokers(state, brokers);
+        }
+        self.run_as_leader(out, |leader, replica, out| {
+            leader.maybe_increment_high_watermark(replica, now, out);
+            leader.maybe_expand_isr_with_parked(replica, now, out);
+        });
+    }
+
+    /// Applies a new configuration. A lower `min.insync.replicas` can commit waiting writes.
+    pub fn reconfigure(&mut self, now: Mono, config: ReplicaConfig, out: &mut Vec<Effect>) {
+        if let Some(online) = self.online_mut() {
+            online.state.config = config;
+        }
+        self.run_as_leader(out, |leader, replica, out| {
+            leader.maybe_increment_high_watermark(replica, now, out)
+        });
+    }
+
+    /// Completes [`Effect::WriteEpochs`]: a leader starts accepting writes, and a follower appends its held
+    /// batches. Returns the fetcher's next step.
+    pub fn epochs_written(&mut self, now: Now, leader_epoch: LeaderEpoch, out: &mut Vec<Effect>) -> Next {
+        if self.writable_log().is_none() {
+            return Next::Stop;
+        }
+        self.run_as_leader(out, |leader, replica, _| {
+            if leader_epoch == replica.leader_epoch {
+                (leader.accepts_writes, leader.disk_full) = (true, None);
+            }
+        });
+        self.run_as_follower(now.mono, out, |follower, replica, out| {
+            follower.append_held(replica, now, leader_epoch, out)
+        })
+    }
+
+    /// The epoch checkpoint could not be written. A leader rejects writes with `reason` until
+    /// [`Replica::retry_epochs`] succeeds; a follower drops the batches it held and fetches them again.
+    pub fn epochs_not_written(&mut self, now: Mono, reason: String, out: &mut Vec<Effect>) -> Next {
+        self.run_as_leader(out, |leader, _, _| leader.disk_full = (!leader.accepts_writes).then_some(reason));
+        self.run_as_follower(now, out, |follower, replica, _| Ok(follower.back_off(replica, now)))
+    }
+
+    /// Resumes after [`Replica::epochs_not_written`].
+    pub fn retry_epochs(&self, out: &mut Vec<Effect>) {
+        if let Some(replica) = self.state().filter(|replica| !replica.is_read_only()) {
+            out.push(if self.is_leader() { replica.write_epochs() } else { Effect::AskChanged });
+        }
+    }
+}
+
+impl Role {
+    /// A new leader epoch resets the role even if the leader is unchanged (KAFKA-7164). Another broker may
+    /// have led in between, and followers may have truncated what they acknowledged before.
+    fn apply_metadata(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        metadata: &PartitionMetadata,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), LogError> {
+        if replica.partition_epoch.is_some_and(|applied| metadata.partition_epoch < applied) {
+            return Ok(());
+        }
+        let is_new_epoch = replica.partition_epoch.is_none() || metadata.leader_epoch > replica.leader_epoch;
+        replica.apply_assignment(metadata, is_new_epoch);
+        let leads = metadata.leader == Some(replica.broker_id);
+        if !is_new_epoch {
+            if let Some(leader) = self.as_leader_mut().filter(|_| leads) {
+                leader.update_assignment_and_isr(replica, now.mono, metadata, out);
+            }
+            return Ok(());
+        }
+
+        self.step_down(replica, ProduceDone::LeadershipLost, out);
+        if leads {
+            self.make_leader(replica, now.mono, metadata, out);
+        } else {
+            self.make_follower(replica, now, metadata, out)?;
+        }
+        out.push(Effect::AskChanged);
+        match replica.awaiting_sync.take() {
+            Some(unsynced) if leads => replica.flush_as_leader(unsynced.start, out),
+            // A former leader's first fetch acknowledges the records that it had not synced yet.
+            Some(_) => replica.flush(out),
+            None => Ok(()),
+        }
+    }
+
+    /// Becomes the leader with the log as it is. Nothing is truncated: records above the local high watermark
+    /// may be committed, because a follower learns the high watermark one fetch late.
+    ///
+    /// The epoch's start is recorded before it has any records (KAFKA-7415). Otherwise this leader could not
+    /// say where the previous epoch ends, and a follower with a longer log would not learn where to truncate.
+    fn make_leader(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Mono,
+        metadata: &PartitionMetadata,
+        out: &mut Vec<Effect>,
+    ) {
+        replica.leader_epoch = metadata.leader_epoch;
+        replica.fetch_generation += 1;
+        let mut leader = Leader::new(replica, now, metadata);
+        seeded_bug!(replica.config, ProgressKept => if let Role::Leader(old) = self { leader.followers = old.followers.clone() });
+
+        let records_epoch = !replica.is_read_only();
+        seeded_bug!(replica.config, EpochNotAssigned => let records_epoch = false);
+        if records_epoch {
+            // The checkpoint written below includes the change.
+            let _ = replica.log.assign_epoch(metadata.leader_epoch, leader.epoch_start);
+        }
+        let unclean = metadata.recovery == Recovery::Recovering;
+        out.push(Effect::Emit(ReplicaEvent::Election {
+            reason: if unclean { Reason::ElectedUnclean } else { Reason::Elected },
+            leader_epoch: metadata.leader_epoch,
+            partition_epoch: metadata.partition_epoch,
+            epoch_start: leader.epoch_start,
+            high_watermark: replica.high_watermark,
+            isr: metadata.isr.clone(),
+            unclean,
+        }));
+        if !replica.is_read_only() {
+            out.push(replica.write_epochs());
+        }
+        leader.maybe_increment_high_watermark(replica, now, out);
+        *self = Role::Leader(Box::new(leader));
+    }
+
+    /// Starts to follow from the local log end. The log is truncated only where the leader reports a
+    /// divergence, never to the local high watermark (KIP-101), which loses acknowledged records:
+    ///
+    /// 1. Follower 2 copies record `b`. Its next fetch tells leader 1, which commits and acknowledges `b`.
+    /// 2. Broker 2 restarts before the response brings it the new high watermark, and truncates `b`.
+    /// 3. Broker 1 dies before broker 2 has fetched again. Broker 2 is still in the ISR, and leads without `b`.
+    fn make_follower(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        metadata: &PartitionMetadata,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), LogError> {
+        if let Some(follower) = self.as_follower_mut() {
+            follower.drop_held(replica);
+        }
+        seeded_bug!(replica.config, TruncateToHighWatermark => replica.truncate_log(replica.high_watermark, now.wall, out)?);
+        let PartitionMetadata { leader, leader_epoch, .. } = *metadata;
+        replica.leader_epoch = leader_epoch;
+        // A repaired or re-added replica starts in a later leader epoch. Numbering by epoch keeps it from
+        // accepting a response to its predecessor's fetch.
+        let first_of_epoch = u64::from(leader_epoch.0.unsigned_abs()) << 32;
+        replica.fetch_generation = (replica.fetch_generation + 1).max(first_of_epoch);
+        *self = Role::Follower(Box::new(Follower::new(leader)));
+        let log_end = replica.log.end_offset();
+        out.push(Effect::Emit(ReplicaEvent::Following { leader, leader_epoch, log_end }));
+        Ok(())
+    }
+
+    /// Ends the role. A leader fails its waiting writes: the next leader may not have their records.
+    pub(crate) fn step_down(
+        &mut self,
+        replica: &mut ReplicaState,
+        outcome: fn(Written) -> ProduceDone,
+        out: &mut Vec<Effect>,
+    ) {
+        if let Some(leader) = self.as_leader_mut() {
+            seeded_bug!(replica.config, AckOnLeadershipLoss => let outcome = ProduceDone::Committed);
+            leader.fail_waiting_writes(outcome, out);
+            leader.wake_streams(out);
+            if leader.isr.in_flight() {
+                out.push(Effect::WithdrawIsr);
+            }
+            invariant!("I4", leader.purgatory.len() == 0, "writes still wait on a former leader");
+        }
+        replica.wake_all_consumers(out);
+    }
+
+    /// A follower that returns after a restart or fencing may wait for its own throttle before it fetches, so
+    /// its earlier progress must not hold back the high watermark.
+    fn set_brokers(&mut self, replica: &mut ReplicaState, brokers: &Brokers) {
+        if let Some(leader) = self.as_leader_mut() {
+            let changed = leader.followers.keys().filter(|id| replica.brokers.get(id) != brokers.get(id));
+            leader.throttled.extend(changed);
+        }
+        replica.brokers.clone_from(brokers);
+    }
+}
+
+impl ReplicaState {
+    fn apply_assignment(&mut self, metadata: &PartitionMetadata, is_new_epoch: bool) {
+        // Removing a replica raises the leader epoch.
+        let skipped_changes =
+            self.partition_epoch.is_none_or(|applied| applied.next() < metadata.partition_epoch);
+        let missed_removal = is_new_epoch && skipped_changes;
+        self.predates_assignment = metadata.adding.contains(&self.broker_id)
+            && (self.predates_assignment || (missed_removal && !self.log.is_empty()));
+        self.partition_epoch = Some(metadata.partition_epoch);
+        self.replicas.clone_from(&metadata.replicas);
+        self.all_in_sync = metadata.replicas.iter().all(|id| metadata.isr.contains(id));
+    }
+}

@@ -1,0 +1,218 @@
+//! The state that a replica has in either role: its log, its high watermark and the metadata it has applied.
+//!
+//! ```text
+//!             log start          high watermark       log end
+//!                 v                    v                 v
+//!   (deleted)     |     committed      |   uncommitted   |
+//! ```
+//!
+//! Consumers read committed records only. An election may remove uncommitted ones.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Ticket};
+use minikafka_storage::{Appended, Log, SyncUpto};
+
+use crate::config::ReplicaConfig;
+use crate::damage::{ReplicaDamage, Severity};
+use crate::effect::Effect;
+use crate::invariant::invariant;
+use crate::metadata::Brokers;
+use crate::outcome::{Bounds, Divergence, NotServed};
+use crate::seeded::TransactionBug;
+
+#[derive(Debug)]
+pub(crate) struct ReplicaState {
+    /// The broker that holds this replica.
+    pub(crate) broker_id: BrokerId,
+    pub(crate) config: ReplicaConfig,
+    pub(crate) log: Log,
+    /// The first offset that this replica does not know to be committed.
+    pub(crate) high_watermark: Offset,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// `None` until the first metadata is applied.
+    pub(crate) partition_epoch: Option<PartitionEpoch>,
+    pub(crate) brokers: Brokers,
+    /// The assigned replicas, in the order of preference.
+    pub(crate) replicas: Vec<BrokerId>,
+    /// Whether the ISR in the metadata holds every assigned replica.
+    pub(crate) all_in_sync: bool,
+    /// Consumer fetches that wait for the high watermark to pass their position.
+    pub(crate) parked_consumers: BTreeSet<(Offset, Ticket)>,
+    /// See [`FetchState::generation`](crate::FetchState::generation). It outlives a change of role.
+    pub(crate) fetch_generation: u64,
+    /// Whether a leader leaves the sync for `flush.messages` to the runtime.
+    pub(crate) group_commit: bool,
+    /// On a leader: the records that wait for that sync.
+    pub(crate) awaiting_sync: Option<Range<Offset>>,
+    pub(crate) damage: Option<ReplicaDamage>,
+    /// During a repair: where the committed records of the set-aside log end, and the epoch of the last one.
+    pub(crate) set_aside: Option<(LeaderEpoch, Offset)>,
+    /// Whether the log may date from before this replica was removed from the partition and added again.
+    pub(crate) predates_assignment: bool,
+    pub(crate) transaction_bug: Option<TransactionBug>,
+}
+
+/// How the log of a follower or consumer compares with this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FetchPosition {
+    /// Its log is a prefix of this one.
+    Valid,
+    Diverging(Divergence),
+    OutOfRange,
+}
+
+impl ReplicaState {
+    pub(crate) fn new(
+        broker_id: BrokerId,
+        config: ReplicaConfig,
+        log: Log,
+        high_watermark: Offset,
+    ) -> ReplicaState {
+        ReplicaState {
+            broker_id,
+            config,
+            log,
+            high_watermark,
+            leader_epoch: LeaderEpoch::ZERO,
+            partition_epoch: None,
+            brokers: Brokers::new(),
+            replicas: Vec::new(),
+            all_in_sync: false,
+            parked_consumers: BTreeSet::new(),
+            fetch_generation: 0,
+            group_commit: false,
+            awaiting_sync: None,
+            damage: None,
+            set_aside: None,
+            predates_assignment: false,
+            transaction_bug: None,
+        }
+    }
+
+    /// Rejects a request from another leader epoch (KIP-320): one side has missed an election.
+    ///
+    /// Without it, a deposed leader could take a fetch that was meant for the new leader as an
+    /// acknowledgement. The follower's records at those offsets may not be the deposed leader's.
+    pub(crate) fn check_leader_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), NotServed> {
+        let ours = self.leader_epoch;
+        match requested {
+            Some(requested) if requested < ours => Err(NotServed::FencedEpoch { ours }),
+            Some(requested) if requested > ours => Err(NotServed::UnknownEpoch { ours }),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Compares this log with one that ends at `fetch_offset` with a record of `last_epoch` (KIP-595).
+    ///
+    /// Only one leader writes in an epoch, so two logs that hold the same offset in the same epoch are equal
+    /// up to there. Offsets alone prove nothing. Both of these logs end at 3:
+    ///
+    /// ```text
+    /// offset      0      1      2
+    /// leader      a/1    b/1    d/2     epoch 1 ends at offset 2
+    /// follower    a/1    b/1    c/1     fetches from 3 with last epoch 1: diverging
+    /// ```
+    pub(crate) fn validate_fetch_position(
+        &self,
+        fetch_offset: Offset,
+        last_epoch: Option<LeaderEpoch>,
+    ) -> FetchPosition {
+        if fetch_offset < self.log.start_offset() {
+            return FetchPosition::OutOfRange;
+        }
+        if let Some(last_epoch) = last_epoch {
+            let Some(ours) = self.end_offset_for_epoch(last_epoch) else { return FetchPosition::OutOfRange };
+            if ours.epoch < last_epoch || ours.end_offset < fetch_offset {
+                return FetchPosition::Diverging(ours);
+            }
+        }
+        if fetch_offset > self.log.end_offset() { FetchPosition::OutOfRange } else { FetchPosition::Valid }
+    }
+
+    /// The largest epoch in this log that is not above `epoch`, and where it ends.
+    pub(crate) fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<Divergence> {
+        self.log.end_offset_for(epoch).map(|(epoch, end_offset)| Divergence { epoch, end_offset })
+    }
+
+    /// `min.insync.replicas`, capped at the number of replicas.
+    pub(crate) fn effective_min_isr(&self) -> usize {
+        self.config.min_insync_replicas.min(self.replicas.len())
+    }
+
+    /// Whether a broker is registered, unfenced and not shutting down, so that it may join an ISR (KIP-841).
+    pub(crate) fn is_eligible(&self, broker: BrokerId) -> bool {
+        self.brokers.get(&broker).is_some_and(|registration| registration.eligible)
+    }
+
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds {
+            log_start: self.log.start_offset(),
+            high_watermark: self.high_watermark,
+            log_end: self.log.end_offset(),
+        }
+    }
+
+    pub(crate) fn assert_offset_order(&self) {
+        let Bounds { log_start, high_watermark, log_end } = self.bounds();
+        invariant!(
+            "I1",
+            log_start <= high_watermark,
+            "log start {log_start} > high watermark {high_watermark}"
+        );
+        invariant!("I2", high_watermark <= log_end, "high watermark {high_watermark} > log end {log_end}");
+    }
+
+    /// The effect that writes `leader-epoch-checkpoint` and reports back.
+    pub(crate) fn write_epochs(&self) -> Effect {
+        Effect::WriteEpochs { leader_epoch: self.leader_epoch, checkpoint: self.log.epoch_checkpoint() }
+    }
+
+    /// Schedules the work that follows an append. Returns its first offset if `flush.messages` needs a sync.
+    pub(crate) fn after_append(&self, appended: Option<Appended>, out: &mut Vec<Effect>) -> Option<Offset> {
+        let appended = appended?;
+        if appended.epochs_changed {
+            out.push(Effect::SaveEpochs(self.log.epoch_checkpoint()));
+        }
+        if appended.rolled {
+            out.push(Effect::SyncDue(SyncUpto::Sealed));
+        }
+        appended.sync_due.then_some(appended.base_offset)
+    }
+
+    pub(crate) fn wake_all_consumers(&mut self, out: &mut Vec<Effect>) {
+        let parked = std::mem::take(&mut self.parked_consumers);
+        out.extend(parked.into_iter().map(|(_, ticket)| Effect::WakeFetch { ticket }));
+    }
+
+    pub(crate) fn wake_consumers_below_high_watermark(&mut self, out: &mut Vec<Effect>) {
+        while let Some((position, ticket)) = self.parked_consumers.first().copied()
+            && position < self.high_watermark
+        {
+            self.parked_consumers.pop_first();
+            out.push(Effect::WakeFetch { ticket });
+        }
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.damage.as_ref().is_some_and(|damage| damage.severity >= Severity::Shortened)
+    }
+
+    pub(crate) fn has_lost_tail(&self) -> bool {
+        self.damage.as_ref().is_some_and(|damage| {
+            matches!(damage.severity, Severity::Shortened | Severity::Restored | Severity::TailLost(_))
+        })
+    }
+
+    /// A damaged replica never fetches in a later leader epoch. Once the controller has removed it from the
+    /// ISR, it cannot return unrepaired.
+    pub(crate) fn may_fetch(&self) -> bool {
+        !self.is_read_only() && self.damage.as_ref().is_none_or(|damage| damage.found_in == self.leader_epoch)
+    }
+
+    /// Whether a test has enabled this bug.
+    pub(crate) fn has(&self, bug: TransactionBug) -> bool {
+        cfg!(feature = "seeded-bugs") && self.transaction_bug == Some(bug)
+    }
+}

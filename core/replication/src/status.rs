@@ -1,0 +1,120 @@
+//! A replica's diagnostic state.
+
+use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, PartitionEpoch};
+
+use crate::follower::Follower;
+use crate::leader::Leader;
+use crate::outcome::Bounds;
+use crate::progress::Progress;
+use crate::replica::{Availability, Replica, Role};
+use crate::state::ReplicaState;
+
+/// A replica's current role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RoleName {
+    Leader,
+    /// It follows, or waits for a leader.
+    Follower,
+    /// Its log is not usable.
+    Offline,
+}
+
+/// A replica's diagnostic state, as shown by `/v1/state`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaStatus {
+    pub role: RoleName,
+    /// The log bounds, or `None` when offline.
+    pub bounds: Option<Bounds>,
+    /// The newest leader epoch applied.
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// The newest partition epoch applied.
+    pub partition_epoch: Option<PartitionEpoch>,
+    pub leader: Option<BrokerId>,
+    /// On a leader: the committed ISR.
+    pub isr: Vec<BrokerId>,
+    /// On a leader: the effective minimum of the ISR.
+    pub min_isr: Option<usize>,
+    /// On a leader: the pending ISR change and when it was proposed.
+    pub isr_change: Option<(Vec<BrokerId>, Mono)>,
+    /// On a leader: its followers.
+    pub followers: Vec<(BrokerId, Progress)>,
+    /// Whether it is a leader that accepts writes, which requires its epoch's start offset to be on disk.
+    pub takes_writes: bool,
+    /// On a leader: writes that wait.
+    pub waiting_writes: usize,
+    /// On a follower: the distance from its log end to the leader's last reported high watermark.
+    pub lag: Option<u64>,
+    /// On a follower: why it does not fetch.
+    pub not_fetching: Option<String>,
+    /// Why it is offline.
+    pub offline_reason: Option<String>,
+    /// Disk full. On a leader: the storage error, if the last write failed for lack of space.
+    pub no_room: Option<String>,
+}
+
+impl Replica {
+    pub fn status(&self) -> ReplicaStatus {
+        let mut status = ReplicaStatus {
+            role: RoleName::Offline,
+            bounds: self.bounds(),
+            leader_epoch: None,
+            partition_epoch: None,
+            leader: self.leader().map(|(leader, _)| leader),
+            isr: Vec::new(),
+            min_isr: None,
+            isr_change: None,
+            followers: Vec::new(),
+            takes_writes: self.leads(),
+            waiting_writes: 0,
+            lag: None,
+            not_fetching: None,
+            offline_reason: None,
+            no_room: None,
+        };
+        match &self.availability {
+            Availability::Offline { reason } => status.offline_reason = Some(reason.clone()),
+            Availability::Removed => {
+                status.offline_reason = Some("the replica was removed from this broker".to_owned());
+            }
+            Availability::Online(online) => {
+                let replica = &online.state;
+                status.leader_epoch = replica.partition_epoch.map(|_| replica.leader_epoch);
+                status.offline_reason = damage_reason(replica).filter(|_| replica.is_read_only());
+                match &online.role {
+                    Role::Leader(leader) => status.describe_leader(leader, replica),
+                    Role::Follower(follower) => status.describe_follower(follower, replica),
+                }
+            }
+        }
+        status
+    }
+}
+
+impl ReplicaStatus {
+    fn describe_leader(&mut self, leader: &Leader, replica: &ReplicaState) {
+        self.role = RoleName::Leader;
+        self.partition_epoch = Some(leader.isr.partition_epoch());
+        self.isr = leader.isr.committed().iter().copied().collect();
+        self.min_isr = Some(replica.effective_min_isr());
+        let proposed = leader.isr.in_flight().then(|| leader.isr.proposed());
+        self.isr_change = proposed.map(|isr| (isr.into_iter().collect(), leader.isr_proposed_at));
+        self.followers = leader.followers.iter().map(|(id, progress)| (*id, *progress)).collect();
+        self.followers.iter_mut().for_each(|(_, progress)| progress.refresh_caught_up(&leader.samples));
+        self.waiting_writes = leader.purgatory.len();
+        self.no_room.clone_from(&leader.disk_full);
+    }
+
+    fn describe_follower(&mut self, follower: &Follower, replica: &ReplicaState) {
+        self.role = RoleName::Follower;
+        self.partition_epoch = replica.partition_epoch;
+        let distance = |to: Offset| u64::try_from(to.0 - replica.log.end_offset().0).unwrap_or(0);
+        self.lag = follower.leader_high_watermark.map(distance);
+        self.not_fetching =
+            damage_reason(replica).filter(|_| !replica.may_fetch()).or_else(|| follower.not_fetching());
+    }
+}
+
+fn damage_reason(replica: &ReplicaState) -> Option<String> {
+    replica.damage.as_ref().map(|damage| damage.reason.clone())
+}
