@@ -188,7 +188,7 @@ impl ReplicaFetcherManager {
         Ok(Running { inbox, traffic, partitions: 0, thread })
     }
 
-    /// Applies a new `num.replica.fetchers` at run time, moving as few partitions as possible.
+    /// Applies a new `num.replica.fetchers` at run time.
     fn resize(&self, per_source: usize) {
         let mut guard = self.threads.lock();
         let (current, threads) = &mut *guard;
@@ -198,20 +198,14 @@ impl ReplicaFetcherManager {
         }
         *current = per_source;
         let all: Vec<(TopicPartition, Key)> = threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
-        let mut of_source: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        all.iter().for_each(|(_, key)| *of_source.entry(key.source).or_default() += 1);
+        let mut in_turn = spread::RoundRobin::new(per_source);
         for (at, key) in all {
-            let share = of_source.get(&key.source).copied().unwrap_or(0).div_ceil(per_source);
-            let stays = match self.spread {
-                Spread::Even => {
-                    key.index < per_source
-                        && threads.running.get(&key).is_some_and(|running| running.partitions <= share)
-                }
-                Spread::Kafka => self.index_for(at, key.source, per_source, threads) == key.index,
+            let index = match self.spread {
+                Spread::Even => in_turn.next(key.source),
+                Spread::Kafka => self.index_for(at, key.source, per_source, threads),
             };
-            if !stays {
+            if index != key.index {
                 threads.unassign(at, key);
-                let index = self.index_for(at, key.source, per_source, threads);
                 self.assign(at, Key { source: key.source, index }, threads);
             }
         }

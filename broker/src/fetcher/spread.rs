@@ -2,12 +2,33 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_model::BrokerId;
+
 /// The most threads for one source, whatever `num.replica.fetchers` says. Each takes file descriptors.
 pub(crate) const MAX_THREADS: usize = 256;
 
 /// Returns the thread with the fewest partitions. The lowest index wins a tie.
 pub(crate) fn fewest(threads: usize, counts: &BTreeMap<usize, usize>) -> usize {
     (0..threads).min_by_key(|index| counts.get(index).copied().unwrap_or(0)).unwrap_or(0)
+}
+
+/// Deals each source's partitions to its threads in turn. Given in order, the partitions of every topic are
+/// spread. Equal counts alone could leave the one busy topic on a single thread.
+pub(crate) struct RoundRobin {
+    threads: usize,
+    dealt: BTreeMap<BrokerId, usize>,
+}
+
+impl RoundRobin {
+    pub(crate) fn new(threads: usize) -> RoundRobin {
+        RoundRobin { threads, dealt: BTreeMap::new() }
+    }
+
+    pub(crate) fn next(&mut self, source: BrokerId) -> usize {
+        let dealt = self.dealt.entry(source).or_default();
+        *dealt += 1;
+        (*dealt - 1) % self.threads
+    }
 }
 
 /// Kafka's strategy: 31 times the topic's Java hash code plus the partition, modulo the thread count. It
@@ -32,6 +53,12 @@ mod tests {
             *counts.entry(fewest(3, &counts)).or_default() += 1;
         }
         assert_eq!(counts, BTreeMap::from([(0, 3), (1, 3), (2, 2)]));
+    }
+
+    #[test]
+    fn alternating_leaders_use_all_threads() {
+        let mut in_turn = RoundRobin::new(2);
+        assert_eq!([1, 2, 1, 2, 1, 2].map(|source| in_turn.next(BrokerId(source))), [0, 0, 1, 1, 0, 0]);
     }
 
     #[test]
