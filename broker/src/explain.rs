@@ -157,8 +157,8 @@ impl Explainer {
     /// Describes the topic that a write would create.
     fn auto_creation(&self, image: &Image, query: &PartitionQuery) -> Option<AutoCreation> {
         let config = &self.settings.config;
-        let partitions = config.get(keys::NUM_PARTITIONS).unsigned_abs() as usize;
-        let replication_factor = config.get(keys::DEFAULT_REPLICATION_FACTOR).unsigned_abs() as usize;
+        let partitions = usize::try_from(config.get(keys::NUM_PARTITIONS)).unwrap_or(0);
+        let replication_factor = usize::try_from(config.get(keys::DEFAULT_REPLICATION_FACTOR)).unwrap_or(0);
         let creates = self.settings.auto_create_topics
             && image.topic_by_name(&query.topic).is_none()
             && check_topic_name(&query.topic).is_ok()

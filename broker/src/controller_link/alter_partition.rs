@@ -95,7 +95,7 @@ fn complete_all(
         retry |= response == IsrResponse::TryAgain;
         if let Some(hosted) = replicas.get(at) {
             replicas.with_replica(&hosted, |replica, out| {
-                replica.handle_isr_response(now, &proposal, response, out)
+                replica.handle_isr_response(now, &proposal, response, out);
             });
         }
     }

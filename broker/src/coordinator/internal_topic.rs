@@ -67,7 +67,7 @@ impl InternalTopic {
             .brokers()
             .len()
             .max(combined_nodes)
-            .max(config.get(keys::DEFAULT_REPLICATION_FACTOR).unsigned_abs() as usize);
+            .max(usize::try_from(config.get(keys::DEFAULT_REPLICATION_FACTOR)).unwrap_or(0));
         config.size(&key).min(size)
     }
 

@@ -133,7 +133,7 @@ impl Raft {
         }
         match refusal {
             Some(why) => {
-                out.push(Effect::Event(RaftEvent::VoteRefused { candidate: from, term, pre_vote, why }))
+                out.push(Effect::Event(RaftEvent::VoteRefused { candidate: from, term, pre_vote, why }));
             }
             None if pre_vote => {}
             None => {

@@ -129,7 +129,7 @@ impl Raft {
 
             (Input::Tick, Role::Leader(leader)) => leader.tick(node, now, log, out)?,
             (Input::Tick, _) if now >= node.election_deadline => {
-                self.handle_election_timeout(now, log, out)?
+                self.handle_election_timeout(now, log, out)?;
             }
 
             (Input::Propose { ticket, payloads }, Role::Leader(leader)) => {
@@ -151,7 +151,7 @@ impl Raft {
             }
 
             (Input::PeerOpened(peer), Role::Leader(leader)) => {
-                leader.replicate_to(node, now, log, peer, true, out)?
+                leader.replicate_to(node, now, log, peer, true, out)?;
             }
             // The new connection may complete a majority. A running election is left alone.
             (Input::PeerOpened(_), Role::Unattached | Role::Candidate(Candidate { pre_vote: true, .. })) => {
@@ -159,7 +159,7 @@ impl Raft {
             }
 
             (Input::TransferLeadership { to }, Role::Leader(leader)) => {
-                leader.start_transfer(node, now, to, out)
+                leader.start_transfer(node, now, to, out);
             }
 
             (Input::SnapshotInstalled(info), role) if info.end > node.committed => {
@@ -198,7 +198,7 @@ impl Raft {
             Message::VoteRequest(request) => self.handle_vote_request(now, from, &request, out),
             Message::VoteResponse(response) => self.handle_vote_response(now, log, from, &response, out)?,
             Message::AppendRequest(request) => self.handle_append_request(now, from, request, out)?,
-            Message::SnapshotRequest(request) => self.handle_snapshot_request(now, from, request, out),
+            Message::SnapshotRequest(request) => self.handle_snapshot_request(now, from, &request, out),
             Message::AppendResponse(response) => {
                 if let Some((leader, node)) = self.leader_of_term(now, response.term, from, out) {
                     leader.handle_append_response(node, now, log, from, &response, out)?;
@@ -244,14 +244,14 @@ impl Raft {
         &mut self,
         now: Mono,
         from: ControllerId,
-        request: SnapshotRequest,
+        request: &SnapshotRequest,
         out: &mut Vec<Effect>,
     ) {
         if self.leads() && request.term <= self.term() {
             return;
         }
         let (next_position, done) = match self.follow(now, from, request.term, out) {
-            Some((follower, node)) => follower.receive_snapshot(node, &request, out),
+            Some((follower, node)) => follower.receive_snapshot(node, request, out),
             None => (0, false),
         };
         let message = self.node.snapshot_response(

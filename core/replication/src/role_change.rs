@@ -48,7 +48,7 @@ impl Replica {
             online.state.config = config;
         }
         self.run_as_leader(out, |leader, replica, out| {
-            leader.maybe_increment_high_watermark(replica, now, out)
+            leader.maybe_increment_high_watermark(replica, now, out);
         });
     }
 

@@ -121,7 +121,7 @@ impl Broker {
                     self.link.calls.insert(id, (controller, Call::AlterPartition(at, proposal)));
                 } else if let Some(handle) = self.rt.get(at) {
                     self.rt.update(&handle, |it, out| {
-                        it.handle_isr_response(self.cx.now(), &proposal, response, out)
+                        it.handle_isr_response(self.cx.now(), &proposal, response, out);
                     });
                 }
             }

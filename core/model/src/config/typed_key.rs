@@ -9,10 +9,19 @@ use super::resolved::Resolved;
 use super::topic_keys::TOPIC_KEYS;
 
 /// A broker or controller key that is read as a `T`. The constants are in [`keys`](super::keys).
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct Key<T> {
     name: &'static str,
     read_as: PhantomData<T>,
+}
+
+// A derive would require `T: Copy`.
+impl<T> Copy for Key<T> {}
+
+impl<T> Clone for Key<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
 }
 
 impl<T: Setting> Key<T> {
@@ -103,7 +112,7 @@ macro_rules! settings {
             const KINDS: u16 = $kinds;
             const OPTIONAL: bool = $optional;
 
-            fn read<'a>(config: &'a Resolved, name: &str) -> $value {
+            fn read<'a>(config: &'a Resolved, name: &str) -> Self::Value<'a> {
                 $read(config, name)
             }
         }

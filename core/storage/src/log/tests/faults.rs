@@ -28,6 +28,19 @@ fn an_append_without_space_is_rolled_back() {
 }
 
 #[test]
+fn a_log_goes_on_after_a_failed_append_beyond_a_huge_gap() {
+    let (disk, mut log) = filled();
+    let far = 1 << 32;
+    disk.set_capacity(Some(4000));
+    let error = log.append(&[batch(far, 0, 3, 2000)], now()).unwrap_err();
+    assert!(matches!(error, LogError::OutOfSpace { .. }), "{error}");
+    disk.set_capacity(None);
+    log.advance_start(Offset(3)).unwrap();
+    log.append(&[batch(far, 0, 3, 2000)], now()).unwrap();
+    assert_eq!(log.end_offset(), Offset(far + 3));
+}
+
+#[test]
 fn a_full_disk_refuses_appends_until_there_is_space() {
     let (disk, mut log) = filled();
     let used: u64 = 9 * 100;
