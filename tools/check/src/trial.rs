@@ -173,7 +173,11 @@ impl<'a> Trial<'a> {
     /// Waits until records of every key come through. Until then, the application may be skipping the input.
     async fn warm_up(&self) -> Result<(), Error> {
         let fails = || self.crashes.get() >= MAX_FAILED_STARTS && !self.records.has_any_output();
-        self.wait_within(self.options.timeout, async || self.records.has_output_from(0) || fails()).await;
+        // A slow start must not use up the time that the other keys need.
+        self.wait_within(self.options.timeout, async || self.records.has_any_output() || fails()).await;
+        if self.records.has_any_output() {
+            self.wait_within(self.options.timeout, async || self.records.has_output_from(0)).await;
+        }
         if self.records.has_output_from(0) {
             return Ok(());
         }
@@ -185,7 +189,7 @@ impl<'a> Trial<'a> {
             )
         } else if self.records.has_any_output() {
             format!(
-                "some input keys had no output within {limit:?}; shape the input with --template and --key"
+                "some input keys had no output within {limit:?}; shape the input with --template and --key, or raise --timeout"
             )
         } else if self.records.anonymous.get() > 0 {
             "the output contains no input id; it must appear as text in the key, the value or a header"
