@@ -339,6 +339,8 @@ impl ThreadSpread {
 ///
 /// Brokers 1 and 2 each lead half of the partitions. Broker 3 is assigned empty replicas and fetches through
 /// a proxy that adds the round-trip time. Finally, writes at a fixed rate measure the steady state.
+///
+/// The benchmark starts its own cluster in a temporary directory, which needs up to 8 GB for each system.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka bench fetchers --html fetchers.html
@@ -355,7 +357,7 @@ pub struct Fetchers {
     )]
     pub(crate) threads: Vec<u16>,
     /// Round-trip times between the follower and the leaders, in milliseconds
-    #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,20")]
+    #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,2,20")]
     pub(crate) rtt: Vec<u64>,
     /// Partition counts
     #[arg(
@@ -366,7 +368,7 @@ pub struct Fetchers {
         value_parser = clap::value_parser!(i32).range(2..)
     )]
     pub(crate) partitions: Vec<i32>,
-    /// Fetch sizes
+    /// Fetch sizes: Kafka's defaults, or a small limit that makes the round trip matter
     #[arg(long, value_name = "SIZE,..", value_enum, value_delimiter = ',', default_value = "default,small")]
     pub(crate) sizes: Vec<FetchSize>,
     /// Strategies for assigning partitions to threads [default: even; without --kafka, also kafka for small
@@ -603,7 +605,7 @@ pub struct Report {
     /// JSON result files
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Write the SVG plots to this directory; the report links to them under performance/
+    /// Write the SVG plots and fetchers.html to this directory; the report links to them under performance/
     #[arg(long, value_name = "DIR")]
     pub(crate) plots: Option<PathBuf>,
 }

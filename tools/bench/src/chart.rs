@@ -9,14 +9,13 @@ const STYLE: &str = "svg{background:#fff;--c0:#0072b2;--c1:#d55e00;--c2:#009e73;
     --c5:#56b4e9}text{fill:#334;font:12px sans-serif}.grid{stroke:#d8dce2}.curve{fill:none;stroke-width:2.2}";
 
 const WIDTH: f64 = 720.0;
-const HEIGHT: f64 = 340.0;
+const HEIGHT: f64 = 380.0;
 const LEFT: f64 = 56.0;
-const RIGHT: f64 = 12.0;
+/// Leaves space for the label at the end of each curve.
+const RIGHT: f64 = 170.0;
 const TOP: f64 = 30.0;
 const BOTTOM: f64 = 46.0;
-/// The size of a legend entry. The legend has a row per color and a column per line style.
-const LEGEND_WIDTH: f64 = 220.0;
-const LEGEND_HEIGHT: f64 = 20.0;
+const LABEL_HEIGHT: f64 = 15.0;
 
 /// How a curve is drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,8 +63,6 @@ impl Chart {
             points().map(|point| point.most).fold(0.0, f64::max),
         );
         let (bottom, top) = (ticks[0], ticks[ticks.len() - 1]);
-        let legend =
-            self.curves.iter().map(|curve| curve.color + 1).max().unwrap_or(0) as f64 * LEGEND_HEIGHT;
         let x = |place: u64| {
             let index = places.iter().position(|known| *known == place).unwrap_or(0) as f64;
             LEFT + (index + 0.5) * (WIDTH - LEFT - RIGHT) / places.len().max(1) as f64
@@ -74,8 +71,7 @@ impl Chart {
             TOP + (HEIGHT - TOP - BOTTOM) * (1.0 - (value.max(bottom) / bottom).ln() / (top / bottom).ln())
         };
         let mut out = format!(
-            "<svg viewBox=\"0 0 {WIDTH} {:.0}\" role=\"img\" aria-label=\"{} by {}\">",
-            HEIGHT + legend,
+            "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{} by {}\">",
             escape(&self.y_label),
             escape(&self.x_label)
         );
@@ -100,25 +96,14 @@ impl Chart {
         let _ = write!(
             out,
             "<text x=\"{}\" y=\"{}\" text-anchor=\"middle\">{}</text><text x=\"4\" y=\"{}\">{}</text>",
-            f64::midpoint(LEFT, WIDTH),
+            f64::midpoint(LEFT, WIDTH - RIGHT),
             HEIGHT - 8.0,
             escape(&self.x_label),
             TOP - 16.0,
             escape(&self.y_label)
         );
-        for curve in &self.curves {
-            draw(&mut out, curve, x, y);
-            let (column, row) = (f64::from(curve.line as u8), curve.color as f64);
-            let (left, at) = (LEFT + column * LEGEND_WIDTH, HEIGHT + row * LEGEND_HEIGHT + 8.0);
-            let _ = write!(
-                out,
-                "<path class=\"curve\" {} d=\"M{left} {at}h28\"/><text x=\"{}\" y=\"{}\">{}</text>",
-                style(curve),
-                left + 36.0,
-                at + 4.0,
-                escape(&curve.name)
-            );
-        }
+        self.curves.iter().for_each(|curve| draw(&mut out, curve, x, y));
+        label(&mut out, &self.curves, x, y);
         out.push_str("</svg>");
         out
     }
@@ -194,6 +179,29 @@ fn draw(out: &mut String, curve: &Curve, x: impl Fn(u64) -> f64, y: impl Fn(f64)
             y(point.y),
             escape(&curve.name),
             point.y
+        );
+    }
+}
+
+/// Names each curve at its right end. Labels that would overlap move apart, and a thin line leads to each.
+fn label(out: &mut String, curves: &[Curve], x: impl Fn(u64) -> f64, y: impl Fn(f64) -> f64) {
+    let mut ends: Vec<(&Curve, &Point)> =
+        curves.iter().filter_map(|curve| Some((curve, curve.points.iter().max_by_key(|it| it.x)?))).collect();
+    ends.sort_by(|a, b| b.1.y.total_cmp(&a.1.y));
+    let (left, mut highest) = (WIDTH - RIGHT, TOP);
+    for (index, (curve, end)) in ends.iter().enumerate() {
+        let lowest = HEIGHT - LABEL_HEIGHT * (ends.len() - index) as f64;
+        let (at, color) = (y(end.y).min(lowest).max(highest), curve.color % 6);
+        highest = at + LABEL_HEIGHT;
+        let _ = write!(
+            out,
+            "<path d=\"M{:.1} {:.1}L{left} {at:.1}\" style=\"stroke:var(--c{color});stroke-width:.5\"/>\
+             <text x=\"{}\" y=\"{:.1}\" style=\"fill:var(--c{color})\">{}</text>",
+            x(end.x),
+            y(end.y),
+            left + 4.0,
+            at + 4.0,
+            escape(&curve.name)
         );
     }
 }

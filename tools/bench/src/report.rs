@@ -43,8 +43,8 @@ struct Page {
     /// The rows of all failover results, which share one table.
     failover: Vec<Vec<String>>,
     commands: Vec<Vec<String>>,
-    /// File names and inline charts.
-    plots: Vec<(String, String)>,
+    /// The names and contents of the files that the page links.
+    files: Vec<(String, String)>,
 }
 
 /// Reads the files, writes the plots and prints the page.
@@ -65,9 +65,9 @@ pub(crate) fn report(args: &Report) -> Outcome {
         page.add(results).ok_or_else(|| Failure::usage(format!("{}: {expected}", path.display())))?;
     }
     if let Some(directory) = &args.plots {
-        for (name, svg) in &page.plots {
+        for (name, content) in &page.files {
             std::fs::create_dir_all(directory)
-                .and_then(|()| std::fs::write(directory.join(name), chart::standalone(svg)))
+                .and_then(|()| std::fs::write(directory.join(name), content))
                 .map_err(|error| Failure::error(format!("{}: {error}", directory.join(name).display())))?;
         }
     }
@@ -80,7 +80,7 @@ impl Page {
         match kind {
             "compare" => {
                 let results = compare::Results::deserialize(results).ok()?;
-                let plot = self.plot(kind, "Ratios by workload", results.plot());
+                let plot = self.plot(kind, "Ratios by workload", &results.plot());
                 self.sections.push(results.markdown(&plot));
             }
             "compare-tls" => self.sections.push(compare::Results::deserialize(results).ok()?.tls_markdown()),
@@ -104,17 +104,18 @@ impl Page {
     }
 
     /// Adds a plot and returns the Markdown that shows it.
-    fn plot(&mut self, kind: &str, description: &str, svg: String) -> String {
-        let number = self.plots.iter().filter(|(name, _)| name.starts_with(kind)).count() + 1;
-        self.plots.push((format!("{kind}-{number}.svg"), svg));
+    fn plot(&mut self, kind: &str, description: &str, svg: &str) -> String {
+        let number = self.files.iter().filter(|(name, _)| name.starts_with(kind)).count() + 1;
+        self.files.push((format!("{kind}-{number}.svg"), chart::standalone(svg)));
         format!("![{description}](performance/{kind}-{number}.svg)\n")
     }
 
     fn add_fetchers(&mut self, results: &Value) -> Option<()> {
         let cells = results["cells"].as_array()?;
         let plots: String = fetchers::charts(cells)
-            .map(|(chart, _)| self.plot("fetchers", &chart.y_label, chart.svg()))
+            .map(|(chart, _)| self.plot("fetchers", &chart.y_label, &chart.svg()))
             .collect();
+        self.files.push(("fetchers.html".to_owned(), fetchers::page(results)));
         let kafka = if results["kafka_version"].is_string() {
             "Both systems fetch through the same delaying proxy, even at 0 ms. Kafka's follower stays warm\n\
              between runs, and the partitions are placed so that its hash uses every thread.\n"

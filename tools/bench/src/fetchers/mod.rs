@@ -21,7 +21,7 @@ use crate::table::optional;
 use crate::{cluster, kafka, machine};
 pub(crate) use advice::overview;
 use cell::{CatchUp, Cell};
-pub(crate) use page::charts;
+pub(crate) use page::{charts, page};
 use subject::Subject;
 
 /// Without `--volume`, the first runs of a cell copy as much as they can in this time.
@@ -34,7 +34,6 @@ const SLOW_TIME: Duration = Duration::from_secs(2);
 pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
     let baseline = machine::CpuBaseline::begin();
     let (cells, slow_source) = cluster::run(Box::pin(measure(args)))?;
-    let recommendations = advice::advise(&cells);
     let document = json!({
         "schema": 1,
         "bench": "fetchers",
@@ -45,16 +44,20 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
         "repeat": args.repeat,
         "cells": cells,
         "slow_source": slow_source,
-        "recommendations": recommendations,
+        "recommendations": advice::advise(&cells, System::Minikafka),
+        "kafka_recommendations": advice::advise(&cells, System::Kafka),
     });
     if args.json {
         print_line(&document.to_string())?;
     } else {
-        print_line(&format!("{}\n{}\n", table(&cells), slow_source_text(&slow_source)))?;
-        recommendations.iter().try_for_each(|advice| print_line(&advice.sentence))?;
+        print_line(&format!("{}\n{}", table(&cells), slow_source_text(&slow_source)))?;
+        for (heading, advice) in advice::by_system(&cells) {
+            print_line(&format!("\n{heading}:"))?;
+            advice.iter().try_for_each(|advice| print_line(&advice.sentence))?;
+        }
     }
     if let Some(path) = &args.html {
-        std::fs::write(path, page::page(&document))
+        std::fs::write(path, page(&document))
             .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
         errln!("wrote {}", path.display());
     }

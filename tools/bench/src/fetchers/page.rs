@@ -5,9 +5,10 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use super::advice::{advise, kafka_rate, rate, rate_text};
+use super::advice::{agree, by_system, kafka_rate, rate, ratio};
 use crate::chart::{Chart, Curve, Line, Point, escape};
 use crate::paired::Summary;
+use crate::table::optional;
 
 const STYLE: &str = include_str!("../page.css");
 
@@ -19,19 +20,23 @@ pub(crate) fn charts(cells: &[Value]) -> impl Iterator<Item = (Chart, &[Value])>
 fn title(cell: &Value) -> String {
     format!(
         "{} partitions, responses of at most {}",
-        cell["partitions"],
+        number(cell, "partitions"),
         size(number(cell, "response_bytes"))
     )
 }
 
-pub(super) fn page(report: &Value) -> String {
+pub(crate) fn page(report: &Value) -> String {
     let cells = report["cells"].as_array().map_or(&[][..], Vec::as_slice);
     let mut body = String::new();
     for (chart, cells) in charts(cells) {
-        let advice: String = advise(cells).iter().map(|it| format!("<li>{}", escape(&it.sentence))).collect();
+        let mut advice = String::new();
+        for (heading, items) in by_system(cells) {
+            let items: String = items.iter().map(|it| format!("<li>{}", escape(&it.sentence))).collect();
+            let _ = write!(advice, "<h3>{heading}</h3><ul>{items}</ul>");
+        }
         let _ = write!(
             body,
-            "<section><h2>{}</h2><div class=\"wide\">{}</div><ul>{advice}</ul></section>",
+            "<section><h2>{}</h2><div class=\"wide\">{}</div>{advice}</section>",
             title(&cells[0]),
             chart.svg(),
         );
@@ -41,18 +46,19 @@ pub(super) fn page(report: &Value) -> String {
     format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>How many fetcher \
-         threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1><p>A follower with \
-         an empty disk copies up to {} MB from two leaders. Each fetcher thread has one fetch in \
-         flight, so</p><p class=\"law\">rate &le; threads with partitions &times; response size / (round \
-         trip + service time)</p><p>until the CPU is saturated. More threads help when the round trip is \
-         long and responses are small; with Kafka's default sizes one thread moves 10 MiB per round trip, \
-         so a second one adds little. Solid: partitions spread evenly over the threads of their leader. \
-         Dashed: by Kafka's hash, which leaves threads without partitions where leaders alternate. Bars \
-         span the minimum and maximum of the runs ({}).</p>{body}{}{}<p class=\"machine\">{}, {} cores, {} \
+         threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1><p><b>Rule of thumb:</b> \
+         add threads while the follower waits for the network, and stop when the CPU is busy. Each thread has \
+         one fetch in flight, so</p><p class=\"law\">rate &le; threads with partitions &times; response size / \
+         (round trip + service time)</p><p>The longer the round trip and the smaller the responses, the more \
+         threads are needed. num.replica.fetchers counts the threads for each leader.</p><p>Here a follower with \
+         an empty disk copies up to {} MB from two leaders. The advice names the fewest threads within 15 % of \
+         the best rate. Where the CPU is the limit, a machine with more cores may use more threads. {} Bars span \
+         the minimum and maximum of the runs ({}).</p>{body}{}{}<p class=\"machine\">{}, {} cores, {} \
          GiB, kernel {}; {} % CPU steal time; minikafka {}; {} UTC. Leaders, follower and controller share \
          the machine; a proxy adds the round-trip time.</p></main></html>\n",
-        report["volume_mb"],
-        report["repeat"],
+        number(report, "volume_mb"),
+        line_styles(cells),
+        number(report, "repeat"),
         slow_source(&report["slow_source"]),
         table(cells),
         text("processor"),
@@ -63,6 +69,19 @@ pub(super) fn page(report: &Value) -> String {
         text("version"),
         text("at").split(',').next().unwrap_or_default(),
     )
+}
+
+/// Explains only the line styles that the charts use.
+fn line_styles(cells: &[Value]) -> String {
+    let mut text = "Solid lines are minikafka.".to_owned();
+    if cells.iter().any(|cell| cell["spread"] == "kafka") {
+        text +=
+            " Dashed lines are minikafka assigning partitions by Kafka's hash, which can leave threads idle.";
+    }
+    if cells.iter().any(|cell| kafka_rate(cell).is_some()) {
+        text += " Dotted lines are Apache Kafka.";
+    }
+    text
 }
 
 fn number(cell: &Value, name: &str) -> u64 {
@@ -98,7 +117,7 @@ fn chart(cells: &[Value]) -> Chart {
         .map(|((rtt, line), points)| Curve {
             name: match line {
                 Line::Solid => format!("{rtt} ms, minikafka"),
-                Line::Dashed => format!("{rtt} ms, with Kafka's hash"),
+                Line::Dashed => format!("{rtt} ms, minikafka, hashed"),
                 Line::Dotted => format!("{rtt} ms, Apache Kafka"),
             },
             color: color(rtt),
@@ -119,7 +138,7 @@ fn slow_source(found: &Value) -> String {
         "<section><h2>One slow source</h2><p>Each leader has fetcher threads of its own. With leader 1 {} \
          ms away, its partitions catch up with {:.0} MB/s instead of {:.0}; those of leader 2 with {:.0}, \
          compared with {:.0} without the delay.</p></section>",
-        found["rtt_ms"],
+        number(found, "rtt_ms"),
         rate("/slow/1"),
         rate("/near/1"),
         rate("/slow/2"),
@@ -128,18 +147,27 @@ fn slow_source(found: &Value) -> String {
 }
 
 fn table(cells: &[Value]) -> String {
+    let has_kafka = cells.iter().any(|cell| kafka_rate(cell).is_some());
+    let rate_text = |rate: Option<Summary>| {
+        format!("{}{}", optional(rate, 0), if rate.is_none_or(agree) { "" } else { " ?" })
+    };
     let mut rows = String::new();
     for cell in cells {
-        let spread = cell["spread"].as_str().unwrap_or_default();
+        let spread = escape(cell["spread"].as_str().unwrap_or_default());
+        let kafka = if has_kafka {
+            format!("<td>{}<td>{}", rate_text(kafka_rate(cell)), optional(ratio(cell), 2))
+        } else {
+            String::new()
+        };
         let _ = write!(
             rows,
-            "<tr><td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
+            "<tr><td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{}{kafka}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
              <td>{:.1}<td class=\"text\">{}",
-            cell["threads"],
-            cell["rtt_ms"],
-            cell["partitions"],
+            number(cell, "threads"),
+            number(cell, "rtt_ms"),
+            number(cell, "partitions"),
             size(number(cell, "response_bytes")),
-            rate_text(cell),
+            rate_text(rate(cell)),
             figure(cell, "cpu_percent/median"),
             figure(cell, "busiest_thread_percent/median"),
             figure(cell, "threads_with_partitions/median"),
@@ -148,11 +176,13 @@ fn table(cells: &[Value]) -> String {
             escape(cell["limit"]["sentence"].as_str().unwrap_or_default()),
         );
     }
+    let kafka = if has_kafka { "<th>Kafka MB/s<th>ratio" } else { "" };
     format!(
         "<section><h2>Every combination</h2><div class=\"wide\"><table><tr><th>threads<th>round trip\
-         <th>partitions<th>response<th>spread<th>MB/s<th>CPU %<th>busiest thread %<th>threads with \
-         partitions<th>steady write p99 ms<th class=\"text\">bottleneck{rows}</table></div><p>Steady \
-         write: acks=all at 2000 records a second once the follower was in sync, from the moment each \
+         <th>partitions<th>response<th>spread<th>minikafka MB/s{kafka}<th>CPU %<th>busiest thread %<th>threads with \
+         partitions<th>steady write p99 ms<th class=\"text\">bottleneck{rows}</table></div><p>A question \
+         mark follows a rate whose runs differ by more than 15 %. The columns from CPU on describe minikafka. \
+         Steady write: acks=all at 2000 records a second once the follower was in sync, from the moment each \
          record was due.</p></section>"
     )
 }
@@ -181,7 +211,10 @@ mod tests {
             json!({"cells": [cell(1, 21.0), cell(8, 160.0)], "machine": {}, "volume_mb": 256, "repeat": 1});
         let page = page(&report);
         assert!(page.contains("use num.replica.fetchers=8") && page.contains("a &lt; b"));
-        assert!(!page.contains("Apache Kafka"), "the page shows measured results only");
+        assert!(
+            !page.contains("Apache Kafka") && !page.contains("Dashed"),
+            "the page shows measured results only"
+        );
         assert!(!page.contains("http://") && !page.contains("https://") && !page.contains("<script"));
     }
 }
