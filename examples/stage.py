@@ -1,5 +1,5 @@
 """What the exercises share: a cluster from a compose file, a writer that remembers every answer, two languages, and a verdict."""
-import argparse, os, pathlib, subprocess, sys, threading, time
+import argparse, os, pathlib, shutil, subprocess, sys, threading, time
 
 try:
     from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
@@ -56,6 +56,7 @@ class Stage:
     # The cluster ---------------------------------------------------------------------------------------------------------
 
     def __enter__(self):
+        self.require_docker()
         self.step("Starting the cluster (the first time the image is built)", "启动集群（第一次会构建镜像）")
         # A broker that somebody left paused cannot be started. One at a time: one that runs is an error, which may stop the rest.
         for broker in self.brokers:
@@ -68,6 +69,23 @@ class Stage:
         self.create(self.topic, **self.config)
         self.show()
         return self
+
+    def require_docker(self):
+        def works(*words):
+            return subprocess.run(["docker", *words], stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
+
+        if not shutil.which("docker"):
+            missing = "the docker command is not installed", "没有安装 docker 命令"
+        elif not works("compose", "version"):
+            missing = "the Docker Compose plugin is not installed", "没有安装 Docker Compose 插件"
+        elif not works("info"):
+            missing = "the Docker daemon is not running, or this user may not use it", "Docker 守护进程没有运行，或当前用户无权使用"
+        else:
+            return
+        command = f"minikafka lab scenario {pathlib.Path(sys.argv[0]).stem.replace('_', '-')}"
+        self.say(f"This exercise needs Docker, but {missing[0]}. Without Docker, run: {command}",
+                 f"本练习需要 Docker，但{missing[1]}。不用 Docker 的做法：{command} --lang zh")
+        sys.exit(1)
 
     def __exit__(self, kind, failure, _):
         for broker, back in list(self.gone.items()):

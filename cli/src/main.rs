@@ -15,14 +15,16 @@ mod container;
 mod lab;
 mod permissions;
 mod role;
+mod suggestions;
 mod ui;
 mod up;
 mod wait;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use minikafka_command::Outcome;
 use minikafka_model::config::HIDDEN;
 use tracing_subscriber::filter::Targets;
@@ -33,12 +35,17 @@ use crate::args::{Arguments, Cluster, Command, Log};
 fn main() -> ExitCode {
     minikafka_node::raise_malloc_thresholds();
     exit_on_panic();
-    if let Some(code) =
-        minikafka_kafka_tools::run(std::env::args_os().map(|word| word.to_string_lossy().into_owned()))
-    {
+    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    if let Some(code) = minikafka_kafka_tools::run(words.iter().cloned()) {
         return code;
     }
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| hide_setting(error).exit());
+    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| {
+        suggestions::improve(hide_setting(error), words.get(1..).unwrap_or_default()).exit()
+    });
+    if !has_bootstrap(&matches) {
+        minikafka_command::allow_local_cluster();
+    }
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let output = arguments.command.output();
     // A node configures its own logging. Other commands log only warnings about the client configuration.
     if !matches!(arguments.command, Command::Broker(_) | Command::Controller(_) | Command::Node(_)) {
@@ -70,6 +77,14 @@ fn main() -> ExitCode {
             None => failure.report(output),
         },
     }
+}
+
+/// Whether a flag or the environment gives the bootstrap servers of the subcommand.
+fn has_bootstrap(matches: &ArgMatches) -> bool {
+    let is_given = |id: &clap::Id| {
+        id == "bootstrap" && matches.value_source("bootstrap") != Some(ValueSource::DefaultValue)
+    };
+    matches.ids().any(is_given) || matches.subcommand().is_some_and(|(_, matches)| has_bootstrap(matches))
 }
 
 /// Makes a panic in any thread exit with Rust's usual code. A release build would otherwise end with SIGABRT.

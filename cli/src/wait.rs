@@ -1,14 +1,12 @@
 //! `minikafka wait`: polls the cluster until a condition holds.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{Client, Offset, OffsetSpec, Start};
-use minikafka_cluster::{bootstrap_file, supervisor_pid};
 use minikafka_command::{
-    BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, connect, print_line, printable, read_text,
+    Connection, Failure, Kind, LocalCluster, Outcome, Output, connect, print_line, printable,
 };
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::{Deserialize, Serialize};
@@ -21,7 +19,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one attempt's requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const DEFAULT_DATA_DIR: &str = "minikafka-data";
 
 /// What holds, or what does not hold yet.
 type Progress = Result<String, String>;
@@ -108,23 +105,15 @@ async fn poll_cluster(
 }
 
 fn connection(args: &Brokers) -> Outcome<Connection> {
-    let mut flags = Connection { timeout: Some(REQUEST_TIMEOUT), ..args.connection.clone() };
-    if flags.servers() != BOOTSTRAP || flags.command_config.is_some() {
-        return Ok(flags);
-    }
-    let directory = args.data_dir.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIR));
-    match read_text(bootstrap_file(directory)) {
-        Ok(servers) if args.data_dir.is_some() || supervisor_pid(directory)?.is_some() => {
-            flags.bootstrap = servers.trim().to_owned();
-            flags.command_config =
-                Some(directory.join("security/client.properties")).filter(|it| it.is_file());
-        }
-        Err(_) if args.data_dir.is_some() => {
-            return Err(Failure::of(Kind::NotFound, format!("{} contains no cluster", directory.display())));
-        }
-        _ => {}
-    }
-    Ok(flags)
+    let flags = Connection { timeout: Some(REQUEST_TIMEOUT), ..args.connection.clone() };
+    let cluster = match &args.data_dir {
+        _ if flags.names_cluster() => None,
+        Some(directory) => Some(LocalCluster::in_directory(directory).ok_or_else(|| {
+            Failure::of(Kind::NotFound, format!("{} contains no cluster", directory.display()))
+        })?),
+        None => LocalCluster::running_here(),
+    };
+    Ok(cluster.map(|cluster| cluster.apply(&flags)).unwrap_or(flags))
 }
 
 async fn healthy(client: &Client, flags: &Connection) -> Outcome<Progress> {

@@ -12,6 +12,8 @@ SEPARATE = ["unclean-election", "fetcher-threads"]
 COMBINED = ["network-partition", "epoch-truncation"]
 # These repeat failures that other lab tests cause by single actions.
 ON_REQUEST = ["watch-isr", "kill-leader", "stalled-follower", "quorum-loss"]
+# test_guide.py runs these.
+ON_REQUEST += ["one-write", "high-watermark", "eligible-leader"]
 if os.environ.get("MINIKAFKA_ALL_SCENARIOS"):
     SEPARATE = COMBINED = SEPARATE + COMBINED + ON_REQUEST
 

@@ -11,6 +11,7 @@ pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:9442";
 /// Break and heal the nodes and requests of a cluster started with `up --lab`
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
+  minikafka lab scenario kill-leader
   minikafka lab status
   minikafka lab kill --leader-of orders:0 --wait
   minikafka lab kill --coordinator-of billing --for 5s
@@ -82,7 +83,7 @@ pub(crate) enum LabCommand {
         #[command(flatten)]
         fault: Temporary,
         /// The broker at the other end of the link [default: cut it from the controllers]
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "NODE", value_parser = node_id)]
         from: Option<i32>,
     },
     /// Resume or start nodes and clear their faults; for all nodes, also end the rules, wait for health and
@@ -113,11 +114,34 @@ pub(crate) enum LabCommand {
         /// Group id
         group: String,
         /// The new coordinator [default: the next in-sync replica]
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "NODE", value_parser = node_id)]
         to: Option<i32>,
     },
     /// Limit the disk of a local node, or drop what a killed node has not synced
     Disk(LabDisk),
+    Scenario(LabScenario),
+}
+
+/// Run an experiment, and draw the logs after each step
+///
+/// It uses the running lab cluster, whose web UI shows it too. Without one it starts a temporary cluster. In a
+/// log, each digit is a record's leader epoch, and the bar is the high watermark (HW). LEO is the log end offset.
+#[derive(Debug, Args)]
+pub(crate) struct LabScenario {
+    /// Name of the scenario [default: list them]
+    pub(crate) name: Option<String>,
+    /// Always use a temporary cluster, whose nodes are both broker and controller
+    #[arg(long)]
+    pub(crate) combined: bool,
+    /// Language of the steps
+    #[arg(long, value_enum, default_value_t = Language::En)]
+    pub(crate) lang: Language,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Language {
+    En,
+    Zh,
 }
 
 #[derive(Debug, Args)]
@@ -159,7 +183,7 @@ pub(crate) enum Loss {
 #[derive(Debug, Args)]
 pub(crate) struct Target {
     /// Node ids; several are affected at the same moment
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", value_parser = node_id)]
     pub(crate) nodes: Vec<i32>,
     /// Select the leader of this partition
     #[arg(long, value_name = "TOPIC:PARTITION", conflicts_with = "nodes", value_parser = partition)]
@@ -208,7 +232,7 @@ pub(crate) struct Fail {
     #[arg(long, value_name = "ID", help_heading = "Selectors")]
     pub(crate) client_id: Option<String>,
     /// Only requests to this broker
-    #[arg(long, value_name = "NODE", help_heading = "Selectors")]
+    #[arg(long, value_name = "NODE", value_parser = node_id, help_heading = "Selectors")]
     pub(crate) broker: Option<i32>,
     /// Respond with this Kafka error, by name or number, and do not execute the request
     #[arg(long, value_name = "ERROR", allow_negative_numbers = true, help_heading = "Fault")]
@@ -287,6 +311,13 @@ pub(crate) struct Down {
     /// Data directory of the cluster
     #[arg(long, value_name = "DIR", default_value = "minikafka-data")]
     pub(crate) data_dir: PathBuf,
+}
+
+/// Also accepts the names of the nodes' directories, such as `broker-2`.
+fn node_id(text: &str) -> Result<i32, &'static str> {
+    let id = ["broker", "controller", "node"].iter().find_map(|role| text.strip_prefix(role));
+    let id = id.map_or(text, |id| id.trim_start_matches('-'));
+    id.parse().map_err(|_| "expected a node id such as 2; `minikafka lab status` lists them")
 }
 
 fn partition(text: &str) -> Result<String, &'static str> {

@@ -27,7 +27,9 @@ pub(crate) use chaos::Chaos;
 pub(crate) use check::{Check, Guarantee};
 pub(crate) use explain::{Clients, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
-pub(crate) use lab::{DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, Loss, Target, Ui};
+pub(crate) use lab::{
+    DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, LabScenario, Language, Loss, Target, Ui,
+};
 pub(crate) use partition::{Partition, PartitionReassign};
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position, topic_and_partitions};
@@ -70,7 +72,7 @@ pub(crate) enum Command {
     Node(Role),
     /// Run a node as a container's entry point, configured by environment variables
     Container(Container),
-    /// Check whether a local node is ready (exit code 10 if it is not)
+    /// Check whether a local node or a cluster is ready (exit code 10 if it is not)
     Health(Health),
     Explain(Explain),
     Clients(Clients),
@@ -231,20 +233,25 @@ pub(crate) struct Container {
     pub(crate) print: bool,
 }
 
-/// Check whether a local node is ready.
+/// Check whether a local node or a cluster is ready.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:
+#[command(
+    after_help = "Without flags: the node at 127.0.0.1:9644, or else the cluster that `up` runs in this directory.
+
+Examples:
   minikafka health
-  minikafka health --at 127.0.0.1:9292 --wait 30s")]
+  minikafka health --at 127.0.0.1:9292 --wait 30s"
+)]
 pub(crate) struct Health {
     /// HTTP address of the node; a host that is not a loopback address is replaced by 127.0.0.1
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        env = "KAFKA_MINIKAFKA_HTTP_LISTEN",
-        default_value = CONTAINER_HTTP
-    )]
-    pub(crate) at: String,
+    #[arg(long, value_name = "HOST:PORT", env = "KAFKA_MINIKAFKA_HTTP_LISTEN")]
+    pub(crate) at: Option<String>,
+    /// Check all nodes of the cluster that has these brokers, instead of one node
+    #[arg(short, long = "bootstrap-server", value_name = "HOST:PORT,..")]
+    pub(crate) bootstrap: Option<String>,
+    /// Client configuration file (.properties) for --bootstrap-server
+    #[arg(long, value_name = "FILE", env = "MINIKAFKA_COMMAND_CONFIG")]
+    pub(crate) command_config: Option<PathBuf>,
     /// Check liveness only
     #[arg(long)]
     pub(crate) live: bool,

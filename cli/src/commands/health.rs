@@ -1,25 +1,32 @@
-//! `minikafka health`: checks the liveness or readiness of a local node. Container health checks use it.
+//! `minikafka health`: checks the liveness or readiness of a local node or a cluster. Container health checks use it.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use minikafka_cluster::{Health as Status, Http};
-use minikafka_command::{Failure, Kind, Outcome};
+use minikafka_command::{BOOTSTRAP, Connection, Failure, Kind, LocalCluster, Outcome, Output};
+use serde::Deserialize;
 
 use super::diagnostics;
-use crate::args::Health;
+use crate::args::{CONTAINER_HTTP, Health};
 
 /// The retry interval of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Checks the node over loopback, without name resolution. A failure includes the node's reasons.
 pub(crate) fn health(args: &Health) -> Outcome {
-    let address = diagnostics::http_address(&args.at)?;
+    let address = diagnostics::http_address(args.at.as_deref().unwrap_or(CONTAINER_HTTP))?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let end = Instant::now() + args.wait.unwrap_or_default();
     loop {
-        let status = runtime.block_on(Http::at(address).health());
+        let node = args.bootstrap.is_none().then(|| runtime.block_on(Http::at(address).health()));
+        let status = match (node, cluster(args)) {
+            (None | Some(Status::Unreachable), Some(cluster)) => {
+                runtime.block_on(cluster_status(&cluster))?
+            }
+            (node, _) => node.unwrap_or(Status::Unreachable),
+        };
         let failure = match (status, args.live) {
             (Status::Ready, _) => return print("ready"),
             (Status::NotReady(_), true) => return print("alive"),
@@ -29,12 +36,47 @@ pub(crate) fn health(args: &Health) -> Outcome {
             (Status::NotReady(because), false) => {
                 Failure::of(Kind::Unhealthy, format!("not ready: {}", because.join("; ")))
             }
-            (Status::Unreachable, _) => Failure::of(Kind::Unhealthy, format!("no response from {address}")),
+            (Status::Unreachable, _) => {
+                let servers = cluster(args).map_or_else(|| address.to_string(), |it| it.bootstrap);
+                Failure::of(Kind::Unhealthy, format!("no response from {servers}"))
+            }
         };
         if Instant::now() >= end {
             return Err(failure);
         }
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// The cluster that `-b` names, or that of this directory unless the user has named a node or a cluster.
+fn cluster(args: &Health) -> Option<Connection> {
+    let flags = Connection {
+        bootstrap: args.bootstrap.as_deref().unwrap_or(BOOTSTRAP).to_owned(),
+        timeout: None,
+        set: Vec::new(),
+        command_config: args.command_config.clone(),
+        output: Output::Table,
+    };
+    match args.bootstrap {
+        Some(_) => Some(flags),
+        None if args.at.is_none() && std::env::var_os("MINIKAFKA_BOOTSTRAP").is_none() => {
+            Some(LocalCluster::running_here()?.apply(&flags))
+        }
+        None => None,
+    }
+}
+
+async fn cluster_status(cluster: &Connection) -> Outcome<Status> {
+    #[derive(Deserialize)]
+    struct Diagnosis {
+        cause: String,
+        text: String,
+    }
+    match cluster.brokers()?.query_async::<Diagnosis>("explain", &[("cluster", String::new())]).await {
+        Ok(diagnosis) if diagnosis.cause == "nothing" => Ok(Status::Ready),
+        Ok(diagnosis) => Ok(Status::NotReady(vec![diagnosis.text])),
+        Err(failure) if failure.kind() == Kind::CannotConnect => Ok(Status::Unreachable),
+        Err(failure) => Err(failure),
     }
 }
 

@@ -1,21 +1,24 @@
 //! `minikafka produce`: writes each line of standard input as a record.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_client::{Client, Delivery, ProduceError, Record, Stored};
+use minikafka_client::{Client, Delivery, ProduceError, Record, Stored, TopicView};
 use minikafka_command::{Failure, LineError, Lines, Outcome, Output, Written, connect, errln, run, written};
-use minikafka_model::TraceId;
+use minikafka_model::{ErrorCode, TraceId};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::trace;
+use super::{topic, trace};
 use crate::args::Produce;
 
 /// Reading pauses while this many deliveries are pending.
 const MAX_PENDING: usize = 4096;
 /// The number of failures that are printed individually.
 const MAX_PRINTED_FAILURES: u64 = 10;
+/// Looking up the topic serves only a note, so it must not delay the write for long.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Writes every line and returns the first failure, if any.
 pub(crate) fn produce(args: &Produce) -> Outcome {
@@ -29,12 +32,31 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
             extra.push(("enable.idempotence", "true"));
         }
         let client = connect(&args.connection, &extra).await?;
+        let name = args.topic.name();
+        let error = describe(&client, name).await.and_then(|topic| topic.error);
+        let is_new = error == Some(ErrorCode::UnknownTopicOrPartition);
         let (config, written) = (client.config(), write_lines(args, trace_id, &client).await);
+        if is_new
+            && let Some(created) = describe(&client, name).await
+            && let Some(first) = created.partitions.values().next()
+        {
+            let layout = topic::layout(created.partitions.len() as i64, first.replicas.len() as i64);
+            errln!("note: topic {name} did not exist, and was created automatically: {layout}");
+        }
         written.map_err(|failure| failure.with_acks(config.acks).with_request_timeout(config.request_timeout))
     });
     // The trace is most useful when the write failed.
     let printed = trace_id.map_or(Ok(()), |id| trace::print(args, id));
     written.and(printed)
+}
+
+async fn describe(client: &Client, topic: &String) -> Option<TopicView> {
+    let admin = client.admin();
+    tokio::time::timeout(LOOKUP_TIMEOUT, admin.describe_topics(std::slice::from_ref(topic)))
+        .await
+        .ok()?
+        .ok()?
+        .pop()
 }
 
 /// Counts and the first failure.

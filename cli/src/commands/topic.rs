@@ -48,7 +48,17 @@ async fn create(args: &TopicCreate) -> Outcome {
     match result {
         Some(Ok(created)) => match args.connection.output {
             Output::Table if args.validate_only => print_line(&format!("Topic {name} could be created.")),
-            Output::Table => print_line(&format!("Created topic {name}.")),
+            Output::Table => {
+                print_line(&format!("Created topic {name}."))?;
+                // Standard output stays as Kafka's tool prints it.
+                if let Some((partitions, replicas)) = created.partitions.zip(created.replication_factor) {
+                    let is_default = args.replication_factor.is_none() && args.assignment.is_none();
+                    let advice =
+                        if is_default && replicas == 1 { "; --replication-factor chooses more" } else { "" };
+                    errln!("It has {}{advice}.", layout(partitions.into(), replicas.into()));
+                }
+                Ok(())
+            }
             Output::Json => print_line(
                 &json!({
                     "schema": 1,
@@ -64,6 +74,16 @@ async fn create(args: &TopicCreate) -> Outcome {
         Some(Err(error)) if args.if_not_exists && error.code == ErrorCode::TopicAlreadyExists => Ok(()),
         Some(Err(error)) => Err(refused(name, &error)),
         None => Err(Failure::error(format!("the broker's response omits topic {name}"))),
+    }
+}
+
+/// Formats the size of a topic, as in `3 partitions with 2 replicas each`.
+pub(super) fn layout(partitions: i64, replicas: i64) -> String {
+    let replicas = if replicas == 1 { "1 replica".to_owned() } else { format!("{replicas} replicas") };
+    if partitions == 1 {
+        format!("1 partition with {replicas}")
+    } else {
+        format!("{partitions} partitions with {replicas} each")
     }
 }
 

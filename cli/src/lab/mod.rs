@@ -4,7 +4,9 @@ mod disk;
 mod groups;
 mod nodes;
 mod rules;
+mod scenario;
 mod server;
+mod temporary;
 
 use minikafka_command::Outcome;
 use minikafka_lab::GroupAction;
@@ -17,6 +19,7 @@ pub(crate) async fn run(args: &Lab) -> Outcome {
     let (server, output) = (|| LabServer::find(&args.address), args.output);
     let action = match &args.command {
         LabCommand::Disk(disk) => return disk::run(disk, output),
+        LabCommand::Scenario(flags) => return scenario::run(flags, &args.address, output).await,
         LabCommand::Fail(rule) => return rules::add(&server()?, rule, output).await,
         LabCommand::Rules => return rules::print(&server()?.rules().await?, "no rules", output),
         LabCommand::Clear { rule } => {

@@ -29,7 +29,11 @@ pub(crate) struct Rules {
 
 impl LabServer {
     pub(crate) fn find(args: &LabAddress) -> Outcome<LabServer> {
-        let url = url(args)?;
+        LabServer::at(url(args)?)
+    }
+
+    /// `url` is the printed address of the UI, with its key.
+    pub(super) fn at(url: String) -> Outcome<LabServer> {
         let (base, key) = url.split_once("#key=").unwrap_or((&url, ""));
         let address = crate::ui::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
         let http = Http::at(address).with_token(Some(key)).with_timeout(TIMEOUT);
@@ -54,6 +58,10 @@ impl LabServer {
 
     pub(crate) async fn rules(&self) -> Outcome<Rules> {
         self.get("/v1/lab/rules").await
+    }
+
+    pub(super) async fn cancel_scenario(&self) -> Outcome<Value> {
+        self.http.delete_with_key("/v1/lab/scenarios", &self.key).await.map_err(failure)
     }
 
     pub(super) async fn clear(&self, rule: Option<u64>) -> Outcome<Rules> {

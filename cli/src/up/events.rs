@@ -67,8 +67,17 @@ pub(crate) enum Event<'a> {
         security: Option<&'a Path>,
         detached: bool,
     },
-    /// A process exited unexpectedly.
-    Ended { role: &'static str, id: i32, pid: u32, how: &'a str, log: &'a [String], restart: &'a str },
+    /// A process exited while the cluster runs.
+    Ended {
+        role: &'static str,
+        id: i32,
+        pid: u32,
+        how: &'a str,
+        log: &'a [String],
+        restart: &'a str,
+        /// Whether the lab ended it.
+        requested: bool,
+    },
     /// Processes were asked to stop.
     Stopping { role: &'static str, ids: &'a [i32] },
     /// A process is killed: it did not stop in time, or the user asked twice.
@@ -115,13 +124,16 @@ fn to_text(event: &Event<'_>) -> String {
         Event::Ready { ready_ms, bootstrap, ui, detached, data, security, .. } => {
             let stop =
                 if *detached { format!("`minikafka down --data-dir {data:?}`") } else { "Ctrl-C".to_owned() };
-            let first = bootstrap.split(',').next().unwrap_or(bootstrap);
             let seconds = Duration::from_millis(*ready_ms).as_secs_f64();
             let copies = bootstrap.split(',').count().min(3);
             // The default bootstrap address need not be typed.
-            let flag = if first == "127.0.0.1:9092" { String::new() } else { format!(" -b {first}") };
+            let flag = if bootstrap.starts_with("127.0.0.1:9092") {
+                String::new()
+            } else {
+                format!(" -b {bootstrap}")
+            };
             let (ui, kcat, flag) = match security {
-                None => ((*ui).to_owned(), format!("-b {first}"), flag),
+                None => ((*ui).to_owned(), format!("-b {bootstrap}"), flag),
                 Some(directory) => (
                     format!("{ui} (open the address with its key, from {:?})", ui_address_file(data)),
                     format!("-F {:?}", directory.join("librdkafka.properties")),
@@ -138,7 +150,8 @@ fn to_text(event: &Event<'_>) -> String {
                  {stop} stops the cluster; the data stays"
             )
         }
-        Event::Ended { role, id, pid, how, log, restart } => {
+        Event::Ended { role, id, how, requested: true, .. } => format!("lab: {role} {id} {how}"),
+        Event::Ended { role, id, pid, how, log, restart, .. } => {
             let mut text = format!("{role} {id} (pid {pid}) {how}; its last lines:\n");
             for line in *log {
                 text.push_str("  | ");
@@ -214,6 +227,6 @@ mod tests {
         };
         let text = to_text(&event);
         assert!(text.starts_with("ready after 0.81 s"), "{text}");
-        assert!(text.contains("produce orders -b 127.0.0.1:19092"), "{text}");
+        assert!(text.contains("produce orders -b 127.0.0.1:19092,127.0.0.1:19094"), "{text}");
     }
 }

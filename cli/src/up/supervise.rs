@@ -131,7 +131,8 @@ impl Supervisor<'_> {
             } else {
                 format!("{program} {role} --config {}", exit.node.config.display())
             };
-            Event::Ended { role, id, pid: exit.pid, how: &exit.how(), log: &exit.last_lines, restart }
+            let (pid, requested) = (exit.pid, exit.requested);
+            Event::Ended { role, id, pid, how: &exit.how(), log: &exit.last_lines, restart, requested }
                 .print(self.json);
             reported.insert(id, exit.pid);
         }

@@ -269,31 +269,31 @@ impl ProduceError {
             AttemptOutcome::Refused { error, .. } => {
                 let same = attempts.iter().filter(|attempt| attempt.code() == Some(error.code)).count();
                 let times = if same > 1 { format!(", {same} times") } else { String::new() };
-                let meaning = meaning(error.code);
-                return format!("{} answered {error}{meaning}{times}", name(last.broker));
+                return format!("{} responded {}{times}", name(last.broker), explained(error));
             }
-            AttemptOutcome::NoAnswer(error) => format!("{} gave no answer ({error})", name(last.broker)),
+            AttemptOutcome::NoAnswer(error) => format!("{} did not respond ({error})", name(last.broker)),
             AttemptOutcome::NotSent(error) => error.to_string(),
             AttemptOutcome::NoLeader => "the partition has no leader".to_owned(),
         };
         // Include the last broker error even if a different failure followed.
         match self.last_answer() {
-            Some(error) => format!("{current}; before that a broker answered {error}{}", meaning(error.code)),
+            Some(error) => format!("{current}; before that a broker responded {}", explained(error)),
             None => current,
         }
     }
 }
 
 /// Explains the error codes that concern replication.
-fn meaning(code: ErrorCode) -> &'static str {
-    match code {
+fn explained(error: &BrokerError) -> String {
+    let meaning = match error.code {
         ErrorCode::NotEnoughReplicas => " (too few in-sync replicas: nothing is stored)",
         ErrorCode::NotEnoughReplicasAfterAppend => " (stored by the leader, then too few in-sync replicas)",
         ErrorCode::RequestTimedOut => {
             " (stored by the leader, but an in-sync replica has not copied it, and the ISR did not change)"
         }
         _ => "",
-    }
+    };
+    format!("{error}{meaning}")
 }
 
 impl fmt::Display for ProduceError {
@@ -347,7 +347,7 @@ mod tests {
         let text = error.to_string();
         assert!(
             text.starts_with(
-                "orders-0: not delivered within 2000 ms: broker 1 answered NOT_ENOUGH_REPLICAS (19)"
+                "orders-0: not delivered within 2000 ms: broker 1 responded NOT_ENOUGH_REPLICAS (19)"
             ),
             "{text}"
         );

@@ -292,10 +292,10 @@ impl ClusterView<'_> {
             .map(|follower| format!("broker {} {}", follower.id, self.out_of_sync(leader, follower).1))
             .collect();
         let text = format!(
-            "The ISR of {} is {} (size {}), but acks=all needs {} (min.insync.replicas={}). Out of sync: {}.",
+            "{} has {} in-sync replica{}, but acks=all needs {} (min.insync.replicas={}). Out of sync: {}.",
             self.at(),
-            names(&leader.isr),
             leader.isr.len(),
+            if leader.isr.len() == 1 { "" } else { "s" },
             leader.needed,
             leader.configured,
             missing.join("; ")

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::explanation::{Cause, Diagnosis, Outcome, Source};
 use crate::query::PartitionQuery;
 use crate::report::NodeReport;
+use crate::time::Elapsed;
 use crate::view::{ClusterView, some_names};
 
 /// The number of members that the details describe.
@@ -205,7 +206,7 @@ fn change(rebalance: &Rebalance, now: WallMs) -> String {
     };
     let reason =
         rebalance.client_reason.as_ref().map_or_else(String::new, |reason| format!(", saying {reason:?}"));
-    format!("{} ms ago: {what}{reason}.", (now.0 - rebalance.at.0).max(0))
+    format!("{} ago: {what}{reason}.", Elapsed((now.0 - rebalance.at.0).max(0).unsigned_abs()))
 }
 
 fn details(diagnostics: &CoordinatorDiagnostics) -> Vec<String> {

@@ -5,6 +5,7 @@ use minikafka_model::BrokerId;
 use crate::explanation::{Cause, Verdict};
 use crate::query::{Acks, DEFAULT_TIMEOUT_MS};
 use crate::report::{Fetching, FollowerDiagnostics, ReplicaDiagnostics, Role, StreamDiagnostics};
+use crate::time::Elapsed;
 use crate::view::{ClusterView, SLOW_APPEND_MS, names};
 
 /// A follower whose next request takes longer than this is slow.
@@ -37,6 +38,17 @@ impl LaggingReplica {
     }
 }
 
+/// Describes each replica, and several silent ones together.
+fn sentences(lagging: &[LaggingReplica]) -> Vec<String> {
+    let (silent, others): (Vec<_>, Vec<_>) = lagging.iter().partition(|it| it.cause == Cause::FollowerSilent);
+    if silent.len() < 2 {
+        return lagging.iter().map(LaggingReplica::text).collect();
+    }
+    let ids: Vec<BrokerId> = silent.iter().map(|it| it.id).collect();
+    let together = format!("Brokers {} are in the ISR but are not responding.", names(&ids));
+    std::iter::once(together).chain(others.into_iter().map(LaggingReplica::text)).collect()
+}
+
 impl ClusterView<'_> {
     /// An accepted write waits for the leader's disk and, with acks=all, for every in-sync replica.
     pub(crate) fn delayed(&self) -> Option<Verdict> {
@@ -45,8 +57,7 @@ impl ClusterView<'_> {
             leader.followers.iter().filter(|it| self.query.acks == Acks::All && is_awaited(leader, it.id));
         let lagging: Vec<_> = members.filter_map(|member| self.lagging_replica(leader, member)).collect();
         let disk = self.leader_disk_problem().map(|problem| problem.text);
-        let text =
-            disk.into_iter().chain(lagging.iter().map(LaggingReplica::text)).collect::<Vec<_>>().join(" ");
+        let text = disk.into_iter().chain(sentences(&lagging)).collect::<Vec<_>>().join(" ");
         let disk_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
         let worst = lagging.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), it.delay_ms()));
         let waits = disk_ms + worst.map_or(0, LaggingReplica::delay_ms);
@@ -62,18 +73,19 @@ impl ClusterView<'_> {
         };
         if let Some((cause, because)) = self.isr_frozen(&stuck) {
             let text = format!(
-                "{text} It cannot be removed from the ISR ({}) because {because}. The write fails with \
+                "{text} {} cannot be removed from the ISR because {because}. The write fails with \
                  REQUEST_TIMED_OUT after {timeout} ms.",
-                names(&leader.isr)
+                if stuck.len() == 1 { "It" } else { "They" }
             );
             return Some(Verdict::times_out(cause, text));
         }
         let left = leader.isr.iter().filter(|id| stuck.iter().all(|it| it.id != **id)).count();
         if !stuck.is_empty() && left < leader.needed {
             let text = format!(
-                "{text} The ISR shrinks in about {} ms, with {left} of {} required replicas remaining. \
-                 This write fails with REQUEST_TIMED_OUT, and later writes fail with NOT_ENOUGH_REPLICAS.",
-                worst?.leaves_ms, leader.needed
+                "{text} The ISR shrinks to {left} of {} required replicas in about {}. This write times out, \
+                 and later writes fail with NOT_ENOUGH_REPLICAS.",
+                leader.needed,
+                Elapsed(worst?.leaves_ms)
             );
             return Some(Verdict::times_out(cause, text));
         }
@@ -168,7 +180,7 @@ impl ClusterView<'_> {
     /// Finds the causes that the fetch stream does not show, because all partitions share it.
     fn unable_to_fetch(&self, broker: BrokerId) -> Option<(Cause, String)> {
         if !self.brokers.contains_key(&broker) {
-            return Some((Cause::FollowerSilent, self.silent(broker)));
+            return Some((Cause::FollowerSilent, "is not responding".to_owned()));
         }
         let replica = self.replica_of(broker);
         if let Some(ReplicaDiagnostics { role: Role::Offline, offline_because: Some(why), .. }) = replica {
@@ -190,7 +202,7 @@ impl ClusterView<'_> {
     pub(crate) fn silent(&self, broker: BrokerId) -> String {
         let last_contact = self.liveness(broker).and_then(|liveness| liveness.heard_ms_ago);
         let last_contact =
-            last_contact.map_or_else(String::new, |ms| format!(" (last heartbeat {ms} ms ago)"));
+            last_contact.map_or_else(String::new, |ms| format!(" (last heartbeat {} ago)", Elapsed(ms)));
         format!("is not responding{last_contact}: it is down, paused or unreachable")
     }
 
@@ -203,7 +215,7 @@ impl ClusterView<'_> {
         let id = follower.id;
         let since = follower.caught_up_ms_ago.map_or_else(
             || "not caught up in this leader epoch".to_owned(),
-            |ms| format!("last caught up {ms} ms ago"),
+            |ms| format!("last caught up {} ago", Elapsed(ms)),
         );
         let (cause, why) = self.unable_to_fetch(id).unwrap_or_else(|| {
             if self.liveness(id).is_some_and(|liveness| liveness.fenced) {

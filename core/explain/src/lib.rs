@@ -19,6 +19,7 @@ mod query;
 mod report;
 mod risks;
 mod stability;
+mod time;
 mod trace;
 mod view;
 mod worst_partition;

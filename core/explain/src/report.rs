@@ -6,6 +6,7 @@ use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offse
 use serde::{Deserialize, Serialize};
 
 use crate::client_activity::FailedWrites;
+use crate::time::Elapsed;
 
 /// The result of querying one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,7 +131,7 @@ impl fmt::Display for Recent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ms_ago {
             0 => f.write_str(&self.text),
-            ms => write!(f, "{ms} ms ago: {}", self.text),
+            ms => write!(f, "{} ago: {}", Elapsed(ms), self.text),
         }
     }
 }

@@ -10,6 +10,7 @@ mod operation;
 mod predict;
 mod prediction;
 mod scenario;
+mod step_result;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -22,6 +23,7 @@ pub use operation::{GroupAction, GroupOutcome, Heal, RollingRestart, RuleStatus}
 pub use predict::predict;
 pub use prediction::{ActionRecord, Condition, Prediction, Status, check};
 pub use scenario::{Operation, Scenario, Step, scenarios};
+pub use step_result::{ReplicaLog, StepResult, WriteResult};
 pub use text::Text;
 pub use view::View;
 pub use write::{Acks, ProducerConfig, Write};

@@ -53,13 +53,16 @@ pub enum Condition {
     SlowWrite {
         at_least_ms: u64,
     },
+    /// The leader has at least this many records above the high watermark.
+    Uncommitted {
+        records: i64,
+    },
 }
 
 impl Condition {
     /// Evaluates the condition for the partition `key`, counting the writes sent after `since_ms`.
     pub fn holds(self, view: &View, key: &str, writes: &[Write], since_ms: u64) -> bool {
         let (partition, quorum) = (view.partitions.get(key).map(|row| &row.state), view.cluster.quorum);
-        let mut writes = writes.iter().filter(|write| write.sent_at_ms > since_ms);
         match self {
             Self::Fenced { broker } => view.nodes.get(&broker).is_some_and(|it| it.fenced),
             Self::Unfenced { broker, old_pid } => view
@@ -83,11 +86,24 @@ impl Condition {
                 .nodes
                 .values()
                 .any(|it| it.state.responds() && it.raft.as_ref().is_some_and(|raft| raft.active)),
-            Self::Write { outcome } => writes.any(|it| {
-                it.outcome == outcome || (outcome, it.outcome) == (Write::NO_RESPONSE, Write::NOT_SENT)
-            }),
-            Self::SlowWrite { at_least_ms } => writes.any(|it| it.took_ms >= Some(at_least_ms)),
+            Self::Write { .. } | Self::SlowWrite { .. } => self.matching_write(writes, since_ms).is_some(),
+            Self::Uncommitted { records } => view
+                .partitions
+                .get(key)
+                .and_then(|row| Some(row.log_end? - row.high_watermark?))
+                .is_some_and(|uncommitted| uncommitted >= records),
         }
+    }
+
+    /// The first write sent after `since_ms` that meets a condition on writes.
+    pub fn matching_write(self, writes: &[Write], since_ms: u64) -> Option<&Write> {
+        writes.iter().filter(|write| write.sent_at_ms > since_ms).find(|it| match self {
+            Self::Write { outcome } => {
+                it.outcome == outcome || (outcome, it.outcome) == (Write::NO_RESPONSE, Write::NOT_SENT)
+            }
+            Self::SlowWrite { at_least_ms } => it.took_ms >= Some(at_least_ms),
+            _ => false,
+        })
     }
 
     pub fn text(self, key: &str) -> Text {
@@ -125,6 +141,9 @@ impl Condition {
             Self::Write { outcome } => text!("Writes fail with {outcome}", "写入失败，错误为 {outcome}"),
             Self::SlowWrite { at_least_ms } => {
                 text!("Writes take at least {at_least_ms} ms", "写入至少耗时 {at_least_ms} 毫秒")
+            }
+            Self::Uncommitted { records } => {
+                text!("{records} records of {name} are not committed", "{name} 有 {records} 条记录尚未提交")
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::prediction::Condition;
 use crate::text;
 use crate::text::Text;
 use crate::write::{Acks, Write};
-use Operation::{Act, Await, AwaitPredictions, CompareFetchers, ElectUnclean, ExpectLoss};
+use Operation::{Act, Await, AwaitPredictions, CompareFetchers, ElectUnclean, ExpectLoss, SetAcks};
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Scenario {
@@ -36,6 +36,8 @@ pub enum Operation {
         acks: Acks,
     },
     Act(Action),
+    /// Restarts the producer with another `acks` setting.
+    SetAcks(Acks),
     /// Fails the scenario if the condition does not come true.
     Await(Condition),
     AwaitPredictions,
@@ -64,6 +66,9 @@ pub fn scenarios(voters: &[i32]) -> Vec<Scenario> {
         network_partition(),
         epoch_truncation(),
         quorum_loss(voters),
+        one_write(),
+        high_watermark(),
+        eligible_leader(),
     ]
 }
 
@@ -399,6 +404,99 @@ fn quorum_loss(voters: &[i32]) -> Scenario {
         conclusion: text!(
             "Every ISR change needs a controller majority. Writes time out until you heal the cluster.",
             "每次 ISR 变更都需要控制器多数派提交。恢复集群之前，写入会一直超时。"
+        ),
+    }
+}
+
+fn one_write() -> Scenario {
+    Scenario {
+        name: "one-write",
+        title: text!("What a write waits for", "一次写入在等待什么"),
+        summary: text!(
+            "acks=all and acks=1 beside a slow follower.",
+            "有慢 follower 时的 acks=all 与 acks=1。"
+        ),
+        steps: vec![
+            prepare(3, 2, Acks::All),
+            step(
+                text!("Add 300 ms to each append on broker 3", "让 broker 3 的每次追加慢 300 毫秒"),
+                &[
+                    Act(Action { delay_ms: Some(300), ..SlowDisk.on(3) }),
+                    Await(Condition::SlowWrite { at_least_ms: 300 }),
+                ],
+            ),
+            step(text!("Write with acks=1", "改用 acks=1 写入"), &[SetAcks(Acks::Leader), SUCCEEDS]),
+            step(text!("Restore the disk", "恢复磁盘"), &[Act(Heal.on(3))]),
+        ],
+        conclusion: text!(
+            "acks=all waits for the slowest member of the ISR, although min.insync.replicas=2 brokers have the \
+             record. acks=1 waits for no follower.",
+            "即使已有 min.insync.replicas=2 个 broker 拿到记录，acks=all 仍要等待 ISR 中最慢的成员。acks=1 不等待任何 follower。"
+        ),
+    }
+}
+
+fn high_watermark() -> Scenario {
+    Scenario {
+        name: "high-watermark",
+        title: text!("Acknowledged, but not committed", "已确认，却未提交"),
+        summary: text!("What holds the high watermark back?", "是什么挡住了高水位？"),
+        steps: vec![
+            prepare(3, 2, Acks::Leader),
+            step(
+                text!(
+                    "Stop the fetchers of broker 3. Writes succeed, and the high watermark stays",
+                    "停止 broker 3 的拉取。写入成功，高水位却不动"
+                ),
+                &[Act(StopFetching.on(3)), SUCCEEDS, Await(Condition::Uncommitted { records: 3 })],
+            ),
+            step(
+                text!(
+                    "Broker 3 leaves the ISR, and the high watermark jumps",
+                    "broker 3 离开 ISR，高水位随即跃升"
+                ),
+                &[leaves(3), SUCCEEDS],
+            ),
+            step(text!("Let it catch up", "让它追平"), &[Act(Heal.on(3)), joins(3)]),
+        ],
+        conclusion: text!(
+            "The high watermark is the smallest log end offset in the ISR. Consumers cannot read the records \
+             above it, even if acks=1 has acknowledged them.",
+            "高水位是 ISR 中最小的日志末端位移。其上的记录即使已被 acks=1 确认，消费者也读不到。"
+        ),
+    }
+}
+
+fn eligible_leader() -> Scenario {
+    Scenario {
+        name: "eligible-leader",
+        title: text!("An election from the ELR", "从 ELR 中选举"),
+        summary: text!(
+            "A replica outside the ISR that may still lead.",
+            "不在 ISR 中，却仍有资格当选的副本。"
+        ),
+        steps: vec![
+            prepare(2, 2, Acks::All),
+            step(
+                text!("Stop broker 2. The leader rejects writes", "停止 broker 2，leader 拒绝写入"),
+                &[Act(Stop.on(2)), leaves(2), AwaitPredictions, IS_REJECTED],
+            ),
+            step(
+                text!(
+                    "Kill broker 1 and start broker 2, which is elected",
+                    "杀掉 broker 1，启动 broker 2，它随即当选"
+                ),
+                &[Act(Kill.on(1)), Act(Start.on(2)), leads(2)],
+            ),
+            step(
+                text!("Start broker 1 and read the log back", "启动 broker 1，回读日志"),
+                &[Act(Start.on(1)), joins(1), SUCCEEDS, ExpectLoss(false)],
+            ),
+        ],
+        conclusion: text!(
+            "Nothing was committed while the ISR was below the minimum, so broker 2 still had every committed \
+             record.",
+            "ISR 低于下限期间没有任何记录被提交，所以 broker 2 仍然拥有全部已提交的记录。"
         ),
     }
 }

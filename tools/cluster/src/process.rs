@@ -21,6 +21,7 @@ const TAIL_LINES: usize = 8;
 pub(crate) struct Process {
     child: Child,
     terminating: bool,
+    killed: bool,
 }
 
 impl Process {
@@ -43,7 +44,7 @@ impl Process {
         }
         let child =
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()?;
-        Ok(Self { child, terminating: false })
+        Ok(Self { child, terminating: false, killed: false })
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -65,13 +66,21 @@ impl Process {
         }
         // Until the child is reaped its pid cannot be reused, and signalling it cannot fail.
         if self.running_pid().is_some() {
+            self.killed |= signal == Signal::KILL;
             let _ = kill_process(Pid::from_child(&self.child), signal);
         }
     }
 
     pub(crate) fn exit(&mut self, node: &Node) -> Option<Exit> {
         let status = self.status()?;
-        Some(Exit { node: node.clone(), pid: self.child.id(), status, last_lines: last_lines(&node.log()) })
+        let requested = self.killed || (self.terminating && status.success());
+        Some(Exit {
+            node: node.clone(),
+            pid: self.child.id(),
+            status,
+            requested,
+            last_lines: last_lines(&node.log()),
+        })
     }
 }
 
@@ -91,6 +100,8 @@ pub struct Exit {
     pub pid: u32,
     /// The exit code or the signal.
     pub status: ExitStatus,
+    /// Whether the supervisor killed it, or stopped it cleanly.
+    pub requested: bool,
     /// The end of the node's log.
     pub last_lines: Vec<String>,
 }

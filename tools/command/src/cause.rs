@@ -67,8 +67,9 @@ impl Connection {
             return failure;
         }
         // A pipe cannot be read again.
-        let command_config = self.command_config.clone().filter(|file| file.is_file());
-        match (Connection { command_config, bootstrap: self.servers(), ..self.clone() }).brokers() {
+        let flags = self.resolved().into_owned();
+        let command_config = flags.command_config.clone().filter(|file| file.is_file());
+        match (Connection { command_config, bootstrap: flags.servers(), ..flags }).brokers() {
             Ok(brokers) => failure.explained_by_brokers(&brokers),
             Err(_) => failure,
         }

@@ -34,6 +34,7 @@ fn bad_config(error: ConfigError) -> Failure {
 
 /// Applies the defaults, then the configuration file, then the command line.
 pub(crate) fn builder(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<ClientBuilder> {
+    let flags = &*flags.resolved();
     let millis = |time: Duration| time.as_millis().to_string();
     let timeout = flags.timeout.unwrap_or(DEFAULT_TIMEOUT);
     let delivery = flags.timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT);

@@ -88,7 +88,7 @@ impl Connection {
             return servers.clone();
         }
         let Some(file) = self.command_config.as_ref().filter(|_| self.bootstrap == BOOTSTRAP) else {
-            return self.bootstrap.clone();
+            return self.resolved().bootstrap.clone();
         };
         let Some(Ok(text)) = file.is_file().then(|| read_text(file)) else { return String::new() };
         let line = properties::parse(&text).into_iter().rfind(|(_, key, _)| key == KEY);

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use minikafka_client::{Acks, EnqueueError, Error, GaveUp, ProduceError};
+use minikafka_client::{Acks, AttemptOutcome, EnqueueError, Error, GaveUp, Persisted, ProduceError};
 use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation;
 use serde_json::json;
@@ -42,6 +42,8 @@ pub enum Kind {
 pub struct Failure {
     kind: Kind,
     message: String,
+    /// Replaces the message in text output when the cluster's report gives the details.
+    summary: Option<Box<str>>,
     hint: Option<String>,
     code: Option<ErrorCode>,
     retriable: bool,
@@ -101,6 +103,7 @@ impl Failure {
         Failure {
             kind,
             message: message.to_string(),
+            summary: None,
             hint: None,
             code: None,
             retriable: false,
@@ -234,7 +237,8 @@ impl From<minikafka_cluster::Error> for Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}", self.message)?;
+        let has_cause = self.report.as_deref().and_then(Report::cause).is_some();
+        write!(f, "error: {}", self.summary.as_deref().filter(|_| has_cause).unwrap_or(&self.message))?;
         if let Some(hint) = self.advice() {
             write!(f, "\n  {hint}")?;
         }
@@ -338,9 +342,30 @@ impl From<ProduceError> for Failure {
             retriable: error.is_retriable(),
             timed_out: matches!(error.gave_up(), GaveUp::Deadline { .. }),
             subjects: vec![Subject::Write(subject)],
+            summary: summary(&error).map(String::into_boxed_str),
             ..Failure::of(kind, &error)
         }
     }
+}
+
+/// Says in one line what the broker responded, and what became of the record.
+fn summary(error: &ProduceError) -> Option<String> {
+    // After any other outcome, an earlier response is no longer the reason.
+    let AttemptOutcome::Refused { error: response, .. } = &error.attempts().last()?.outcome else {
+        return None;
+    };
+    let limit = match error.gave_up() {
+        GaveUp::Deadline { limit } => format!(" after {limit:?}"),
+        _ => String::new(),
+    };
+    let record = if error.persisted() == Persisted::Maybe { "may be stored" } else { "is not stored" };
+    Some(format!(
+        "the write to {}-{} failed{limit} with {} ({}); the record {record}",
+        error.topic(),
+        error.partition(),
+        response.code.name(),
+        response.number
+    ))
 }
 
 #[cfg(test)]

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use minikafka_client::{ElectionType, PartitionIndex};
 use minikafka_lab::view::Role;
-use minikafka_lab::{Acks, Action, Operation, ProducerConfig, Scenario, Text, View, scenarios, text};
+use minikafka_lab::{
+    Acks, Action, Operation, ProducerConfig, Scenario, StepResult, Text, View, Write, scenarios, text,
+};
 use minikafka_watch::partition_key;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -15,6 +17,7 @@ use super::actions::Actions;
 use super::producer::LabProducer;
 use super::rules::Rules;
 use super::{fetchers, topics};
+use crate::agent::POLL_TIMEOUT;
 use crate::error::Error;
 use crate::hub::{self, Hub, INTERVAL};
 
@@ -42,6 +45,11 @@ struct Progress {
     topic: Option<String>,
     error: Option<String>,
     notes: Vec<Text>,
+    /// One entry per finished step. A step that waits for nothing has no settled state to show.
+    results: Vec<Option<StepResult>>,
+    /// The latest write that the current step waited for.
+    #[serde(skip)]
+    write: Option<Write>,
     #[serde(skip)]
     task: Option<AbortOnDropHandle<Option<()>>>,
 }
@@ -119,8 +127,18 @@ impl Runner {
             for operation in &step.operations {
                 self.perform(*operation).await?;
             }
+            let waits = step.operations.iter().any(|it| matches!(it, Operation::Await(_)));
+            let result = if waits { self.step_result().await } else { None };
+            self.update(|it| it.results.push(result));
         }
         Ok(())
+    }
+
+    async fn step_result(&self) -> Option<StepResult> {
+        self.hub.refresh(POLL_TIMEOUT).await;
+        let progress = &mut *self.progress.lock();
+        let key = partition_key(progress.topic.as_ref()?, 0);
+        StepResult::of(&self.hub.lock().view, &key, progress.write.take().as_ref())
     }
 
     async fn perform(&self, operation: Operation) -> Result<(), Error> {
@@ -132,7 +150,17 @@ impl Runner {
                 let (key, since) = (partition_key(&topic, 0), self.hub.now());
                 let holds =
                     |it: &mut hub::State| condition.holds(&it.view, &key, it.writes.make_contiguous(), since);
-                self.wait_until(&condition.text(&key).en, holds).await
+                self.wait_until(&condition.text(&key).en, holds).await?;
+                let write =
+                    condition.matching_write(self.hub.lock().writes.make_contiguous(), since).cloned();
+                let progress = &mut *self.progress.lock();
+                progress.write = write.or(progress.write.take());
+                Ok(())
+            }
+            Operation::SetAcks(acks) => {
+                let config = self.hub.lock().producer.clone();
+                let config = config.ok_or_else(|| Error::Unmet("the producer keeps running".to_owned()))?;
+                self.producer.start(ProducerConfig { acks, ..config }).await
             }
             Operation::AwaitPredictions => {
                 let decided = |it: &mut hub::State| it.last_action.as_ref().is_none_or(|it| !it.is_pending());

@@ -28,7 +28,13 @@ fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
     assert_eq!((result.cause, result.outcome, result.code), (Cause::IsrTooSmall, Outcome::Refused, Some(19)));
     has(
         &result.text,
-        &["(size 1)", "needs 2", "broker 2", "broker 3 is not responding", "last caught up 4000 ms ago"],
+        &[
+            "has 1 in-sync replica,",
+            "needs 2",
+            "broker 2",
+            "broker 3 is not responding",
+            "last caught up 4.0 s ago",
+        ],
     );
     let mut one = Cluster::healthy();
     one.leader().isr = vec![BrokerId(1)];

@@ -1,0 +1,158 @@
+//! `minikafka lab scenario`: runs a guided scenario, and prints its steps as they finish.
+
+use std::time::Duration;
+
+use minikafka_cluster::{StopSignals, supervisor_pid};
+use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
+use minikafka_lab::{StepResult, Text, scenarios};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::server::LabServer;
+use super::temporary::TemporaryCluster;
+use crate::args::{LabAddress, LabScenario, Language};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Names and titles are the same in every layout.
+const VOTERS: [i32; 3] = [101, 102, 103];
+
+#[derive(Deserialize)]
+struct Listing {
+    scenarios: Vec<Description>,
+}
+
+/// A scenario as the server words it for its cluster's layout.
+#[derive(Serialize, Deserialize)]
+struct Description {
+    name: String,
+    title: Text,
+    steps: Vec<Text>,
+    conclusion: Text,
+}
+
+#[derive(Deserialize)]
+struct Progress {
+    name: String,
+    status: String,
+    step: usize,
+    topic: Option<String>,
+    error: Option<String>,
+    notes: Vec<Text>,
+    #[serde(default)]
+    results: Vec<Option<StepResult>>,
+}
+
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    scenario: &'a Description,
+    results: &'a [Option<StepResult>],
+    notes: &'a [Text],
+}
+
+pub(super) async fn run(args: &LabScenario, address: &LabAddress, output: Output) -> Outcome {
+    let Some(name) = &args.name else { return list(args.lang, output) };
+    if scenarios(&VOTERS).iter().all(|it| it.name != name) {
+        return Err(Failure::of(Kind::NotFound, format!("there is no scenario {name:?}"))
+            .hint("`minikafka lab scenario` lists them"));
+    }
+    let mut signals = StopSignals::install()?;
+    let running = if args.combined { None } else { running_lab(address).await? };
+    let work = async {
+        if let Some(server) = &running {
+            errln!("using the running lab cluster; `minikafka lab heal` restores it afterwards");
+            return follow(server, name, args.lang, output).await;
+        }
+        errln!("using a temporary cluster, with a session timeout of 4 s and a lag limit of 6 s");
+        let cluster = TemporaryCluster::start(args.combined).await?;
+        follow(&cluster.lab()?, name, args.lang, output).await
+    };
+    tokio::select! {
+        outcome = Box::pin(work) => return outcome,
+        () = signals.recv() => {}
+    }
+    let interrupted = Failure::of(Kind::Interrupted, "interrupted");
+    let Some(server) = &running else { return Err(interrupted) };
+    server.cancel_scenario().await?;
+    Err(interrupted.hint("nodes may still be down; `minikafka lab heal` restores the cluster"))
+}
+
+fn list(language: Language, output: Output) -> Outcome {
+    let all = scenarios(&VOTERS);
+    if output == Output::Json {
+        return print_line(&serde_json::to_string(&all).map_err(Failure::error)?);
+    }
+    all.iter().try_for_each(|it| print_line(&format!("{:<20} {}", it.name, localized(&it.title, language))))
+}
+
+/// Returns the lab that the flags name, or that of the data directory's cluster if it runs with `--lab`.
+async fn running_lab(address: &LabAddress) -> Outcome<Option<LabServer>> {
+    let is_named = address.ui.is_some() || address.address_file.is_some();
+    if !is_named && supervisor_pid(&address.data_dir)?.is_none() {
+        return Ok(None);
+    }
+    let server = LabServer::find(address)?;
+    Ok((is_named || meta(&server, "cluster").await?["lab"] == true).then_some(server))
+}
+
+async fn meta(server: &LabServer, row: &str) -> Outcome<Value> {
+    Ok(server.get::<Value>("/v1/snapshot").await?["tables"]["meta"][row].clone())
+}
+
+async fn follow(server: &LabServer, name: &str, language: Language, output: Output) -> Outcome {
+    // A snapshot makes the server poll the nodes, on whose roles the steps depend.
+    meta(server, "cluster").await?;
+    let listing: Listing = server.get("/v1/lab/scenarios").await?;
+    let scenario = listing.scenarios.into_iter().find(|it| it.name == name).ok_or_else(|| {
+        Failure::of(Kind::NotFound, format!("the running cluster has no scenario {name:?}"))
+            .hint("restart it with this version of minikafka")
+    })?;
+    let print = |text: &str| if output == Output::Table { print_line(text) } else { Ok(()) };
+    server.post::<Value>(&format!("/v1/lab/scenarios/{name}"), &serde_json::Map::new()).await?;
+    print(&localized(&scenario.title, language))?;
+
+    let (mut announced, mut drawn, mut topic) = (0, 0, None);
+    let progress = loop {
+        let progress = Progress::deserialize(meta(server, "scenario").await?).map_err(Failure::error)?;
+        if progress.name != name || (topic.is_some() && topic != progress.topic) {
+            return Err(Failure::error("another scenario was started on this cluster"));
+        }
+        topic.clone_from(&progress.topic);
+        for (index, step) in scenario.steps.iter().enumerate().take(progress.step + 1) {
+            if index == announced {
+                print(&format!("\n{}. {}", index + 1, localized(step, language)))?;
+                announced += 1;
+            }
+            if let Some(result) = progress.results.get(index).filter(|_| index == drawn) {
+                let drawing = result.as_ref().map(StepResult::to_string).unwrap_or_default();
+                drawing.lines().try_for_each(|line| print(&format!("   {}", printable(line))))?;
+                drawn += 1;
+            }
+        }
+        if progress.status != "running" {
+            break progress;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+
+    print("")?;
+    progress.notes.iter().try_for_each(|note| print(&localized(note, language)))?;
+    if progress.status != "passed" {
+        let reason = progress.error.as_deref().unwrap_or("the scenario was cancelled");
+        return Err(Failure::error(format!("step {}: {}", progress.step + 1, printable(reason))).hint(
+            "an overloaded machine or another action on the cluster can change the course of a scenario",
+        ));
+    }
+    if output == Output::Table {
+        return print_line(&localized(&scenario.conclusion, language));
+    }
+    let report = Report { scenario: &scenario, results: &progress.results, notes: &progress.notes };
+    print_line(&serde_json::to_string(&report).map_err(Failure::error)?)
+}
+
+fn localized(text: &Text, language: Language) -> String {
+    printable(match language {
+        Language::En => &text.en,
+        Language::Zh => &text.zh,
+    })
+}

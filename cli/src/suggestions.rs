@@ -1,0 +1,95 @@
+//! Suggestions for likely guesses at a command, where similar spelling is no guide.
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+/// Replaces clap's own suggestion if `words`, the arguments after the program name, are a known guess.
+pub(crate) fn improve(mut error: clap::Error, words: &[String]) -> clap::Error {
+    let unknown = match error.kind() {
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        _ => None,
+    };
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    if let Some(tip) = unknown.and_then(|unknown| suggestion(&words, &unknown.to_string())) {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
+fn suggestion(words: &[&str], unknown: &str) -> Option<String> {
+    let is_node = |word: &str| word.ends_with(|c: char| c.is_ascii_digit()) && !word.starts_with('-');
+    let tip = match words {
+        ["status" | "state" | "ps" | "nodes", ..] => {
+            "`minikafka health` checks the cluster, and `minikafka lab status` lists its nodes"
+        }
+        [verb @ ("start" | "stop"), node, ..] if is_node(node) => {
+            return Some(format!("to {verb} one node, use `minikafka lab {verb} NODE`"));
+        }
+        ["start" | "run" | "serve", ..] | ["cluster", "start" | "up", ..] => {
+            "`minikafka up` starts a cluster"
+        }
+        ["stop" | "shutdown", ..] | ["cluster", "stop" | "down", ..] => "`minikafka down` stops the cluster",
+        [verb @ ("kill" | "pause" | "resume" | "restart" | "heal" | "scenario"), ..] => {
+            return Some(format!("use `minikafka lab {verb}`"));
+        }
+        [verb @ ("create" | "list" | "describe" | "delete" | "alter"), "topic" | "topics", ..]
+        | [verb @ ("create" | "list" | "describe")] => return Some(format!("use `minikafka topic {verb}`")),
+        [verb @ ("list" | "describe" | "delete"), "group" | "groups", ..] => {
+            return Some(format!("use `minikafka group {verb}`"));
+        }
+        ["consume", ..] if unknown == "--from-beginning" => "use `--from beginning`",
+        ["send" | "write" | "publish", ..] => "use `echo VALUE | minikafka produce TOPIC`",
+        ["read" | "tail" | "subscribe", ..] => "use `minikafka consume TOPIC`",
+        ["produce", ..] if !unknown.starts_with('-') || ["-m", "--message", "--value"].contains(&unknown) => {
+            "records come from standard input: `echo VALUE | minikafka produce TOPIC`"
+        }
+        ["topic", "create" | "alter", ..] if unknown == "-p" => "use `--partitions N`",
+        ["topic", "create", ..] if ["-r", "--rf", "--replicas"].contains(&unknown) => {
+            "use `--replication-factor R`"
+        }
+        _ => return None,
+    };
+    Some(tip.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::args::Arguments;
+
+    #[test]
+    fn deleting_something_else_is_not_taken_for_deleting_a_topic() {
+        assert_eq!(suggestion(&["delete", "records", "t"], "delete"), None);
+    }
+
+    #[test]
+    fn a_likely_guess_gets_one_right_tip() {
+        for (guess, tip) in [
+            ("status", "minikafka health"),
+            ("start", "minikafka up"),
+            ("start --base-port 26000", "minikafka up"),
+            ("stop", "minikafka down"),
+            ("stop 2", "minikafka lab stop NODE"),
+            ("kill 2", "minikafka lab kill"),
+            ("create topic x", "minikafka topic create"),
+            ("list groups", "minikafka group list"),
+            ("produce orders hello", "standard input"),
+            ("topic create t -p 3", "--partitions N"),
+            ("topic create t --replicas 3", "--replication-factor R"),
+            ("consume t --from-beginning", "--from beginning"),
+            ("topics list", "'topic'"),
+            ("produce orders --ack 1", "'--acks'"),
+        ] {
+            let words: Vec<String> = guess.split(' ').map(str::to_owned).collect();
+            let error = Arguments::try_parse_from(["minikafka"].into_iter().chain(guess.split(' ')))
+                .expect_err(guess);
+            let text = improve(error, &words).to_string();
+            let first = text.lines().find(|line| line.contains("tip:"));
+            assert!(first.is_some_and(|line| line.contains(tip)), "{guess}: {text}");
+        }
+    }
+}
