@@ -12,7 +12,7 @@ names = itertools.count(1)
 CPU_BOUND = {"test_bench", "test_chaos", "test_kafka_tools", "test_library", "test_matrix", "test_probe", "test_random_requests"}
 CPU_BOUND |= {"test_web_live", "test_web_replay"}
 # These files wait for minutes, so they start first.
-LONGEST = {"test_check", "test_tool_cases", "test_upgrade"}
+LONGEST = {"test_check", "test_guide", "test_tool_cases", "test_upgrade"}
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -1,4 +1,8 @@
-//! Checks that every seeded bug changes at least one transcript.
+//! Checks that every seeded bug changes at least one transcript, and the excerpts in the guide, which show
+//! some of these bugs.
+
+use std::fs;
+use std::path::Path;
 
 use minikafka_replication::SeededBug;
 
@@ -46,4 +50,45 @@ fn every_seeded_bug_changes_a_transcript() {
         }
     }
     assert!(missed.is_empty(), "no transcript notices {missed:?}");
+}
+
+/// A block that starts with `text transcript=FILE [bug=NAME]` must be an excerpt of that transcript's output.
+#[test]
+fn the_guide_quotes_real_transcripts() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut excerpts = 0;
+    for language in ["", "zh"] {
+        let entries = fs::read_dir(root.join("../../docs/guide").join(language)).expect("the guide");
+        for page in entries.map(|it| it.expect("an entry").path()).filter(|path| path.is_file()) {
+            for block in fs::read_to_string(&page).expect("a page").split("```text transcript=").skip(1) {
+                let (header, rest) = block.split_once('\n').expect("a block");
+                let (file, bug) = header.split_once(" bug=").map_or((header, None), |(file, name)| {
+                    let bug = SeededBug::ALL.iter().find(|bug| format!("{bug:?}") == name);
+                    (file, Some(*bug.expect("a seeded bug")))
+                });
+                let script = fs::read_to_string(root.join("tests/data").join(file)).expect("a transcript");
+                let (excerpt, actual) =
+                    (rest.split("\n```").next().unwrap_or(rest), world::run_with(&script, bug));
+                assert!(is_excerpt(excerpt, &actual), "{}:\n{excerpt}\nis not in:\n{actual}", page.display());
+                excerpts += 1;
+            }
+        }
+    }
+    assert!(excerpts > 0);
+}
+
+/// `...` stands for omitted lines, or for the rest of a line.
+fn is_excerpt(excerpt: &str, output: &str) -> bool {
+    let lines: Vec<&str> =
+        output.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
+    let equal = |(quoted, actual): (&str, &&str)| {
+        quoted.strip_suffix(" ...").map_or(quoted == *actual, |start| actual.starts_with(start))
+    };
+    let mut rest = &lines[..];
+    excerpt.split("\n...\n").all(|part| {
+        let length = part.lines().count();
+        let found =
+            rest.windows(length).position(|window| part.lines().map(str::trim).zip(window).all(equal));
+        found.inspect(|start| rest = &rest[start + length..]).is_some()
+    })
 }

@@ -31,6 +31,7 @@ transcripts! {
     kafka_14010_retry: "kafka-14010-isr-change-tried-again.txt",
     moved_between_streams: "moved-between-streams.txt",
     idle_follower_joins: "idle-follower-joins.txt",
+    kip_497_maximal_isr: "kip-497-maximal-isr.txt",
     kip_841_fenced: "kip-841-fenced-follower.txt",
     kip_903_wiped: "kip-903-wiped-follower.txt",
     kafka_15583_min_isr: "kafka-15583-high-watermark-frozen.txt",
