@@ -6,9 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use minikafka_command::{Brokers, Failure, Kind};
-
-use crate::tool::err;
+use minikafka_command::{Brokers, Failure, Kind, errln};
 
 /// The minimum time between queries, since a producer may report a timeout for every record.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -65,7 +63,7 @@ pub(crate) async fn print(failure: Failure) {
         state.brokers.clone().unwrap_or_default()
     };
     if let Some(report) = failure.query_brokers(&brokers).await {
-        err(format_args!("minikafka: {report}"));
+        errln!("minikafka: {report}");
     }
 }
 
@@ -74,6 +72,6 @@ pub(crate) async fn print_for_idle_read(topic: Option<&str>, partition: Option<i
     let failure = topic.map_or_else(timeout, |topic| timeout().about_read(topic, partition.as_slice()));
     let brokers = state().brokers.clone().unwrap_or_default();
     if let Some(report) = failure.query_brokers(&brokers).await.filter(|report| report.cause().is_some()) {
-        err(format_args!("minikafka: {report}"));
+        errln!("minikafka: {report}");
     }
 }
