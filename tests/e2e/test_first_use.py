@@ -32,16 +32,18 @@ def run(request, tmp_path):
 def test_commands_find_the_cluster_of_this_directory(run):
     assert run("health --live").stdout in ("ready\n", "alive\n")
     created = run("topic create plain")
-    assert created.stdout == "Created topic plain.\n"
-    assert created.stderr == NOTE + "It has 1 partition with 1 replica; --replication-factor chooses more.\n"
-    assert (
-        "2 partitions with 3 replicas each."
-        in run("topic create wide --partitions 2 --replication-factor 3").stderr
-    )
+    assert created.stderr == NOTE
+    assert created.stdout.splitlines() == [
+        "Created topic plain.",
+        "It has 1 partition with 1 replica; --replication-factor chooses more.",
+    ]
+    wide = run("topic create wide --partitions 2 --replication-factor 3")
+    assert "2 partitions with 3 replicas each." in wide.stdout
     assert "created automatically: 1 partition with 1 replica" in run("produce ordrs", "hi\n").stderr
     assert run("produce ordrs", "again\n").stderr == NOTE + "1 record delivered\n"
     assert run("consume ordrs --from beginning --exit-eof").stdout == "hi\nagain\n"
-    assert "wide-" in run("explain wide").stdout
+    explained = run("explain wide")
+    assert (explained.returncode, explained.stderr) == (0, NOTE)
     # A cluster that is named is never replaced.
     assert (
         "plain" not in run("topic list -b 127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096 --timeout 1s").stdout

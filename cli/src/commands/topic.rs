@@ -50,12 +50,11 @@ async fn create(args: &TopicCreate) -> Outcome {
             Output::Table if args.validate_only => print_line(&format!("Topic {name} could be created.")),
             Output::Table => {
                 print_line(&format!("Created topic {name}."))?;
-                // Standard output stays as Kafka's tool prints it.
                 if let Some((partitions, replicas)) = created.partitions.zip(created.replication_factor) {
                     let is_default = args.replication_factor.is_none() && args.assignment.is_none();
                     let advice =
                         if is_default && replicas == 1 { "; --replication-factor chooses more" } else { "" };
-                    errln!("It has {}{advice}.", layout(partitions.into(), replicas.into()));
+                    print_line(&format!("It has {}{advice}.", layout(partitions.into(), replicas.into())))?;
                 }
                 Ok(())
             }

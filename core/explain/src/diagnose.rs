@@ -291,11 +291,13 @@ impl ClusterView<'_> {
             .filter(|follower| !leader.isr.contains(&follower.id))
             .map(|follower| format!("broker {} {}", follower.id, self.out_of_sync(leader, follower).1))
             .collect();
+        let s = if leader.isr.len() == 1 { "" } else { "s" };
         let text = format!(
-            "{} has {} in-sync replica{}, but acks=all needs {} (min.insync.replicas={}). Out of sync: {}.",
+            "{} has {} in-sync replica{s} (broker{s} {}), but acks=all needs {} (min.insync.replicas={}). \
+             Out of sync: {}.",
             self.at(),
             leader.isr.len(),
-            if leader.isr.len() == 1 { "" } else { "s" },
+            names(&leader.isr),
             leader.needed,
             leader.configured,
             missing.join("; ")

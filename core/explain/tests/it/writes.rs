@@ -29,7 +29,7 @@ fn an_isr_below_the_minimum_refuses_and_says_who_is_missing() {
     has(
         &result.text,
         &[
-            "has 1 in-sync replica,",
+            "has 1 in-sync replica (broker 1),",
             "needs 2",
             "broker 2",
             "broker 3 is not responding",
