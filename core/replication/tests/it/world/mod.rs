@@ -34,7 +34,7 @@ pub(crate) struct World {
     fetches: BTreeMap<BrokerId, FetchState>,
     /// Responses in flight to each follower.
     responses: BTreeMap<BrokerId, VecDeque<Fetched>>,
-    transcript: BTreeMap<BrokerId, (Offset, Offset)>,
+    sent_offsets: BTreeMap<BrokerId, (Offset, Offset)>,
     /// Additional streams named by the script. Their wake-ups appear in the transcript.
     named_streams: BTreeSet<StreamId>,
     proposals: VecDeque<(BrokerId, IsrProposal)>,
@@ -62,7 +62,7 @@ impl World {
             replicas: BTreeMap::new(),
             fetches: BTreeMap::new(),
             responses: BTreeMap::new(),
-            transcript: BTreeMap::new(),
+            sent_offsets: BTreeMap::new(),
             named_streams: BTreeSet::new(),
             proposals: VecDeque::new(),
             hold_epochs: false,
@@ -232,7 +232,7 @@ impl World {
             acknowledged: Some(fetch.position),
             log_start: fetch.log_start,
             cannot_append: fetch.cannot_append,
-            told: self.transcript.get(&id).copied(),
+            told: self.sent_offsets.get(&id).copied(),
             marks_may_wait: false,
             limit: ReadLimit { max_bytes: 1 << 20, at_least_one: true },
         };
@@ -257,11 +257,11 @@ impl World {
         };
         match response {
             FollowerFetchResult::Read { plan, bounds } => {
-                self.transcript.insert(id, (bounds.high_watermark, bounds.log_start));
+                self.sent_offsets.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(plan.run().expect("readable").batches, bounds))
             }
             FollowerFetchResult::News { bounds } => {
-                self.transcript.insert(id, (bounds.high_watermark, bounds.log_start));
+                self.sent_offsets.insert(id, (bounds.high_watermark, bounds.log_start));
                 Some(data(Vec::new(), bounds))
             }
             FollowerFetchResult::Later => unreachable!("the limit is never zero here"),
@@ -323,7 +323,7 @@ impl World {
             let (now, brokers) = (self.at(), self.brokers.clone());
             let mut out = Vec::new();
             self.replica(*id).metadata(now, metadata, &brokers, &mut out);
-            self.transcript.remove(id);
+            self.sent_offsets.remove(id);
             self.perform(*id, out);
         }
     }
