@@ -54,6 +54,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    minikafka_node::protect_files(&loaded.resolved);
     let json = loaded.resolved.get(keys::MINIKAFKA_LOG_FORMAT) == Some("json");
     init_telemetry("info", if json { LogFormat::Json } else { LogFormat::Text });
     loaded.notes.iter().for_each(|note| tracing::warn!("{note}"));

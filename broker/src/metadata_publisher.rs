@@ -6,6 +6,7 @@ use minikafka_log_manager::{MetadataWentBack, RegisteredImage, Runtime};
 use minikafka_metadata::{ConfigResource, Delta, Image};
 use minikafka_model::Mono;
 use minikafka_model::config::{Dynamic, Key, keys};
+use minikafka_security::tls::ListenerTls;
 use tokio::sync::Notify;
 
 use crate::metadata_cache::MetadataCache;
@@ -16,6 +17,7 @@ use crate::settings::BrokerSettings;
 #[derive(Debug)]
 pub(crate) struct MetadataPublisher {
     pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) stores: Arc<[Arc<ListenerTls>]>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) logs: Arc<Logs>,
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -53,6 +55,8 @@ impl MetadataPublisher {
         let changed =
             delta.map_or(dynamic.broker.or(dynamic.all).is_some(), |it| it.configs.iter().any(broker_level));
         if changed {
+            let own = dynamic.broker.cloned().unwrap_or_default();
+            self.stores.iter().for_each(|stores| stores.reconfigure(&own));
             let threads = self.settings.config.int_now(keys::NUM_REPLICA_FETCHERS.name(), dynamic);
             self.replicas.fetcher_updates.put_threads(usize::try_from(threads).unwrap_or(1).max(1));
         }

@@ -16,6 +16,7 @@ mod lab;
 mod permissions;
 mod role;
 mod suggestions;
+mod table;
 mod ui;
 mod up;
 mod wait;

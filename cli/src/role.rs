@@ -45,6 +45,7 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
             command_for(config.roles())
         )));
     }
+    minikafka_node::protect_files(&config);
     let format = match config.get(keys::MINIKAFKA_LOG_FORMAT) {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,

@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use minikafka_client::Client;
 use minikafka_cluster::{Http, StopSignals};
-use minikafka_command::{Failure, Outcome, bare_address, errln, print_line, read_text};
+use minikafka_command::{ClientKind, Failure, Outcome, bare_address, errln, print_line, read_text};
 use minikafka_lab::view::Role;
 use minikafka_model::properties;
 use minikafka_node::net::{self, BoundSocket, Listener};
+use minikafka_security::config_provider::ConfigProviders;
 use minikafka_security::tls::TlsSettings;
 use minikafka_ui::{Agent, Launcher, Options, Server};
 
@@ -34,7 +35,9 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     }
     let settings = client_settings(args.command_config.as_deref())?;
     let mut client = Client::builder();
-    for (key, value) in &settings {
+    for (key, value) in
+        settings.iter().filter(|(key, _)| ClientKind::Admin.uses(key) && key != "request.timeout.ms")
+    {
         client = client.set(key, value).map_err(Failure::usage)?;
     }
     let recording = args.replay.as_deref().map(read_recording).transpose()?;
@@ -91,7 +94,15 @@ fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {
     let Some(file) = file else { return Ok(Vec::new()) };
     let text =
         read_text(file).map_err(|it| Failure::usage(format!("cannot read {}: {it}", file.display())))?;
-    Ok(properties::parse(&text).into_iter().map(|(_, key, value)| (key, value)).collect())
+    let (mut settings, mut providers) = (properties::parse(&text), ConfigProviders::default());
+    settings.retain(|(_, key, value)| !providers.set(key, value));
+    let resolve = |(line, key, value): (usize, String, String)| match providers
+        .resolve(&value, &|it| std::env::var(it).ok())
+    {
+        Ok(value) => Ok((key, value)),
+        Err(error) => Err(Failure::usage(format!("{}:{line}: {error}", file.display()))),
+    };
+    settings.into_iter().map(resolve).collect()
 }
 
 fn node_client(url: &str, settings: &[(String, String)]) -> Outcome<Http> {

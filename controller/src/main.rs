@@ -33,6 +33,7 @@ fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
 fn run() -> Result<(), (u8, String)> {
     let (file, set) = arguments().map_err(|text| (2, text))?;
     let loaded = load_config(Some(&file), environment(), &set).map_err(|e| (2, e.to_string()))?;
+    minikafka_node::protect_files(&loaded.resolved);
     let format = match loaded.resolved.get(keys::MINIKAFKA_LOG_FORMAT) {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,

@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use minikafka_security::rustls::ServerConfig;
+use minikafka_security::tls::{ClientAuth, ListenerTls};
 use minikafka_security::{PendingHandshakes, Secret, Stream, tls};
 use serde::Serialize;
 use tokio::net::TcpStream;
@@ -36,7 +36,7 @@ pub struct HttpAccess {
     pub(crate) restricted: bool,
     pub(crate) token: Option<Secret>,
     /// If set, only peers on loopback may use plain HTTP.
-    pub(crate) tls: Option<Arc<ServerConfig>>,
+    pub(crate) tls: Option<Arc<ListenerTls>>,
 }
 
 /// What an HTTP server serves.
@@ -115,8 +115,9 @@ impl Server {
     ) -> Result<(), axum::BoxError> {
         let mut first = [0];
         let (stream, needs_tls) = match &self.access.tls {
-            Some(config) if socket.peek(&mut first).await? > 0 && first == [TLS_HANDSHAKE] => {
-                (tls::accept(Arc::clone(config), socket).await?, false)
+            Some(stores) if socket.peek(&mut first).await? > 0 && first == [TLS_HANDSHAKE] => {
+                let config = stores.current().server_config(ClientAuth::None)?;
+                (tls::accept(Arc::new(config), socket).await?, false)
             }
             config => (Stream::Plain(socket), config.is_some() && !peer.ip().is_loopback()),
         };

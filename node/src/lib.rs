@@ -22,6 +22,7 @@ mod metrics;
 pub mod net;
 mod os_disk;
 mod panics;
+mod placeholders;
 pub mod platform;
 mod ready_file;
 mod security;
@@ -47,7 +48,7 @@ pub use http_guard::request_host;
 pub use http_thread::{HttpStartError, HttpThread};
 pub use idle_timeout::IdleTimeout;
 pub use load_config::{
-    ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text,
+    ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text, may_be_empty,
 };
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use minikafka_model::properties::parse as parse_properties;
@@ -55,7 +56,10 @@ pub use os_disk::OsDisk;
 pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds};
 pub use ready_file::{ReadyFile, ReadyFileError};
-pub use security::{NodeSecurity, SecurityError, http_access, restricts_http, warn_if_exposed};
+pub use security::{
+    NodeSecurity, SecurityError, http_access, keep_files_private, protect_files, restricts_http,
+    warn_if_exposed,
+};
 pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};

@@ -1,11 +1,15 @@
 //! The configuration of a node: a file, the environment and the command line, merged over the defaults.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use minikafka_model::config::{Given, Note, Problem, Resolved, Source, resolve};
+use minikafka_model::config::{Given, Note, Resolved, Source, broker_key, resolve};
 use minikafka_model::properties;
+use minikafka_security::sasl::JaasFile;
+
+use crate::placeholders::Placeholders;
 
 /// A validated configuration.
 #[derive(Debug, Clone)]
@@ -83,8 +87,11 @@ pub fn load_config_text(
         .into_iter()
         .map(|(line, key, value)| Given { key, value, source: Source::File { path: path.clone(), line } })
         .collect();
-    given.extend(environment.into_iter().filter_map(|(variable, value)| {
-        let key = key_of_variable(&variable).filter(|_| !value.is_empty())?;
+    let mut environment: Vec<(String, String)> = environment.into_iter().collect();
+    // `KAFKA_X` overrides `KAFKA_CFG_X`.
+    environment.sort_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
+    given.extend(environment.iter().cloned().filter_map(|(variable, value)| {
+        let key = key_of_variable(&variable).filter(|key| !value.is_empty() || may_be_empty(key))?;
         Some(Given { key, value, source: Source::Environment { variable } })
     }));
     given.extend(command_line.iter().map(|(key, value)| Given {
@@ -92,12 +99,49 @@ pub fn load_config_text(
         value: value.clone(),
         source: Source::CommandLine,
     }));
-    let found = resolve(given);
-    if found.problems.is_empty() {
+    let variables = BTreeMap::from_iter(environment);
+    let variable = |name: &str| variables.get(name).cloned();
+    let placeholders =
+        Placeholders::replace(&mut given, &|name| variable(name).or_else(|| std::env::var(name).ok()));
+    let mut found = resolve(given.clone());
+    if let Some(file) = JaasFile::from_environment(&variable).filter(|_| found.problems.is_empty()) {
+        given.extend(plain_users(&found.resolved, &file)?);
+        found = resolve(given);
+    }
+    let problems = placeholders.report(&mut found);
+    if problems.is_empty() {
         Ok(LoadedConfig { resolved: found.resolved, notes: found.notes })
     } else {
-        Err(ConfigProblems(found.problems.iter().map(Problem::to_string).collect()))
+        Err(ConfigProblems(problems))
     }
+}
+
+/// Whether an empty variable sets the key. Otherwise it counts as unset, as Compose files often leave it.
+pub fn may_be_empty(key: &str) -> bool {
+    key.ends_with("ssl.endpoint.identification.algorithm")
+}
+
+/// Returns a `sasl.jaas.config` from the JAAS file for each listener that offers PLAIN and has none.
+fn plain_users(config: &Resolved, file: &JaasFile) -> Result<Vec<Given>, ConfigProblems> {
+    let names = config.listeners().unwrap_or_default().into_iter().map(|listener| listener.name);
+    let lacks_users = |name: &String| {
+        let mechanisms = config.listener_text(name, "sasl.enabled.mechanisms").unwrap_or_default();
+        config.listener_protocol(name).uses_sasl()
+            && !config.controller_listeners().contains(name)
+            && mechanisms.split(',').any(|mechanism| mechanism.trim() == "PLAIN")
+            && config.listener_override(name, "plain.sasl.jaas.config").is_none()
+            && config.listener_text(name, "sasl.jaas.config").is_none()
+    };
+    let given = |name: String| {
+        let name = name.to_ascii_lowercase();
+        let module = file.module(&[&format!("{name}.KafkaServer"), "KafkaServer"], "PlainLoginModule");
+        Ok(Given {
+            key: format!("listener.name.{name}.plain.sasl.jaas.config"),
+            value: module.map_err(|error| ConfigProblems(vec![error.to_string()]))?,
+            source: Source::File { path: file.path.as_str().into(), line: 1 },
+        })
+    };
+    names.filter(lacks_users).map(given).collect()
 }
 
 /// Maps an environment variable to its key, if any: `_` is a dot, `__` an underscore and `___` a dash.
@@ -111,7 +155,16 @@ pub fn key_of_variable(variable: &str) -> Option<String> {
     }
     let name = variable.strip_prefix("KAFKA_CFG_").or_else(|| variable.strip_prefix("KAFKA_"))?;
     let key = name.to_ascii_lowercase().replace("___", "-").replace("__", "\0").replace('_', ".");
-    Some(key.replace('\0', "_")).filter(|key| !key.is_empty())
+    let mut key = key.replace('\0', "_");
+    // Bitnami's image knows these two listener names.
+    for name in ["ssl", "plaintext"].iter().filter(|_| variable.starts_with("KAFKA_CFG_")) {
+        let rest = key.strip_prefix(&format!("listener.name.sasl.{name}."));
+        // A listener named SASL has keys such as `ssl.client.auth`.
+        if let Some(rest) = rest.filter(|rest| broker_key(&format!("{name}.{rest}")).is_none()) {
+            key = format!("listener.name.sasl_{name}.{rest}");
+        }
+    }
+    Some(key).filter(|key| !key.is_empty())
 }
 
 #[cfg(test)]

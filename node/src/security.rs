@@ -4,8 +4,10 @@ use std::net::ToSocketAddrs;
 use std::sync::{Arc, OnceLock};
 
 use minikafka_model::config::{Resolved, SecurityProtocol, keys};
-use minikafka_security::tls::{ClientAuth, TlsSettings};
+use minikafka_security::tls::{ClientAuth, ListenerTls, TlsSettings};
 use minikafka_security::{Secret, SetupError};
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 use crate::certificates::{CertificateAuthority, CertificateError};
 use crate::http_access::HttpAccess;
@@ -105,10 +107,11 @@ fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityErr
     let trust_keys = ["ssl.truststore.location", "ssl.truststore.certificates"];
     let roles = config.roles();
     let settings = if trust_keys.iter().any(|key| config.listener_text(listener, key).is_some()) {
-        TlsSettings::of_listener(config, listener)
+        ListenerTls::load(config, listener)
     } else if roles.broker && roles.controller && config.get(keys::CONTROLLER_QUORUM_VOTERS).len() == 1 {
         let stores = process_stores()?;
         TlsSettings::load(&|key| stores.iter().find(|it| it.0 == key).map(|it| it.1.clone()))
+            .map(ListenerTls::from)
     } else {
         // The system's public CAs must not decide who is a node.
         return Err(SecurityError::NoTruststore(listener.to_owned()));
@@ -116,7 +119,7 @@ fn transport(config: &Resolved, listener: &str) -> Result<Transport, SecurityErr
     let subjects = config.get(keys::MINIKAFKA_NODE_SUBJECTS).unwrap_or_default().split(';').map(str::trim);
     let subjects = subjects.filter(|subject| !subject.is_empty()).map(str::to_owned).collect();
     settings
-        .and_then(|settings| Transport::mutual_tls(&settings, subjects))
+        .and_then(|settings| Transport::mutual_tls(settings, subjects))
         .map_err(|error| SecurityError::Stores(listener.to_owned(), error))
 }
 
@@ -140,7 +143,10 @@ pub fn http_access(config: &Resolved) -> Result<HttpAccess, SecurityError> {
     if token.is_some_and(|it| it.len() < MIN_TOKEN_LENGTH || !it.bytes().all(|it| it.is_ascii_graphic())) {
         return Err(SecurityError::WeakToken);
     }
-    let https = || TlsSettings::of_listener(config, "HTTP")?.server_config(ClientAuth::None).map(Arc::new);
+    let https = || {
+        let stores = ListenerTls::load(config, "HTTP")?;
+        stores.current().server_config(ClientAuth::None).map(|_| Arc::new(stores))
+    };
     let tls =
         config.get(keys::MINIKAFKA_HTTP_SSL_ENABLE).then(https).transpose().map_err(SecurityError::Https)?;
     Ok(HttpAccess { restricted: restricts_http(config), token: token.map(Secret::new), tls })
@@ -149,6 +155,20 @@ pub fn http_access(config: &Resolved) -> Result<HttpAccess, SecurityError> {
 /// Whether the node's HTTP routes need a token.
 pub fn restricts_http(config: &Resolved) -> bool {
     config.is_secured() || config.get(keys::MINIKAFKA_HTTP_TOKEN).is_some()
+}
+
+/// Makes the files that this process creates unreadable to other users if the node is secured. They hold records
+/// that ACLs protect, and the keys of SCRAM users.
+pub fn protect_files(config: &Resolved) {
+    if restricts_http(config) || config.is_given("minikafka.initial.scram.credentials") {
+        keep_files_private();
+    }
+}
+
+/// Makes the files that this process and its children create unreadable to other users.
+pub fn keep_files_private() {
+    let others = Mode::RWXG | Mode::RWXO;
+    umask(umask(others) | others);
 }
 
 /// Logs a warning for each address beyond loopback that accepts anonymous requests.

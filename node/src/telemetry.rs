@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
+use minikafka_model::text::printable;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -39,8 +40,10 @@ where
     ) -> fmt::Result {
         let metadata = event.metadata();
         write!(writer, "[{}] {} ", log_time(SystemTime::now()), metadata.level())?;
-        context.field_format().format_fields(writer.by_ref(), event)?;
-        writeln!(writer, " ({})", metadata.target())
+        // Messages quote names and values from clients, which must not be able to forge a line.
+        let mut message = String::new();
+        context.field_format().format_fields(Writer::new(&mut message), event)?;
+        writeln!(writer, "{} ({})", printable(&message), metadata.target())
     }
 }
 

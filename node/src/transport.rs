@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use minikafka_security::rustls::pki_types::CertificateDer;
 use minikafka_security::rustls::server::Acceptor;
 use minikafka_security::rustls::{ClientConfig, ServerConfig};
-use minikafka_security::tls::{self, ClientAuth, HandshakeError, TlsSettings};
+use minikafka_security::tls::{self, ClientAuth, HandshakeError, ListenerTls};
 use minikafka_security::{PendingHandshakes, SetupError, Stream};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -33,14 +32,14 @@ const MAX_PEEK_BACKOFF: Duration = Duration::from_millis(500);
 /// How many different failures are logged in one period of the [`WarningLimiter`], each once.
 const MAX_LOGGED_FAILURES: usize = 64;
 
+const VERSION_1: &str = "is X.509 v1, which cannot identify a node; issue it again with a subjectAltName";
+
 /// Secures the connections to and from one kind of listener. The default is plaintext.
 #[derive(Clone, Default)]
 pub struct Transport(Option<Arc<MutualTls>>);
 
 struct MutualTls {
-    server: Arc<ServerConfig>,
-    client: Arc<ClientConfig>,
-    certificate: Option<CertificateDer<'static>>,
+    stores: Arc<ListenerTls>,
     subjects: Vec<String>,
     pending: PendingHandshakes,
     warnings: WarningLimiter,
@@ -54,6 +53,10 @@ enum PeerError {
         "the certificate of {0:?} is not a node's; to admit it, add its subject to minikafka.node.subjects"
     )]
     NotANode(String),
+    #[error("the certificate of {0:?} {VERSION_1}")]
+    Version1(String),
+    #[error(transparent)]
+    Setup(#[from] SetupError),
 }
 
 impl fmt::Debug for Transport {
@@ -63,19 +66,23 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    pub(crate) fn mutual_tls(settings: &TlsSettings, subjects: Vec<String>) -> Result<Self, SetupError> {
-        let mut server = settings.server_config(ClientAuth::Required)?;
-        let mut client = settings.client_config()?;
-        server.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
-        client.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
-        Ok(Self(Some(Arc::new(MutualTls {
-            server: Arc::new(server),
-            client: Arc::new(client),
-            certificate: settings.certificate().map(|it| it.clone().into_owned()),
+    pub(crate) fn mutual_tls(stores: ListenerTls, subjects: Vec<String>) -> Result<Self, SetupError> {
+        if stores.current().certificate().is_some_and(tls::is_version_1) {
+            tracing::warn!("no other node can connect: this node's certificate {VERSION_1}");
+        }
+        let mutual = MutualTls {
+            stores: Arc::new(stores),
             subjects,
             pending: PendingHandshakes::default(),
             warnings: WarningLimiter::new(MAX_LOGGED_FAILURES, 1),
-        }))))
+        };
+        mutual.server().and(mutual.client())?;
+        Ok(Self(Some(Arc::new(mutual))))
+    }
+
+    /// The key store and trust store, unless this is plaintext.
+    pub fn stores(&self) -> Option<Arc<ListenerTls>> {
+        self.0.as_ref().map(|mutual| Arc::clone(&mutual.stores))
     }
 
     /// Whether peers are authenticated.
@@ -87,7 +94,8 @@ impl Transport {
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
         let Some(mutual) = &self.0 else { return Ok(Stream::Plain(socket)) };
         let (host, port) = (host.trim_matches(['[', ']']), socket.peer_addr()?.port());
-        mutual.require_node(tls::connect(Arc::clone(&mutual.client), host, socket).await).map_err(|error| {
+        let handshake = async { mutual.require_node(tls::connect(mutual.client()?, host, socket).await?) };
+        handshake.await.map_err(|error| {
             mutual.log(&format!("cannot authenticate the node at {}: {error}", host_port(host, port)));
             io::Error::other(error.to_string())
         })
@@ -100,7 +108,7 @@ impl Transport {
         let handshake = async {
             // A port probe closes without sending anything, which is not worth a warning.
             socket.peek(&mut [0]).await.ok().filter(|length| *length > 0)?;
-            Some(mutual.require_node(tls::accept(Arc::clone(&mutual.server), socket).await))
+            Some(async { mutual.require_node(tls::accept(mutual.server()?, socket).await?) }.await)
         };
         let reason = match mutual.pending.run(peer.ip(), Box::pin(handshake)).await.transpose()? {
             Ok(Ok(stream)) => return Some(stream),
@@ -129,15 +137,26 @@ impl Transport {
 }
 
 impl MutualTls {
-    fn require_node(&self, handshake: Result<Stream, HandshakeError>) -> Result<Stream, PeerError> {
-        let stream = handshake?;
+    fn server(&self) -> Result<Arc<ServerConfig>, SetupError> {
+        let mut config = self.stores.current().server_config(ClientAuth::Required)?;
+        config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+        Ok(Arc::new(config))
+    }
+
+    fn client(&self) -> Result<Arc<ClientConfig>, SetupError> {
+        let mut config = self.stores.current().client_config()?;
+        config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+        Ok(Arc::new(config))
+    }
+
+    fn require_node(&self, stream: Stream) -> Result<Stream, PeerError> {
         let peer = stream.peer_certificate();
         let subject = peer.and_then(tls::subject);
-        let is_own = peer.is_some() && peer == self.certificate.as_ref();
-        if is_own || subject.as_ref().is_some_and(|subject| self.subjects.contains(subject)) {
-            Ok(stream)
-        } else {
-            Err(PeerError::NotANode(subject.unwrap_or_default()))
+        let is_listed = subject.as_ref().is_some_and(|subject| self.subjects.contains(subject));
+        match peer.filter(|peer| is_listed || self.stores.is_own(peer)) {
+            None => Err(PeerError::NotANode(subject.unwrap_or_default())),
+            Some(peer) if tls::is_version_1(peer) => Err(PeerError::Version1(subject.unwrap_or_default())),
+            Some(_) => Ok(stream),
         }
     }
 

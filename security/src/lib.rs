@@ -1,9 +1,12 @@
 //! TLS and SASL for nodes and clients, configured with Kafka's keys.
 //!
 //! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the PLAIN and SCRAM
-//! exchanges without I/O. All cryptographic primitives come from `ring` and RustCrypto.
+//! exchanges without I/O. [`config_provider`] fetches secrets from variables and files.
+//! All cryptographic primitives come from `ring` and RustCrypto.
 
+pub mod config_provider;
 mod error;
+mod java_pattern;
 mod pending;
 pub mod sasl;
 mod secret;
@@ -11,6 +14,7 @@ mod stream;
 pub mod tls;
 
 pub use error::SetupError;
+pub use java_pattern::{JavaPattern, PatternError};
 pub use pending::{Abandoned, PendingHandshakes};
 pub use sasl::scram;
 pub use secret::{Secret, random_token};

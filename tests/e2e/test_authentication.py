@@ -359,8 +359,8 @@ def test_silent_connections_make_way(s):
 @pytest.mark.parametrize(
     ("key", "value", "message"),
     [
-        ("ssl.keystore.location", "old.jks", "keytool -importkeystore -srckeystore"),
-        ("ssl.truststore.location", "old.jks", "keytool -importkeystore -srckeystore"),
+        ("ssl.keystore.location", "old.jks", "truncated or damaged"),
+        ("ssl.truststore.location", "old.jks", "truncated or damaged"),
         ("ssl.keystore.location", "absent", "absent: cannot be read"),
         ("ssl.keystore.location", "cut.p12", "cannot be decoded as PKCS#12"),
         ("ssl.keystore.location", "ca.crt", "contains no private key"),

@@ -14,7 +14,9 @@ import test_config_nodes
 import test_config_topics
 import test_fast_failover
 import test_follower_reads
+import test_keys
 import test_node_security
+import test_secrets
 import test_throttles
 import test_transactions
 from cluster import ROOT
@@ -48,6 +50,7 @@ def test_every_working_key_has_a_test():
     members |= vars(test_compaction)
     members |= vars(test_fast_failover)
     members |= vars(test_follower_reads)
+    members |= vars(test_keys) | vars(test_secrets)
     members |= vars(test_node_security)
     members |= vars(test_throttles)
     members |= vars(test_transactions)

@@ -4,7 +4,9 @@ import json
 import subprocess
 
 import pytest
+from clients import ask
 from cluster import BINARY, ROOT, eventually
+from config_support import wait
 from standalone import Standalone
 
 ENCODINGS = {
@@ -225,3 +227,91 @@ def test_the_client_file_supplies_the_brokers_unless_a_flag_does(node, tmp_path)
     with Standalone(tmp_path) as cluster:
         other = cluster.add("node")
         assert b"orders" not in run("topic", "list", "--command-config", path, "-b", other.kafka).stdout
+
+
+@pytest.mark.parametrize("command", ["topic list", "kafka-topics --list"])
+def test_an_address_without_a_host_is_localhost(node, command):
+    assert b"orders" in run(*command.split(), "--bootstrap-server", ":" + node.kafka.split(":")[1]).stdout
+
+
+@pytest.mark.parametrize(
+    ("lines", "commands"),
+    [
+        ("request.timeout.ms=30000", "admin produce consume"),
+        ("request.timeout.ms=600000 linger.ms=100", "admin produce consume"),
+        ("transactional.id=a acks=1", "admin produce consume"),
+        ("max.block.ms=9223372036854775807 auto.offset.reset=by_duration:PT1H", "admin produce consume"),
+        ("acks=1 enable.idempotence=true delivery.timeout.ms=1 request.timeout.ms=9000", "admin consume"),
+        ("group.protocol=streams partition.assignment.strategy=com.example.Own", "admin produce"),
+    ],
+)
+def test_a_valid_client_file_stops_no_command(node, topic, tmp_path, lines, commands):
+    file = tmp_path / "client.properties"
+    file.write_text(lines.replace(" ", "\n"))
+    run("produce", topic, "-b", node.kafka, stdin=b"a\n")
+    by_kind = {
+        "admin": ["topic list", "topic list --timeout 5s", "kafka-topics --list"],
+        "produce": [
+            f"produce {topic}",
+            f"produce {topic} --timeout 20s",
+            f"kafka-console-producer --topic {topic}",
+        ],
+        "consume": [
+            f"consume {topic} --from beginning --exit-eof",
+            f"kafka-console-consumer --topic {topic} --partition 0 --offset earliest --max-messages 1",
+        ],
+    }
+    for command in (command for kind in commands.split() for command in by_kind[kind]):
+        run(*command.split(), "--bootstrap-server", node.kafka, "--command-config", file, stdin=b"a\n")
+
+
+def test_no_row_of_an_offsets_file_is_skipped_silently(node, tmp_path):
+    file = tmp_path / "offsets.csv"
+
+    def reset(text, *groups, code=0):
+        file.write_bytes(text)
+        flags = [word for group in groups for word in ("--group", group)]
+        command = "kafka-consumer-groups --reset-offsets --dry-run --export --bootstrap-server"
+        return run(*command.split(), node.kafka, "--from-file", file, *flags, code=code)
+
+    assert (
+        b"offsets.csv:3: the row has four columns"
+        in reset(b"orders,0,0\n\norders,1,1,200\n", "g", code=1).stderr
+    )
+    assert b"offsets.csv:1:" in reset(b"orders,1,1,200\n", "g", code=1).stderr
+    assert b"offsets.csv:2:" in reset(b"g,orders,0,0\r\nother,orders,0,0\r\n", "g").stderr
+    assert b"replaces an earlier one" in reset(b"orders,0,1\norders,0,0\n", "g").stderr
+    rows = b'"a\nb,""",orders,0,0\ng,orders,0,0\n'
+    assert reset(rows, 'a\nb,"', "g").stdout == rows + b"\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('{"partitions": [{"topic": "orders", "partition": "0"}]}', b'string "0", expected i32 at line 1'),
+        ('{"partitions": [{"topic": "orders" "partition": 0}]}', b"expected `,` or `}` at line 1"),
+        (" " * (17 << 20), b"larger than the limit of 16 MiB"),
+        ('{"partitions": [' + '{"a":0},' * 1_900_000 + "{}]}", b"No such field exists"),
+    ],
+    ids=["string", "syntax", "large", "many"],
+)
+def test_a_bad_election_file_gets_its_cause(node, tmp_path, text, cause):
+    file = tmp_path / "election.json"
+    file.write_text(text)
+    command = (
+        f"kafka-leader-election --election-type preferred --bootstrap-server {node.kafka} --path-to-json-file"
+    )
+    limited = ["sh", "-c", 'ulimit -v 1048576 && exec "$@"', "sh", BINARY, *command.split(), file]
+    result = subprocess.run(limited, capture_output=True, timeout=90, check=False)
+    assert result.returncode == 1 and cause in result.stderr, result.stderr
+
+
+def test_a_subscription_is_in_re2s_dialect(node):
+    def join(regex):
+        request = {"GroupId": "re2", "MemberId": "a" * 22, "MemberEpoch": 0, "RebalanceTimeoutMs": 1000}
+        request |= {"SubscribedTopicRegex": regex, "TopicPartitions": []}
+        return ask(node, "ConsumerGroupHeartbeat", 1, request)["ErrorCode"]
+
+    ask(node, "FindCoordinator", 2, {"Key": "re2"})
+    wait("the member joins", lambda: join(r"app-[\w-.]+") == 0)
+    assert join("(?!a).*") == 128

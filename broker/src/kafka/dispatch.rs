@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use minikafka_group::Caller;
 use minikafka_model::config::keys;
+use minikafka_security::tls::ListenerTls;
 use minikafka_wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use minikafka_wire::fetch::FetchRequest;
 use minikafka_wire::heartbeat::HeartbeatRequest;
@@ -48,6 +49,7 @@ use crate::settings::BrokerSettings;
 #[derive(Debug)]
 pub(crate) struct KafkaApis {
     pub(crate) settings: Arc<BrokerSettings>,
+    pub(crate) stores: Arc<[Arc<ListenerTls>]>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) logs: Arc<Logs>,
@@ -274,10 +276,24 @@ impl KafkaApis {
                 call.read_limited()?.later(|it| reassignments::list(it, forwarder.clone()))
             }
             ApiKey::IncrementalAlterConfigs => call.read_limited()?.later(|it| {
-                alter_configs::incremental(it, Arc::clone(&image), Arc::clone(settings), forwarder.clone())
+                let stores = Arc::clone(&self.stores);
+                alter_configs::incremental(
+                    it,
+                    Arc::clone(&image),
+                    Arc::clone(settings),
+                    stores,
+                    forwarder.clone(),
+                )
             }),
             ApiKey::AlterConfigs => call.read_limited()?.later(|it| {
-                alter_configs::replace(it, Arc::clone(&image), Arc::clone(settings), forwarder.clone())
+                let stores = Arc::clone(&self.stores);
+                alter_configs::replace(
+                    it,
+                    Arc::clone(&image),
+                    Arc::clone(settings),
+                    stores,
+                    forwarder.clone(),
+                )
             }),
             ApiKey::UnregisterBroker => {
                 call.read()?.later(|it| unregister_broker::handle(it, forwarder.clone()))

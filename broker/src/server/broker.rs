@@ -95,7 +95,9 @@ impl Broker {
         minikafka_node::warn_if_exposed(&settings.config);
         let secured = ListenerSecurity::load_all(&settings)?;
         let (logs, dir_lock) = crate::log_dir::open(&settings, clock.mono())?;
-        let components = Components::new(Arc::clone(&settings), security.clone(), clock, Arc::new(logs));
+        let stores = secured.values().filter_map(ListenerSecurity::stores).chain(security.brokers.stores());
+        let components =
+            Components::new(Arc::clone(&settings), security.clone(), stores.collect(), clock, Arc::new(logs));
 
         let (forwarder, forwards) = Forwarder::pair(settings.request_timeout);
         let producer_ids = Arc::clone(&components.producer_ids);

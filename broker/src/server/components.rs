@@ -6,6 +6,7 @@ use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
 use minikafka_model::config::{RACK_AWARE_SELECTOR, keys};
 use minikafka_node::{Clock, Faults, NodeSecurity, Shutdown};
+use minikafka_security::tls::ListenerTls;
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
@@ -29,6 +30,8 @@ pub(super) struct Components {
     pub(super) id: BrokerId,
     pub(super) settings: Arc<BrokerSettings>,
     pub(super) security: NodeSecurity,
+    /// The stores of the TLS listeners, which dynamic settings can replace.
+    pub(super) stores: Arc<[Arc<ListenerTls>]>,
     pub(super) clock: Clock,
     pub(super) faults: Arc<Faults>,
     pub(super) metadata: Arc<MetadataCache>,
@@ -47,6 +50,7 @@ impl Components {
     pub(super) fn new(
         settings: Arc<BrokerSettings>,
         security: NodeSecurity,
+        stores: Arc<[Arc<ListenerTls>]>,
         clock: Clock,
         logs: Arc<Logs>,
     ) -> Components {
@@ -87,6 +91,7 @@ impl Components {
             id,
             settings,
             security,
+            stores,
             clock,
             faults,
             metadata,
@@ -121,6 +126,7 @@ impl Components {
             rack_aware: self.settings.config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_AWARE_SELECTOR),
         });
         KafkaApis {
+            stores: Arc::clone(&self.stores),
             settings: Arc::clone(&self.settings),
             metadata: Arc::clone(&self.metadata),
             replicas: Arc::clone(&self.replicas),
@@ -178,6 +184,7 @@ impl Components {
 
     pub(super) fn metadata_publisher(&self) -> MetadataPublisher {
         MetadataPublisher {
+            stores: Arc::clone(&self.stores),
             applied: [&self.groups.metadata_applied, &self.transactions.metadata_applied].map(Arc::clone),
             settings: Arc::clone(&self.settings),
             metadata: Arc::clone(&self.metadata),

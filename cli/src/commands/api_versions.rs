@@ -1,12 +1,12 @@
 //! `minikafka api-versions`: lists the API versions that each broker and this client support.
 
-use comfy_table::{Table, presets};
 use minikafka_client::{Broker, Error, OfferedVersions};
 use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
 use minikafka_wire::ApiKey;
 use serde_json::{Value, json};
 
 use crate::args::ApiVersions;
+use crate::table::Table;
 
 type Offers = Vec<(Broker, Result<OfferedVersions, Error>)>;
 
@@ -37,8 +37,7 @@ fn table(offers: &Offers) -> String {
     let mut text = String::new();
     for (broker, offered) in offers {
         let Ok(offered) = offered else { continue };
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING).set_header(["KEY", "API", "BROKER VERSIONS", "CLIENT VERSIONS"]);
+        let mut table = Table::new(["KEY", "API", "BROKER VERSIONS", "CLIENT VERSIONS"]);
         for (key, versions) in offered.iter() {
             let ours =
                 ApiKey::from_code(key).map_or_else(|| "-".to_owned(), |api| api.api().versions.to_string());
@@ -46,7 +45,7 @@ fn table(offers: &Offers) -> String {
         }
         let features: Vec<String> =
             offered.features.iter().map(|(name, level)| format!("{name}={level}")).collect();
-        text.push_str(&format!("Broker {} at {}\n{}\n", broker.id, broker.address, table.trim_fmt()));
+        text.push_str(&format!("Broker {} at {}\n{}\n", broker.id, broker.address, table.render()));
         if !features.is_empty() {
             text.push_str(&format!("Features: {}\n", features.join(", ")));
         }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use comfy_table::{Table, presets};
 use minikafka_command::{Failure, Outcome, Output, errln, print_line, printable};
 use minikafka_explain::{ClientList, ListedClient};
 use minikafka_request_rules::LAB_CLIENT_ID;
 
 use super::diagnostics;
 use crate::args::Clients;
+use crate::table::Table;
 
 const OWN_CLIENTS: [&str; 3] = [LAB_CLIENT_ID, "minikafka-ui", "minikafka-cli"];
 
@@ -25,7 +25,6 @@ pub(crate) fn clients(args: &Clients) -> Outcome {
     if list.clients.is_empty() {
         return print_line("no clients in the last 15 minutes; --all includes minikafka's own");
     }
-    let mut table = Table::new();
     let header = [
         "CLIENT",
         "HOST",
@@ -40,18 +39,17 @@ pub(crate) fn clients(args: &Clients) -> Outcome {
         "KB/S OUT",
         "ERRORS",
     ];
-    table.load_style(presets::NOTHING).set_header(header);
+    let mut table = Table::new(header);
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
     for client in &list.clients {
-        table
-            .add_row(row(client).map(|cell| if cell.is_empty() { "-".to_owned() } else { printable(&cell) }));
+        table.add_row(row(client).map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }));
         let name = &client.identity.client_id;
         errors.extend(client.activity.errors.iter().map(|it| {
             format!("{name}: {} x {} in {}, the last {} s ago", it.count, it.error, it.api, it.ms_ago / 1000)
         }));
         warnings.extend(client.warnings.iter().map(|it| format!("{name} {}", it.text)));
     }
-    let mut lines = vec![table.trim_fmt()];
+    let mut lines = vec![table.render()];
     for (title, entries) in
         [("Errors", errors), ("Warnings", warnings)].into_iter().filter(|it| !it.1.is_empty())
     {

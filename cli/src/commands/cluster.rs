@@ -1,11 +1,11 @@
 //! `minikafka cluster info`.
 
-use comfy_table::{Table, presets};
 use minikafka_client::{ClusterDescription, ClusterNode};
 use minikafka_command::{Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
 use crate::args::ClusterInfo;
+use crate::table::Table;
 
 /// Prints the cluster id, controller and brokers.
 pub(crate) fn info(args: &ClusterInfo) -> Outcome {
@@ -28,8 +28,7 @@ fn state(node: &ClusterNode) -> &'static str {
 }
 
 fn table(cluster: &ClusterDescription) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["BROKER", "ADDRESS", "RACK", "STATE", ""]);
+    let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE", ""]);
     for (id, node) in &cluster.nodes {
         let takes_admin = if cluster.controller == Some(*id) { "takes admin requests" } else { "" };
         table.add_row([
@@ -40,7 +39,7 @@ fn table(cluster: &ClusterDescription) -> String {
             takes_admin.to_owned(),
         ]);
     }
-    format!("Cluster: {}\n{}", cluster.cluster_id.as_deref().unwrap_or("unknown"), table.trim_fmt())
+    format!("Cluster: {}\n{}", cluster.cluster_id.as_deref().unwrap_or("unknown"), table.render())
 }
 
 fn object(cluster: &ClusterDescription) -> Value {

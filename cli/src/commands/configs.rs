@@ -1,6 +1,5 @@
 //! `minikafka configs`: describes and changes topic and broker configs.
 
-use comfy_table::{Table, presets};
 use minikafka_client::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use minikafka_command::{Connection, Failure, Outcome, Output, connect, key_and_value, print_line, run};
 use minikafka_model::BrokerId;
@@ -9,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::warnings;
 use crate::args::{ConfigEntity, Configs, ConfigsDescribe};
+use crate::table::Table;
 
 /// `minikafka configs ...`.
 pub(crate) fn configs(args: &Configs) -> Outcome {
@@ -74,8 +74,7 @@ async fn describe(args: &ConfigsDescribe) -> Outcome {
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     match args.connection.output {
         Output::Table => {
-            let mut table = Table::new();
-            table.load_style(presets::NOTHING).set_header(["KEY", "VALUE", "SET BY", "OVERRIDES"]);
+            let mut table = Table::new(["KEY", "VALUE", "SET BY", "OVERRIDES"]);
             for entry in &entries {
                 table.add_row([
                     entry.name.clone(),
@@ -84,7 +83,7 @@ async fn describe(args: &ConfigsDescribe) -> Outcome {
                     overridden_values(entry),
                 ]);
             }
-            print_line(&table.trim_fmt())
+            print_line(&table.render())
         }
         Output::Json => {
             let configs: Vec<Value> = entries.iter().map(object).collect();

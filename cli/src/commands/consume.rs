@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
 use minikafka_client::{Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Start};
 use minikafka_command::{
-    Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect, errln, run, run_member,
-    written,
+    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect_as, errln, run,
+    run_member, written,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
     run(async {
         // Report an out-of-range offset instead of resetting it.
         let extra = settings(args, &[("auto.offset.reset", "none")]);
-        let client = connect(&args.connection, &extra).await?;
+        let client = connect_as(&args.connection, ClientKind::Consumer, &extra).await?;
         read(args, &client, &template).await
     })
 }
@@ -103,7 +103,7 @@ async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: 
     let extra = settings(args, &[("auto.offset.reset", reset), ("group.id", group)]);
     let interrupted = || Err(Failure::of(Kind::Interrupted, "interrupted"));
     let setup = async {
-        let client = connect(&args.connection, &extra).await?;
+        let client = connect_as(&args.connection, ClientKind::Consumer, &extra).await?;
         Outcome::Ok((partitions(args, &client).await?.len(), client))
     };
     let (count, client) = tokio::select! {

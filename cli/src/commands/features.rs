@@ -1,11 +1,11 @@
 //! `minikafka features`: shows and changes the finalized feature levels.
 
-use comfy_table::{Table, presets};
 use minikafka_client::{Client, FeatureChange, FeatureUpdate, OfferedVersions};
 use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
 use crate::args::Features;
+use crate::table::Table;
 
 /// Updates the given levels, or lists all levels if none are given.
 pub(crate) fn features(args: &Features) -> Outcome {
@@ -47,13 +47,12 @@ async fn set(args: &Features, client: &Client) -> Outcome {
 }
 
 fn table(offered: &OfferedVersions) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["FEATURE", "LEVEL", "SUPPORTED"]);
+    let mut table = Table::new(["FEATURE", "LEVEL", "SUPPORTED"]);
     for (name, (min, max)) in &offered.supported_features {
         let level = offered.features.get(name).copied().unwrap_or(0);
         table.add_row([name.clone(), level.to_string(), format!("{min} to {max}")]);
     }
-    table.trim_fmt()
+    table.render()
 }
 
 fn object(offered: &OfferedVersions) -> Value {

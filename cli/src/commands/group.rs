@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use comfy_table::{Table, presets};
 use futures::{StreamExt, stream};
 use minikafka_client::{Admin, Error, GroupListing, ResetTo, TopicPartition};
 use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
@@ -10,6 +9,7 @@ use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde::Serialize;
 
 use crate::args::{Group, GroupDelete, GroupReset, Position};
+use crate::table::Table;
 
 /// How many groups `list` describes at a time.
 const CONCURRENCY: usize = 32;
@@ -319,7 +319,9 @@ fn cell(value: Option<impl ToString>) -> String {
 fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
     // Other clients choose the ids, which must not control the terminal.
     let rows = rows.map(|row| row.map(|text| text.replace(char::is_control, "\u{fffd}")));
-    Table::new().load_style(presets::NOTHING).set_header(header).add_rows(rows).trim_fmt()
+    let mut table = Table::new(header);
+    rows.into_iter().for_each(|row| table.add_row(row));
+    table.render()
 }
 
 fn print(output: Output, text: &str, body: impl Serialize) -> Outcome {

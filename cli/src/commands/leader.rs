@@ -1,12 +1,12 @@
 //! `minikafka leader`: triggers elections and lists the leader epochs of a partition.
 
-use comfy_table::{Table, presets};
 use minikafka_client::{Client, ElectionType, Error, OffsetSpec};
-use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
+use minikafka_command::{Failure, Kind, Outcome, Output, connect, describe_permitted, print_line, run};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
 use crate::args::{Election, Leader, LeaderElect, LeaderHistory};
+use crate::table::Table;
 
 /// The history is limited to this many of the latest epochs.
 const MAX_EPOCHS: usize = 1000;
@@ -118,7 +118,7 @@ async fn epoch_ranges(client: &Client, topic: &str, partition: i32) -> Result<Ve
 async fn history(args: &LeaderHistory) -> Outcome {
     let client = connect(&args.connection, &[]).await?;
     let (topic, partition) = (args.topic.name(), args.partition);
-    let topics = client.admin().describe_topics(std::slice::from_ref(topic)).await?;
+    let topics = describe_permitted(&client.admin(), std::slice::from_ref(topic)).await?;
     let known = topics.first().is_some_and(|found| found.partitions.contains_key(&PartitionIndex(partition)));
     if !known {
         return Err(Failure::of(Kind::NotFound, format!("there is no partition {topic}-{partition}")));
@@ -126,8 +126,7 @@ async fn history(args: &LeaderHistory) -> Outcome {
     let epoch_ranges = epoch_ranges(&client, topic, partition).await?;
     match args.connection.output {
         Output::Table => {
-            let mut table = Table::new();
-            table.load_style(presets::NOTHING).set_header(["LEADER EPOCH", "START", "END", "RECORDS"]);
+            let mut table = Table::new(["LEADER EPOCH", "START", "END", "RECORDS"]);
             for range in &epoch_ranges {
                 let (from, to) = (range.from, range.to);
                 table.add_row([
@@ -137,7 +136,7 @@ async fn history(args: &LeaderHistory) -> Outcome {
                     to.since(from).to_string(),
                 ]);
             }
-            print_line(&table.trim_fmt())
+            print_line(&table.render())
         }
         Output::Json => {
             let epochs: Vec<Value> = epoch_ranges

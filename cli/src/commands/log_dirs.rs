@@ -1,12 +1,12 @@
 //! `minikafka log-dirs`: shows the disk usage of brokers and replicas.
 
-use comfy_table::{Table, presets};
 use minikafka_client::LogDir;
 use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
 use minikafka_model::BrokerId;
 use serde_json::{Value, json};
 
 use crate::args::LogDirs;
+use crate::table::Table;
 
 pub(crate) fn log_dirs(args: &LogDirs) -> Outcome {
     let topics = args.topics.names();
@@ -50,15 +50,7 @@ fn mib(bytes: i64) -> String {
 }
 
 fn directories(found: &[(BrokerId, LogDir)]) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header([
-        "BROKER",
-        "DIRECTORY",
-        "STATE",
-        "REPLICAS",
-        "SIZE",
-        "FREE",
-    ]);
+    let mut table = Table::new(["BROKER", "DIRECTORY", "STATE", "REPLICAS", "SIZE", "FREE"]);
     for (broker, dir) in found {
         table.add_row([
             broker.to_string(),
@@ -69,12 +61,11 @@ fn directories(found: &[(BrokerId, LogDir)]) -> String {
             dir.usable_bytes.map_or_else(|| "-".to_owned(), mib),
         ]);
     }
-    table.trim_fmt()
+    table.render()
 }
 
 fn replicas(found: &[(BrokerId, LogDir)]) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["TOPIC", "PARTITION", "BROKER", "BYTES", "LAG"]);
+    let mut table = Table::new(["TOPIC", "PARTITION", "BROKER", "BYTES", "LAG"]);
     let mut rows: Vec<(&str, i32, i32, i64, i64)> = found
         .iter()
         .flat_map(|(broker, dir)| dir.replicas.iter().map(move |replica| (broker, replica)))
@@ -92,7 +83,7 @@ fn replicas(found: &[(BrokerId, LogDir)]) -> String {
             lag.to_string(),
         ]);
     }
-    table.trim_fmt()
+    table.render()
 }
 
 fn object(broker: BrokerId, dir: &LogDir) -> Value {

@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use minikafka_command::{Failure, Kind, Outcome, Written, errln, written};
+use minikafka_command::{Failure, Kind, Outcome, Written, errln, printable_lines, written};
 use minikafka_kafka_tools::{RecordText, batch_text, dump_segment, dump_text};
 use minikafka_node::OsDisk;
 use minikafka_storage::dump::{DumpError, dump_file};
@@ -46,7 +46,7 @@ fn log(args: &LogDump, file: &Path, out: &mut impl Write) -> Outcome<Written> {
             result = if args.json {
                 put_json(out, &batch)
             } else {
-                out.write_all(batch_text(&batch, RecordText::All).as_bytes())
+                out.write_all(printable_lines(&batch_text(&batch, RecordText::All)).as_bytes())
             };
         }
     })

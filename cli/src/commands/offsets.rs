@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use comfy_table::{Table, presets};
 use minikafka_client::{Client, Error, FoundOffset, OffsetSpec};
 use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde_json::{Value, json};
 
 use crate::args::{Offsets, Position};
+use crate::table::Table;
 
 type Partition = (String, i32);
 type Found = BTreeMap<Partition, Result<FoundOffset, Error>>;
@@ -67,8 +67,7 @@ async fn print_ranges(args: &Offsets, client: &Client, partitions: &[Partition])
         list_offsets(client, partitions, OffsetSpec::Latest)
     );
     let mut failure = None;
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["TOPIC", "PARTITION", "START", "END", "RECORDS"]);
+    let mut table = Table::new(["TOPIC", "PARTITION", "START", "END", "RECORDS"]);
     let mut objects: Vec<Value> = Vec::new();
     for place in partitions {
         let (from, to) = (take(&first, place, &mut failure), take(&last, place, &mut failure));
@@ -108,8 +107,7 @@ async fn print_position(
     };
     let found = list_offsets(client, partitions, spec).await;
     let mut failure = None;
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["TOPIC", "PARTITION", "OFFSET"]);
+    let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
     let mut objects: Vec<Value> = Vec::new();
     for place in partitions {
         let offset = take(&found, place, &mut failure).map(|offset| offset.plus(-back).max(Offset::ZERO));
@@ -123,7 +121,7 @@ async fn print_position(
 
 fn print(args: &Offsets, table: &Table, objects: &[Value]) -> Outcome {
     match args.connection.output {
-        Output::Table => print_line(&table.trim_fmt()),
+        Output::Table => print_line(&table.render()),
         Output::Json => print_line(&json!({"schema": 1, "partitions": objects}).to_string()),
     }
 }

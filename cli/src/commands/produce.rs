@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_client::{Client, Delivery, ProduceError, Record, Stored, TopicView};
-use minikafka_command::{Failure, LineError, Lines, Outcome, Output, Written, connect, errln, run, written};
+use minikafka_command::{
+    ClientKind, Failure, LineError, Lines, Outcome, Output, Written, connect_as, errln, run, written,
+};
 use minikafka_model::{ErrorCode, TraceId};
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -31,7 +33,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         if args.idempotent {
             extra.push(("enable.idempotence", "true"));
         }
-        let client = connect(&args.connection, &extra).await?;
+        let client = connect_as(&args.connection, ClientKind::Producer, &extra).await?;
         let name = args.topic.name();
         let error = describe(&client, name).await.and_then(|topic| topic.error);
         let is_new = error == Some(ErrorCode::UnknownTopicOrPartition);

@@ -2,12 +2,12 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use comfy_table::{Table, presets};
 use minikafka_client::{QuorumDescription, QuorumReplica};
 use minikafka_command::{Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
 use crate::args::Quorum;
+use crate::table::Table;
 
 /// `minikafka quorum ...`.
 pub(crate) fn quorum(args: &Quorum) -> Outcome {
@@ -60,15 +60,7 @@ fn replication(quorum: &QuorumDescription) -> String {
         time.map_or_else(|| "-".to_owned(), |time| format!("{} ms ago", (now - time).max(0)))
     };
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header([
-        "NODE",
-        "ROLE",
-        "LOG END",
-        "LAG",
-        "LAST FETCH",
-        "CAUGHT UP",
-    ]);
+    let mut table = Table::new(["NODE", "ROLE", "LOG END", "LAG", "LAST FETCH", "CAUGHT UP"]);
     for (replica, role) in members(quorum) {
         table.add_row([
             replica.id.to_string(),
@@ -79,7 +71,7 @@ fn replication(quorum: &QuorumDescription) -> String {
             age(replica.last_caught_up),
         ]);
     }
-    table.trim_fmt()
+    table.render()
 }
 
 fn object(quorum: &QuorumDescription) -> Value {

@@ -1,6 +1,5 @@
 //! `produce --trace`: prints the path of the written records across all nodes.
 
-use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use minikafka_command::{BOOTSTRAP, Failure, Outcome, Output};
@@ -39,7 +38,7 @@ pub(super) fn print(args: &Produce, trace: TraceId) -> Outcome {
         Output::Json => response.to_string(),
         Output::Table => to_text(&response),
     };
-    writeln!(io::stdout(), "{text}").map_err(Failure::error)
+    minikafka_command::print_line(&text)
 }
 
 fn to_text(response: &Value) -> String {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_client::{Client, PartitionView, TopicView};
-use minikafka_command::{Outcome, Output, Written, connect, errln, written};
+use minikafka_command::{Outcome, Output, Written, connect, describe_permitted, errln, written};
 use minikafka_model::{BrokerId, PartitionIndex};
 use serde_json::json;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ async fn snapshot(client: &Client, names: &[String]) -> Result<Snapshot, minikaf
     let topics: Vec<TopicView> = if names.is_empty() {
         client.admin().describe_all_topics().await?.topics.into_values().collect()
     } else {
-        client.admin().describe_topics(names).await?
+        describe_permitted(&client.admin(), names).await?
     };
     let partitions = topics.into_iter().flat_map(|topic| {
         let name = topic.name;

@@ -4,16 +4,24 @@
 //! orphaned processes, and exits with the node's exit code. With `MINIKAFKA_LAB` it also lets a UI server
 //! watch, stop and start the node.
 
+mod bitnami;
+mod listeners;
 mod process;
+mod role;
+mod secret_files;
 mod settings;
+mod sources;
+mod zookeeper;
 
 use std::collections::BTreeMap;
+use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use minikafka_cluster::{Http, Signal};
-use minikafka_command::{Failure, Outcome, read_text};
+use minikafka_command::{Failure, Outcome, errln, read_text};
 use minikafka_lab::view;
 use minikafka_model::config::{broker_key, check_pem_value, is_secret, keys};
 use minikafka_model::properties;
@@ -24,10 +32,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Container;
 use process::NodeProcess;
-use settings::{Role, Settings};
+use role::Role;
+use settings::Settings;
 
 /// Where Apache's image looks for a mounted configuration.
-const MOUNTED: &str = "/mnt/shared/config/server.properties";
+const MOUNTED: &str = "/mnt/shared/config";
 
 /// Runs the node and returns its exit code.
 pub(crate) fn run(args: &Container) -> Outcome<u8> {
@@ -35,15 +44,16 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let file = mounted(args.config.as_deref())?;
-    let settings = settings::complete(&env, file.as_deref(), &host_name()).map_err(Failure::usage)?;
+    let settings =
+        settings::complete(&env, file.as_deref(), &host_name(), Path::new("/")).map_err(Failure::usage)?;
     for warning in &settings.warnings {
-        // A closed standard error is not fatal.
-        let _ = writeln!(io::stderr(), "WARN {warning}");
+        errln!("WARN {warning}");
     }
     if args.print {
         let text = without_secrets(&settings.properties)?;
         return io::stdout().write_all(text.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
+    write_client_files(&settings.client_properties);
     let lab = args.lab.as_ref().filter(|it| !it.is_empty()).and_then(|it| LabLink::new(it, &settings, env));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
@@ -51,6 +61,15 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     // Do not wait for a DNS lookup of the agent.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
+}
+
+/// Writes the client files that Bitnami's image provides, unless they exist or the image has no place for them.
+fn write_client_files(text: &str) {
+    for name in ["producer.properties", "consumer.properties"] {
+        let path = Path::new(bitnami::CONFIG_DIRECTORIES[1]).join(name);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        let _ = file.and_then(|mut file| file.write_all(text.as_bytes()));
+    }
 }
 
 /// Replaces each secret entry, with its continuation lines, and keeps the rest of the text.
@@ -74,11 +93,9 @@ fn without_secrets(text: &str) -> Outcome<String> {
 }
 
 fn mounted(path: Option<&Path>) -> Outcome<Option<String>> {
-    let path = match path {
-        Some(path) => path,
-        None if Path::new(MOUNTED).is_file() => Path::new(MOUNTED),
-        None => return Ok(None),
-    };
+    let directories = [MOUNTED].into_iter().chain(bitnami::CONFIG_DIRECTORIES);
+    let found = directories.map(|it| Path::new(it).join("server.properties")).find(|it| it.is_file());
+    let Some(path) = path.or(found.as_deref()) else { return Ok(None) };
     read_text(path)
         .map(Some)
         .map_err(|error| Failure::error(format!("configuration {}: {error}", path.display())))
@@ -99,7 +116,7 @@ impl LabLink {
         let config = load_config_text("", &settings.properties, env, &[]).ok()?.resolved;
         if minikafka_node::restricts_http(&config) {
             let warning = "a secured node ignores MINIKAFKA_LAB, whose connection is not authenticated";
-            let _ = writeln!(io::stderr(), "WARN {warning}; use `minikafka ui --node`");
+            errln!("WARN {warning}; use `minikafka ui --node`");
             return None;
         }
         let listen = config.get(keys::MINIKAFKA_HTTP_LISTEN)?;

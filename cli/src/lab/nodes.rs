@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use comfy_table::{Table, presets};
 use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line};
 use minikafka_lab::{Action, ActionKind, Heal, RollingRestart};
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
@@ -13,6 +12,7 @@ use serde_json::Value;
 
 use super::server::LabServer;
 use crate::args::{Lab, LabCommand, Target};
+use crate::table::Table;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -159,15 +159,14 @@ fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
         let status = Status { ui, health, cluster, nodes, partitions };
         return print_line(&serde_json::to_string(&status).map_err(Failure::error)?);
     }
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
+    let mut table = Table::new(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
     for node in tables.nodes.values() {
         let faults: Vec<_> = items(&node["faults"]).map(|fault| cell(&fault["kind"])).collect();
         let cells = ["id", "role", "state", "pid", "leads"].map(|field| cell(&node[field]));
         table.add_row(cells.into_iter().chain([faults.join(", ")]));
     }
     let (status, active) = (cell(&health["status"]), cell(&cluster["quorum"]["active"]));
-    print_line(&format!("status: {status}\nactive controller: {active}\nweb UI: {ui}\n{}", table.trim_fmt()))
+    print_line(&format!("status: {status}\nactive controller: {active}\nweb UI: {ui}\n{}", table.render()))
 }
 
 fn describe(record: &Value) -> String {

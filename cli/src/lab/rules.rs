@@ -1,12 +1,12 @@
 //! `minikafka lab fail`, `lab rules` and `lab clear`.
 
-use comfy_table::{Table, presets};
 use minikafka_command::{Failure, Outcome, Output, print_line, printable};
 use minikafka_lab::RuleStatus;
 use minikafka_request_rules::{Rule, RuleAction};
 
 use super::server::{LabServer, Rules};
 use crate::args::Fail;
+use crate::table::Table;
 
 pub(super) async fn add(server: &LabServer, args: &Fail, output: Output) -> Outcome {
     let actions = [
@@ -50,13 +50,12 @@ pub(super) fn print(rules: &Rules, if_empty: &str, output: Output) -> Outcome {
     if rules.rules.is_empty() {
         return print_line(if_empty);
     }
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["RULE", "STATE", "HITS", "FAULT"]);
+    let mut table = Table::new(["RULE", "STATE", "HITS", "FAULT"]);
     for it in &rules.rules {
         let state = if it.active { "active" } else { "ended" };
         table.add_row([it.id.to_string(), state.to_owned(), it.hits.to_string(), describe(&it.rule)]);
     }
-    print_line(&table.trim_fmt())
+    print_line(&table.render())
 }
 
 fn describe(rule: &Rule) -> String {

@@ -106,7 +106,7 @@ impl Event<'_> {
             Some(file) => Box::new(file),
             None => Box::new(io::stdout().lock()),
         };
-        let _ = writeln!(out, "{text}").and_then(|()| out.flush());
+        let _ = writeln!(out, "{}", minikafka_command::printable_lines(&text)).and_then(|()| out.flush());
     }
 }
 

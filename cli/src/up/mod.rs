@@ -35,6 +35,9 @@ pub(crate) fn run(args: &Up) -> Outcome {
         settings: timers.chain(faults).chain(args.set.clone()).collect(),
         environment: Environment::ClusterWide,
     };
+    if args.secure {
+        minikafka_node::keep_files_private();
+    }
     let create = if args.secure { Cluster::create_secure } else { Cluster::create };
     let cluster = create(spec, |warning| errln!("note: {warning}"))?;
     let runtime =

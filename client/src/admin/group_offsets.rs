@@ -120,7 +120,12 @@ impl Admin {
         let plan = targets.iter().map(|(key @ (topic, index), target)| async move {
             let invalid = |code, text| Error::local(format!("partition {topic}-{index}"), code, text);
             if view.partition(topic, PartitionIndex(*index)).is_none() {
-                return Err(invalid(ErrorCode::UnknownTopicOrPartition, "it does not exist"));
+                return Err(match view.topics.get(topic).and_then(|it| it.error) {
+                    Some(code @ ErrorCode::TopicAuthorizationFailed) => {
+                        invalid(code, "it may not be described")
+                    }
+                    _ => invalid(ErrorCode::UnknownTopicOrPartition, "it does not exist"),
+                });
             }
             let start = self.offset_of(key, OffsetSpec::Earliest).await?.unwrap_or(Offset::ZERO);
             let end = self.offset_of(key, OffsetSpec::Latest).await?.unwrap_or(start);

@@ -27,7 +27,8 @@ impl fmt::Display for Address {
 impl FromStr for Address {
     type Err = String;
 
-    /// Parses `host:port` or `[IPv6]:port`. A scheme such as `PLAINTEXT://` and a trailing slash are ignored,
+    /// Parses `host:port` or `[IPv6]:port`. An empty host is localhost.
+    /// A scheme such as `PLAINTEXT://` and a trailing slash are ignored,
     /// but a scheme that requests encryption or authentication is an error.
     fn from_str(text: &str) -> Result<Address, String> {
         let scheme = text.split_once("://").map(|(scheme, _)| scheme.trim().to_ascii_uppercase());
@@ -35,7 +36,8 @@ impl FromStr for Address {
             return Err(format!("'{text}' uses {scheme}, which must be set as security.protocol"));
         }
         match split_address(text) {
-            Some((host, port @ 1..)) if !host.is_empty() => Ok(Address { host: host.to_owned(), port }),
+            Some(("", port @ 1..)) => Ok(Address { host: "localhost".to_owned(), port }),
+            Some((host, port @ 1..)) => Ok(Address { host: host.to_owned(), port }),
             _ => Err(format!("'{text}' is not host:port")),
         }
     }
@@ -50,27 +52,21 @@ mod tests {
         for text in ["kafka1:9092", "127.0.0.1:1", "[::1]:9092"] {
             assert_eq!(text.parse::<Address>().map(|a| a.to_string()), Ok(text.to_owned()));
         }
-        for text in [
-            "",
-            "host",
-            ":9092",
-            "host:",
-            "host:0",
-            "host:99999",
-            "::1",
-            "ssl://h:1",
-            "a://h:1/path",
-            "[::1:9092",
-        ] {
+        for text in
+            ["", "host", "host:", "host:0", "host:99999", "::1", "ssl://h:1", "a://h:1/path", "[::1:9092"]
+        {
             assert!(text.parse::<Address>().is_err(), "{text}");
         }
     }
 
     #[test]
     fn schemes_slashes_and_bare_ipv6_are_accepted() {
-        for (text, expected) in
-            [("PLAINTEXT://h:1", "h:1"), (" my_listener://[::1]:1/ ", "[::1]:1"), ("::1:9092", "[::1]:9092")]
-        {
+        for (text, expected) in [
+            (":1", "localhost:1"),
+            ("PLAINTEXT://h:1", "h:1"),
+            (" my_listener://[::1]:1/ ", "[::1]:1"),
+            ("::1:9092", "[::1]:9092"),
+        ] {
             assert_eq!(text.parse::<Address>().expect(text).to_string(), expected);
         }
     }

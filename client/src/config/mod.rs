@@ -5,10 +5,12 @@ mod keys;
 mod security;
 mod value;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_model::config::{check_pem_value, is_key_like, misspelled_key};
 use minikafka_model::properties;
+use minikafka_security::Secret;
+use minikafka_security::config_provider::ConfigProviders;
 
 pub use address::Address;
 pub use keys::{ClientConfig, ConfigKey, KEYS};
@@ -59,12 +61,49 @@ pub(crate) struct Settings {
     config: ClientConfig,
     given: BTreeSet<String>,
     security: SecuritySettings,
+    providers: ConfigProviders,
+    /// The values that may have placeholders. They wait until all providers are known.
+    deferred: BTreeMap<String, Secret>,
 }
 
 impl Settings {
     /// Sets one key by its Kafka name.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let key = key.trim();
+        self.deferred.remove(key);
+        if self.providers.set(key, value) {
+            Ok(())
+        } else if value.contains("${") {
+            self.deferred.insert(key.to_owned(), Secret::new(value));
+            Ok(())
+        } else {
+            self.apply(key, value)
+        }
+    }
+
+    /// Returns the settings with their placeholders replaced.
+    fn resolved(&self) -> Result<Settings, ConfigError> {
+        let mut resolved = Settings { deferred: BTreeMap::new(), ..self.clone() };
+        for (key, written) in &self.deferred {
+            let value = self.providers.resolve(written.expose(), &|name| std::env::var(name).ok());
+            // An unused setting may refer to a secret that only its application has.
+            let is_used = KEYS.iter().any(|it| it.name == key) || self.security.clone().set(key, "");
+            let value = match value {
+                Err(error) if is_used => return Err(ConfigError::Conflict(format!("{key}: {error}"))),
+                value => value.unwrap_or_default(),
+            };
+            resolved.apply(key, &value).map_err(|error| match error {
+                ConfigError::BadValue { key, problem, .. } => {
+                    let problem = problem.replace(value.trim(), written.expose());
+                    ConfigError::BadValue { key, value: written.expose().to_owned(), problem }
+                }
+                other => other,
+            })?;
+        }
+        Ok(resolved)
+    }
+
+    fn apply(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let servers = (key == "bootstrap.servers").then(|| self.security.take_schemes(value));
         match self.config.set_known(key, servers.as_deref().unwrap_or(value).trim()) {
             Some(Ok(())) => {
@@ -111,11 +150,12 @@ impl Settings {
 
     /// Loads the TLS and SASL settings.
     pub(crate) fn security(&self) -> Result<Security, ConfigError> {
-        self.security.load().map_err(|error| ConfigError::Conflict(error.to_string()))
+        self.resolved()?.security.load().map_err(|error| ConfigError::Conflict(error.to_string()))
     }
 
     /// Validates ranges and combinations of settings.
     pub(crate) fn finish(mut self) -> Result<ClientConfig, ConfigError> {
+        self = self.resolved()?;
         let conflict = |text: String| Err(ConfigError::Conflict(text));
         let config = &self.config;
         if config.bootstrap_servers.is_empty() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use minikafka_model::config::{Resolved, SecurityProtocol, misspelled_key};
 use minikafka_security::rustls;
-use minikafka_security::sasl::{LoginModule, Mechanism};
+use minikafka_security::sasl::{JaasFile, LoginModule, Mechanism};
 use minikafka_security::tls::TlsSettings;
 use minikafka_security::{Secret, SetupError};
 
@@ -37,6 +37,21 @@ const SECURITY_KEYS: &[&str] = &[
     "ssl.truststore.location",
     "ssl.truststore.password",
     "ssl.truststore.type",
+];
+
+/// The beginnings of keys that only concern other mechanisms or the internals of Java's TLS.
+const UNUSED: &[&str] = &[
+    "sasl.kerberos.",
+    "sasl.login.connect.",
+    "sasl.login.read.",
+    "sasl.login.refresh.",
+    "sasl.login.retry.",
+    "sasl.oauthbearer.",
+    "security.providers",
+    "ssl.keymanager.algorithm",
+    "ssl.provider",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
 ];
 
 /// librdkafka's names for keys of the Java client.
@@ -94,8 +109,7 @@ impl SecuritySettings {
             return true;
         }
         let is_default = value.is_empty() || Resolved::default_of(key) == Some(value);
-        // The settings of other mechanisms do not apply to PLAIN or SCRAM.
-        let is_unused = key.starts_with("sasl.kerberos.") || key.starts_with("sasl.oauthbearer.");
+        let is_unused = UNUSED.iter().any(|start| key.starts_with(start));
         if ["ssl.", "sasl.", "security."].iter().any(|it| key.starts_with(it)) && !is_default && !is_unused {
             self.unsupported.push(key.to_owned());
         }
@@ -167,7 +181,18 @@ impl SecuritySettings {
     fn login(&self) -> Result<Login, SetupError> {
         let missing = || SetupError::missing(MECHANISM, "set it to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512");
         let mechanism = Mechanism::parse(MECHANISM, self.text(MECHANISM).ok_or_else(missing)?)?;
-        let module = self.text(JAAS).map(|text| LoginModule::parse(JAAS, text)).transpose()?;
+        let file = JaasFile::from_environment(&|name| std::env::var(name).ok());
+        let file = file.filter(|_| self.text(JAAS).or(self.text("sasl.username")).is_none());
+        let class = if mechanism == Mechanism::Plain { "PlainLoginModule" } else { "ScramLoginModule" };
+        let from_file = file.map(|it| {
+            it.module(&["KafkaClient"], class).or_else(|_| it.module(&["KafkaClient"], "LoginModule"))
+        });
+        let from_file = from_file.transpose()?;
+        let module = self
+            .text(JAAS)
+            .or(from_file.as_deref())
+            .map(|text| LoginModule::parse(JAAS, text))
+            .transpose()?;
         if module
             .as_ref()
             .and_then(|module| module.option("tokenauth"))

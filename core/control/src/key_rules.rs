@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::command::NamedResource;
 use minikafka_metadata::Record;
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{Dynamic, Kind, Resolved, Update, broker_key, check_topic, topic_key};
+use minikafka_model::config::{
+    Dynamic, Kind, Resolved, Update, broker_key, check_topic, is_store_key, topic_key,
+};
 
 use crate::config_rules::{ConfigEntry, ConfigRefusal, ConfigRules};
 
@@ -50,6 +52,11 @@ impl ConfigRules for KeyRules {
             && let Err(message) = self.config.check_dynamic_security(key)
         {
             return Err(ConfigRefusal { code: ErrorCode::InvalidConfig, message });
+        }
+        if value.is_some() && !one_broker && is_store_key(key) && self.config.is_secured() {
+            return refused(format!(
+                "Cannot update these configs at default cluster level, broker id must be specified: [{key}]"
+            ));
         }
         // Kafka keeps keys that it does not know.
         let Some(definition) = broker_key(key) else { return Ok(()) };

@@ -15,9 +15,6 @@ pub(crate) const MAX_PENDING_MEMBERS: usize = 10_000;
 /// The length of a subscription's regular expression.
 pub(crate) const MAX_REGEX_BYTES: usize = 4096;
 
-/// The length of one that turns on Unicode, in which each character class takes long to compile.
-pub(crate) const MAX_UNICODE_REGEX_BYTES: usize = 128;
-
 /// The size of a compiled regular expression.
 pub(crate) const MAX_COMPILED_REGEX_BYTES: usize = 256 << 10;
 

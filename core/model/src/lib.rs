@@ -12,11 +12,13 @@ mod error_code;
 pub mod group;
 mod ids;
 pub mod metric;
+pub mod pattern;
 pub mod properties;
 mod reason;
 pub mod scram;
 mod seeded_bug;
 mod steady_clock;
+pub mod text;
 mod time;
 mod trace;
 

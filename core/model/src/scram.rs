@@ -48,6 +48,9 @@ pub enum InvalidPasswordSpec {
     /// The iteration count is out of range.
     #[error("iterations must be a number from {} to {}", ITERATIONS.start(), ITERATIONS.end())]
     Iterations,
+    /// The text could be read in two ways.
+    #[error("a field appears twice or follows the password; write [iterations=8192,password=secret]")]
+    Ambiguous,
 }
 
 /// The text between the brackets of `SCRAM-SHA-256=[name=alice,iterations=8192,password=secret]`.
@@ -69,12 +72,18 @@ impl<'a> PasswordSpec<'a> {
     /// A field is unknown, missing or out of range.
     pub fn parse(mut text: &'a str) -> Result<PasswordSpec<'a>, InvalidPasswordSpec> {
         let mut spec = PasswordSpec { name: "", password: "", iterations: *ITERATIONS.start() };
+        let mut seen = Vec::new();
         while !text.is_empty() {
             let fields = ["name=", "iterations=", "password=", "salt=", "saltedpassword="];
             let ends_value =
                 |at: &usize| fields.iter().any(|field| text[at + 1..].trim_start().starts_with(field));
             let end = text.match_indices(',').map(|(at, _)| at).find(ends_value).unwrap_or(text.len());
-            match text[..end].trim_start().split_once('=') {
+            let field = text[..end].trim_start().split_once('=');
+            if seen.contains(&field.map(|(name, _)| name)) {
+                return Err(InvalidPasswordSpec::Ambiguous);
+            }
+            seen.push(field.map(|(name, _)| name));
+            match field {
                 Some(("name", name)) => spec.name = name,
                 Some(("password", password)) => spec.password = password,
                 Some(("iterations", count)) => {
@@ -86,5 +95,21 @@ impl<'a> PasswordSpec<'a> {
             text = text.get(end + 1..).unwrap_or_default();
         }
         if spec.password.is_empty() { Err(InvalidPasswordSpec::NoPassword) } else { Ok(spec) }
+    }
+
+    /// Parses the form of `kafka-configs.sh`, in which the password is everything after `password=`.
+    ///
+    /// # Errors
+    /// As [`PasswordSpec::parse`]. `iterations` after the password is more likely a field than a part of it.
+    pub fn parse_password_last(text: &'a str) -> Result<PasswordSpec<'a>, InvalidPasswordSpec> {
+        let Some(start) = text.find("password=").map(|at| at + "password=".len()) else {
+            return Self::parse(text);
+        };
+        let password = &text[start..];
+        if password.contains(",iterations=") {
+            return Err(InvalidPasswordSpec::Ambiguous);
+        }
+        let first = password.chars().next().map_or(0, char::len_utf8);
+        Ok(PasswordSpec { password, ..Self::parse(&text[..start + first])? })
     }
 }

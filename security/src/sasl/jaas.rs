@@ -15,10 +15,12 @@ const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 #[derive(Debug, Clone)]
 pub struct LoginModule(BTreeMap<String, Secret>);
 
-enum Token {
+pub(super) enum Token {
     Text(String),
     Equals,
     Semicolon,
+    Open,
+    Close,
 }
 
 impl LoginModule {
@@ -27,8 +29,21 @@ impl LoginModule {
     /// # Errors
     /// The syntax is wrong or the module is not supported. The message does not quote the value.
     pub fn parse(key: &str, text: &str) -> Result<LoginModule, SetupError> {
+        LoginModule::read(key, text, false)
+    }
+
+    /// Like [`LoginModule::parse`], but also reads `\a`, `\b`, `\f`, `\v` and octal escapes, as Java does.
+    ///
+    /// # Errors
+    /// As [`LoginModule::parse`].
+    pub fn parse_as_java(key: &str, text: &str) -> Result<LoginModule, SetupError> {
+        LoginModule::read(key, text, true)
+    }
+
+    fn read(key: &str, text: &str, as_java: bool) -> Result<LoginModule, SetupError> {
         let invalid = |problem: &str| SetupError::invalid(key, problem);
-        let tokens = tokenize(text).ok_or_else(|| invalid("a quotation or comment is not closed"))?;
+        let tokens =
+            tokenize(text, as_java).ok_or_else(|| invalid("a quotation or comment is not closed"))?;
         let [Token::Text(class), Token::Text(flag), options @ .., Token::Semicolon] = &tokens[..] else {
             return Err(invalid("expected `CLASS required name=\"value\" ...;` with the final semicolon"));
         };
@@ -60,20 +75,27 @@ impl LoginModule {
     }
 }
 
-fn tokenize(mut text: &str) -> Option<Vec<Token>> {
+/// With `as_java`, all of Java's escapes apply, and braces are tokens.
+pub(super) fn tokenize(mut text: &str, as_java: bool) -> Option<Vec<Token>> {
     let mut tokens = Vec::new();
     while let Some(first) = text.chars().next() {
         let rest = &text[first.len_utf8()..];
         let (token, rest) = match first {
             '=' => (Some(Token::Equals), rest),
             ';' => (Some(Token::Semicolon), rest),
-            '"' | '\'' => quoted(rest, first).map(|(value, rest)| (Some(Token::Text(value)), rest))?,
+            '{' if as_java => (Some(Token::Open), rest),
+            '}' if as_java => (Some(Token::Close), rest),
+            '"' | '\'' => {
+                quoted(rest, first, as_java).map(|(value, rest)| (Some(Token::Text(value)), rest))?
+            }
             '/' if rest.starts_with('*') => (None, rest.split_once("*/")?.1),
             '/' if rest.starts_with('/') => (None, rest.split_once('\n').unwrap_or_default().1),
             // A line continuation is left over when the value comes from an environment variable.
             _ if first.is_whitespace() || first == '\\' => (None, rest),
             _ => {
-                let end = text.find(|c: char| c.is_whitespace() || "=;\"'".contains(c)).unwrap_or(text.len());
+                let delimiters = if as_java { "=;\"'{}" } else { "=;\"'" };
+                let end =
+                    text.find(|c: char| c.is_whitespace() || delimiters.contains(c)).unwrap_or(text.len());
                 (Some(Token::Text(text[..end].to_owned())), &text[end..])
             }
         };
@@ -84,7 +106,7 @@ fn tokenize(mut text: &str) -> Option<Vec<Token>> {
 }
 
 /// Returns the unescaped text up to the closing quote, and what follows it.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
+fn quoted(text: &str, quote: char, as_java: bool) -> Option<(String, &str)> {
     let (mut value, mut chars) = (String::new(), text.chars());
     loop {
         match chars.next()? {
@@ -93,6 +115,19 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
                 'n' => '\n',
                 'r' => '\r',
                 't' => '\t',
+                'a' if as_java => '\x07',
+                'b' if as_java => '\x08',
+                'f' if as_java => '\x0c',
+                'v' if as_java => '\x0b',
+                first @ '0'..='7' if as_java => {
+                    let mut code = first as u8 - b'0';
+                    for _ in 0..if code < 4 { 2 } else { 1 } {
+                        let Some(digit @ '0'..='7') = chars.clone().next() else { break };
+                        code = code * 8 + (digit as u8 - b'0');
+                        chars.next();
+                    }
+                    code.into()
+                }
                 other => other,
             }),
             c => value.push(c),

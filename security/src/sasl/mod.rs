@@ -2,10 +2,12 @@
 
 mod error;
 mod jaas;
+mod jaas_file;
 mod mechanism;
 pub mod plain;
 pub mod scram;
 
 pub use error::SaslError;
 pub use jaas::LoginModule;
+pub use jaas_file::JaasFile;
 pub use mechanism::Mechanism;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::error::SaslError;
+use super::jaas::LoginModule;
+use crate::error::SetupError;
 use crate::secret::Secret;
 
 /// Returns the client's only token.
@@ -29,9 +31,71 @@ pub fn verify(token: &[u8], users: &BTreeMap<String, Secret>) -> Result<String, 
     Ok(user.to_owned())
 }
 
+/// The users of a `sasl.jaas.config`, in each spelling that a client derives from the same text.
+///
+/// Java reads a UTF-8 file as Latin-1, and knows more escapes than other clients.
+#[derive(Debug, Clone, Default)]
+pub struct Users {
+    /// The passwords by name. The first map has the text as it is written.
+    spellings: Vec<BTreeMap<String, Secret>>,
+    /// The written form of each name that Java misreads.
+    names: BTreeMap<String, String>,
+}
+
+impl Users {
+    /// Parses the value of `key`.
+    ///
+    /// # Errors
+    /// As [`LoginModule::parse`].
+    pub fn parse(key: &str, text: &str) -> Result<Users, SetupError> {
+        let latin1 = |text: &str| text.bytes().map(char::from).collect::<String>();
+        let written = LoginModule::parse(key, text)?.users();
+        let misread = written.keys().map(|name| (latin1(name), name.clone()));
+        let names = misread.filter(|(misread, _)| !written.contains_key(misread)).collect();
+        let others = [LoginModule::parse_as_java(key, text), LoginModule::parse_as_java(key, &latin1(text))];
+        let mut users = Users { spellings: Vec::new(), names };
+        let mut others: Vec<_> = others.into_iter().flatten().map(LoginModule::users).collect();
+        if let Some(misread) = others.get_mut(1) {
+            // A misread name must not log in as another user who has that name.
+            misread.retain(|name, _| name.is_ascii() || users.names.contains_key(name));
+        }
+        users.spellings = [written].into_iter().chain(others).collect();
+        Ok(users)
+    }
+
+    /// Whether nobody can log in.
+    pub fn is_empty(&self) -> bool {
+        self.spellings.iter().all(BTreeMap::is_empty)
+    }
+
+    /// Checks a token, and returns the user as the configuration writes it.
+    ///
+    /// # Errors
+    /// As [`verify`].
+    pub fn verify(&self, token: &[u8]) -> Result<String, SaslError> {
+        let results = self.spellings.iter().map(|users| verify(token, users));
+        let rank = |it: &Result<String, SaslError>| (it.is_err(), *it == Err(SaslError::UnknownUser));
+        let user = results.min_by_key(rank).unwrap_or(Err(SaslError::UnknownUser))?;
+        Ok(self.names.get(&user).cloned().unwrap_or(user))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_is_accepted_as_written_and_as_java_reads_it() {
+        let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+        let users = Users::parse("key", &format!(r#"{module} user_a="x\b\101" user_ü="ä";"#)).unwrap();
+        for (token, user) in [("\0a\0xb101", "a"), ("\0a\0x\x08A", "a"), ("\0ü\0ä", "ü"), ("\0Ã¼\0Ã¤", "ü")]
+        {
+            assert_eq!(users.verify(token.as_bytes()).as_deref(), Ok(user), "{token:?}");
+        }
+        assert_eq!(users.verify(b"\0a\0x"), Err(SaslError::WrongPassword("a".to_owned())));
+        let users = Users::parse("key", &format!(r#"{module} user_ü="one" user_Ã¼="two";"#)).unwrap();
+        assert!(users.verify("\0Ã¼\0one".as_bytes()).is_err());
+    }
 
     #[test]
     fn only_the_users_own_password_is_accepted() {

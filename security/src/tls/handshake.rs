@@ -18,6 +18,14 @@ const READ_BUFFER: usize = 64 << 10;
 const WRITE_BUFFER: usize = 256 << 10;
 /// How long a rejected peer has to read the alert.
 const LINGER: Duration = Duration::from_millis(500);
+/// The encoded object identifiers of signature algorithms that are too weak.
+const REFUSED_SIGNATURES: &[(&[u8], &str)] = &[
+    (&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x04], "MD5"),
+    (&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x05], "SHA-1"),
+    (&[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x01], "SHA-1"),
+    (&[0x2a, 0x86, 0x48, 0xce, 0x38, 0x04, 0x03], "DSA and SHA-1"),
+    (&[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x03, 0x02], "DSA"),
+];
 
 /// Why a TLS connection could not be established.
 #[derive(Debug, thiserror::Error)]
@@ -119,14 +127,28 @@ fn certificate_problem(problem: &CertificateError) -> String {
             presented.join(", ").replace(char::is_control, "?")
         ),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is not signed by a trusted CA; add its CA to ssl.truststore.location".to_owned()
+            "is not signed by a trusted CA; add its CA, which needs CA:TRUE, to ssl.truststore.location".to_owned()
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id: id, .. } => {
+            let known = REFUSED_SIGNATURES.iter().find(|(oid, _)| id.get(2..).is_some_and(|id| id.starts_with(oid)));
+            let name = known.map_or("an unsupported algorithm", |(_, name)| name);
+            format!("or its issuer is signed with {name}; issue it again with SHA-256 and an RSA or ECDSA key")
+        }
+        CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "or its CA has an unsupported kind of key; use RSA, Ed25519, or ECDSA with P-256, P-384 or P-521".to_owned()
+        }
+        CertificateError::InvalidPurpose => {
+            "has an extendedKeyUsage that excludes this use; a client needs clientAuth, a server serverAuth, and a \
+             node both".to_owned()
         }
         CertificateError::Other(other) => match other.to_string().as_str() {
-            "UnsupportedCertVersion" => "is X.509 v1; issue it again with a subjectAltName".to_owned(),
+            "UnsupportedCertVersion" | "EndEntityUsedAsCa" => {
+                "has an intermediate that is not an X.509 v3 CA; issue that again with CA:TRUE".to_owned()
+            }
             "CaUsedAsEndEntity" => "is an untrusted or CA certificate; issue one with CA:FALSE".to_owned(),
-            other => format!("is invalid: {other}"),
+            other => format!("is invalid ({other:.60}); issue it again"),
         },
-        other => format!("is invalid: {other}"),
+        other => format!("is invalid ({:.60}); issue it again", other.to_string()),
     }
 }
 

@@ -1,19 +1,24 @@
 //! Builds rustls configurations from Kafka's `ssl.*` keys.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_model::config::{Resolved, broker_key};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::CertificateDer;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use x509_parser::time::ASN1Time;
 
 use super::certificate::parse;
+use super::ecdsa;
 use super::store::{Password, Store};
-use super::verifier::Verifier;
+use super::trust::{Peer, Trust};
+use super::verifier::{ClientVerifier, ServerVerifier};
+use super::version1::is_version_1;
 use crate::error::SetupError;
 
 /// Returns the value of a key, or `None` if it is not set.
@@ -48,7 +53,7 @@ pub struct TlsSettings {
     /// Whether `ssl.protocol` limits outgoing connections to TLS 1.2.
     connects_with_tls12: bool,
     identity: Option<Arc<CertifiedKey>>,
-    trusted: Vec<CertificateDer<'static>>,
+    trust: Option<Arc<Trust>>,
     check_host_name: bool,
 }
 
@@ -58,13 +63,27 @@ impl TlsSettings {
     /// # Errors
     /// As [`TlsSettings::load`].
     pub fn of_listener(config: &Resolved, listener: &str) -> Result<TlsSettings, SetupError> {
-        let is_own = |key: &&str| config.listener_override(listener, key).is_some();
+        TlsSettings::with_overrides(config, listener, &BTreeMap::new())
+    }
+
+    /// `overrides` are the listener's dynamic settings, without its prefix.
+    pub(super) fn with_overrides(
+        config: &Resolved,
+        listener: &str,
+        overrides: &BTreeMap<String, String>,
+    ) -> Result<TlsSettings, SetupError> {
+        let level = |key: &str| match config.listener_override(listener, key) {
+            _ if overrides.contains_key(key) => 2,
+            own => u8::from(own.is_some()),
+        };
         TlsSettings::load(&|key| {
             broker_key(key)?;
-            // A listener's own store replaces the node's, even if one is a file and the other is text.
+            // A more specific store replaces another, even if one is a file and the other is text.
             let store = [KEY_STORE, TRUST_STORE].into_iter().find(|store| store.contains(&key));
-            let is_replaced = store.is_some_and(|store| store.iter().any(is_own)) && !is_own(&key);
-            (!is_replaced).then(|| config.listener_text(listener, key).unwrap_or_default().to_owned())
+            let is_replaced = store.is_some_and(|store| store.iter().any(|other| level(other) > level(key)));
+            let value =
+                overrides.get(key).map(String::as_str).or_else(|| config.listener_text(listener, key));
+            (!is_replaced).then(|| value.unwrap_or_default().to_owned())
         })
     }
 
@@ -81,8 +100,10 @@ impl TlsSettings {
         };
         let get = &|key: &str| lookup(key).filter(|value| !value.is_empty());
         for key in ["ssl.keystore.type", "ssl.truststore.type"] {
-            if get(key).is_some_and(|kind| !["PEM", "PKCS12", "JKS"].contains(&&*kind.to_ascii_uppercase())) {
-                return Err(SetupError::invalid(key, "expected PEM or PKCS12"));
+            if get(key)
+                .is_some_and(|kind| !["PEM", "PKCS12", "JKS", "JCEKS"].contains(&&*kind.to_ascii_uppercase()))
+            {
+                return Err(SetupError::invalid(key, "expected PEM or PKCS12, or JKS"));
             }
         }
         let connects_with_tls12 = match get("ssl.protocol").as_deref() {
@@ -90,8 +111,7 @@ impl TlsSettings {
             Some("TLSv1.2") => true,
             Some(_) => return Err(SetupError::invalid("ssl.protocol", "expected TLSv1.2 or TLSv1.3")),
         };
-        #[allow(deprecated, reason = "ring lacks post-quantum key exchange, but is small and builds quickly")]
-        let mut provider = ring::default_provider();
+        let mut provider = provider();
         retain_listed(get, "ssl.cipher.suites", &mut provider.cipher_suites, |suite| {
             format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
         })?;
@@ -102,7 +122,7 @@ impl TlsSettings {
         versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
         Ok(TlsSettings {
             identity: identity(get, &provider)?.map(Arc::new),
-            trusted: trusted(get)?,
+            trust: trust(get)?.map(Arc::new),
             provider: Arc::new(provider),
             versions,
             connects_with_tls12,
@@ -115,6 +135,18 @@ impl TlsSettings {
         self.identity.as_ref()?.cert.first()
     }
 
+    pub(super) fn has_trust(&self) -> bool {
+        self.trust.is_some()
+    }
+
+    /// Whether a node with the same trust store accepts the certificate, as a server and as a client.
+    pub(super) fn is_node_identity(&self, now: UnixTime) -> bool {
+        let chain = self.identity.as_ref().and_then(|identity| identity.cert.split_first());
+        let Some((trust, (leaf, issuers))) = self.trust.as_ref().zip(chain) else { return false };
+        !is_version_1(leaf)
+            && [Peer::Client, Peer::Server].iter().all(|it| trust.verify(*it, leaf, issuers, now).is_ok())
+    }
+
     /// Returns the configuration for accepting connections.
     ///
     /// # Errors
@@ -123,19 +155,19 @@ impl TlsSettings {
         let identity = self.identity.clone().ok_or_else(|| {
             SetupError::missing(
                 KEY_STORE[0],
-                "TLS needs a PEM or PKCS#12 file with a key and its certificate",
+                "TLS needs a PEM, PKCS#12 or JKS file with a key and its certificate",
             )
         })?;
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(roots(&self.trusted).into(), self.provider.clone());
-        let verifier = match client_auth {
-            ClientAuth::None => Ok(WebPkiClientVerifier::no_client_auth()),
-            ClientAuth::Requested => clients.allow_unauthenticated().build(),
-            ClientAuth::Required => clients.build(),
+        let verifier: Arc<dyn ClientCertVerifier> = match (client_auth, self.trust.clone()) {
+            (ClientAuth::None, _) => Arc::new(NoClientAuth),
+            (_, Some(trust)) => {
+                Arc::new(ClientVerifier { trust, required: client_auth == ClientAuth::Required })
+            }
+            (_, None) => {
+                let remedy = "set it to the CA that signs the peers' certificates";
+                return Err(SetupError::missing(TRUST_STORE[0], remedy));
+            }
         };
-        let verifier = verifier.map_err(|_| {
-            SetupError::missing(TRUST_STORE[0], "set it to the CA that signs the peers' certificates")
-        })?;
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&self.versions)
             .map_err(|_| no_usable_version())?
@@ -152,14 +184,11 @@ impl TlsSettings {
     /// # Errors
     /// The TLS versions and cipher suites exclude each other.
     pub fn client_config(&self) -> Result<ClientConfig, SetupError> {
-        let verifier = Verifier {
-            roots: match &self.trusted[..] {
-                [] => roots(&rustls_native_certs::load_native_certs().certs),
-                trusted => roots(trusted),
-            },
-            trusted: self.trusted.clone(),
+        let system = || Arc::new(Trust::new(rustls_native_certs::load_native_certs().certs));
+        let verifier = ServerVerifier {
+            trust: self.trust.clone().unwrap_or_else(system),
             check_host_name: self.check_host_name,
-            algorithms: self.provider.signature_verification_algorithms,
+            use_common_name: self.has_trust(),
         };
         let mut versions = self.versions.clone();
         versions.retain(|version| !self.connects_with_tls12 || **version == TLS12);
@@ -179,10 +208,9 @@ fn no_usable_version() -> SetupError {
     SetupError::invalid("ssl.enabled.protocols", "ssl.protocol or ssl.cipher.suites excludes all of them")
 }
 
-fn roots(certificates: &[CertificateDer<'static>]) -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates.iter().cloned());
-    roots
+#[allow(deprecated, reason = "ring lacks post-quantum key exchange, but is small and builds quickly")]
+pub(super) fn provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 /// Applies an allow list. An entry that is not built in only causes a warning, since omitting it is safe.
@@ -233,13 +261,14 @@ fn read_store(
     Ok((!names.is_empty()).then(|| (store, names.join(" and "))))
 }
 
-fn trusted(get: Lookup<'_>) -> Result<Vec<CertificateDer<'static>>, SetupError> {
-    match read_store(get, TRUST_STORE, &password(get, "ssl.truststore.password"), None)? {
-        Some((store, name)) if roots(&store.certificates).is_empty() => {
-            Err(SetupError::invalid(&name, "contains no valid certificate"))
-        }
-        found => Ok(found.map(|(store, _)| store.certificates).unwrap_or_default()),
+fn trust(get: Lookup<'_>) -> Result<Option<Trust>, SetupError> {
+    let password = password(get, "ssl.truststore.password");
+    let Some((store, name)) = read_store(get, TRUST_STORE, &password, None)? else { return Ok(None) };
+    let trust = Trust::new(store.certificates);
+    if trust.certificates.is_empty() {
+        return Err(SetupError::invalid(&name, "contains no valid certificate"));
     }
+    Ok(Some(trust))
 }
 
 fn identity(get: Lookup<'_>, provider: &CryptoProvider) -> Result<Option<CertifiedKey>, SetupError> {
@@ -247,8 +276,13 @@ fn identity(get: Lookup<'_>, provider: &CryptoProvider) -> Result<Option<Certifi
     let Some((store, name)) = read_store(get, KEY_STORE, &of_store, Some(&of_key))? else { return Ok(None) };
     let invalid = |problem| SetupError::invalid(&name, problem);
     let key = store.keys.into_iter().next().ok_or_else(|| invalid("contains no private key"))?;
-    let key = provider.key_provider.load_private_key(key).map_err(|_| {
-        invalid("the key must be RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
+    let loaded =
+        provider.key_provider.load_private_key(key.clone_key()).ok().or_else(|| ecdsa::load_key(&key));
+    let key = loaded.ok_or_else(|| {
+        invalid(
+            "the key must be RSA with 2048 to 4096 bits, ECDSA with P-256, P-384 or P-521, or Ed25519; \
+             create one with `keytool -genkeypair -keyalg RSA`",
+        )
     })?;
     let chain = key.public_key().map(|public| chain_of(&public, &store.certificates)).unwrap_or_default();
     let leaf = chain
@@ -267,7 +301,9 @@ fn identity(get: Lookup<'_>, provider: &CryptoProvider) -> Result<Option<Certifi
 fn chain_of(public_key: &[u8], all: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
     let all: Vec<_> = all.iter().filter_map(|der| Some((der, parse(der)?))).collect();
     let mut chain = Vec::new();
-    let mut next = all.iter().find(|(_, parsed)| parsed.public_key().raw == public_key);
+    // After a renewal with the same key, the store may still hold the old certificate.
+    let own = || all.iter().filter(|(_, parsed)| parsed.public_key().raw == public_key);
+    let mut next = own().find(|(_, parsed)| parsed.validity().is_valid()).or_else(|| own().next());
     while let Some((der, last)) = next {
         chain.push((*der).clone());
         next = all

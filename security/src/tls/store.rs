@@ -1,4 +1,4 @@
-//! Decodes PEM and PKCS#12 stores. The format is detected from the content, because Java also reads a
+//! Decodes PEM, DER, PKCS#12 and JKS stores. The format is detected from the content, because Java also reads a
 //! PKCS#12 file whose configured type is the default, JKS.
 
 use std::fs::File;
@@ -12,18 +12,23 @@ use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+use super::certificate::parse;
+use super::jks;
+
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
+    #[error("the JKS file is truncated or damaged")]
+    DamagedJks,
     #[error(
-        "the JKS format is not supported; convert the file with `keytool -importkeystore -srckeystore {0} \
-         -destkeystore {0}.p12 -deststoretype PKCS12`"
+        "keys in the JCEKS format are not supported; convert the file with `keytool -importkeystore \
+         -srckeystore OLD -destkeystore NEW -deststoretype PKCS12`"
     )]
-    Jks(String),
-    #[error("is neither valid PEM nor PKCS#12")]
+    Jceks,
+    #[error("is not valid PEM, DER, PKCS#12 or JKS")]
     Format,
     #[error("cannot be decoded as PKCS#12: {0}")]
     Pkcs12(p12_keystore::error::Error),
@@ -58,7 +63,15 @@ impl Store {
         File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
         match bytes[..] {
             [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
-                Err(StoreError::Jks(path.to_owned()))
+                let read = jks::read(&bytes, store, key)?;
+                self.keys.extend(read.keys);
+                self.certificates.extend(read.certificates);
+                Ok(())
+            }
+            [0x30, ..] if parse(&bytes[..].into()).is_some() => self.add_der(&bytes),
+            [0x30, ..] if pkcs8::PrivateKeyInfoRef::from_der(&bytes).is_ok() => {
+                self.keys.push(PrivateKeyDer::Pkcs8(bytes.into()));
+                Ok(())
             }
             [0x30, 0x80..=0x84, ..] => self.add_pkcs12(&bytes, store),
             _ => self.add_pem(&bytes, key),
@@ -72,7 +85,7 @@ impl Store {
         for block in blocks {
             let der = block.contents().to_vec();
             match (block.tag(), password) {
-                ("CERTIFICATE", _) => self.certificates.push(der.into()),
+                ("CERTIFICATE" | "X509 CERTIFICATE", _) => self.certificates.push(der.into()),
                 (_, None) => {}
                 _ if block.headers().get("DEK-Info").is_some() => return Err(StoreError::Encryption),
                 ("PRIVATE KEY", _) => self.keys.push(PrivateKeyDer::Pkcs8(der.into())),
@@ -83,6 +96,16 @@ impl Store {
                 }
                 _ => {}
             }
+        }
+        Ok(())
+    }
+
+    /// Adds certificates that follow each other.
+    fn add_der(&mut self, mut bytes: &[u8]) -> Result<(), StoreError> {
+        while !bytes.trim_ascii().is_empty() {
+            let (rest, _) = x509_parser::parse_x509_certificate(bytes).or(Err(StoreError::Format))?;
+            self.certificates.push(bytes[..bytes.len() - rest.len()].to_vec().into());
+            bytes = rest;
         }
         Ok(())
     }

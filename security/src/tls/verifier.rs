@@ -1,37 +1,81 @@
-//! Verifies server certificates as Kafka's clients do.
-//!
-//! On top of the WebPKI rules, the host name check can be disabled. With an explicit trust store, the common
-//! name stands in for missing alternative names, and a certificate that is itself in the store is trusted.
+//! Connects a [`Trust`] to rustls, and checks host names and handshake signatures.
+
+use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::verify_server_name;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_parser::prelude::GeneralName;
 
 use super::certificate::parse;
+use super::ecdsa::ALGORITHMS;
+use super::trust::{Peer, Trust};
+use super::version1::Converted;
 
 #[derive(Debug)]
-pub(super) struct Verifier {
-    pub(super) roots: RootCertStore,
-    /// The configured trust store. Empty if `roots` are the system's.
-    pub(super) trusted: Vec<CertificateDer<'static>>,
+pub(super) struct ServerVerifier {
+    pub(super) trust: Arc<Trust>,
     pub(super) check_host_name: bool,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
+    /// Whether the common name stands in for missing DNS names. It does not with the system's CAs.
+    pub(super) use_common_name: bool,
 }
 
-impl Verifier {
-    fn matches_common_name(&self, leaf: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
-        let (Some(leaf), ServerName::DnsName(host)) = (parse(leaf), host) else { return false };
-        let name = leaf.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-        !self.trusted.is_empty()
-            && matches!(leaf.subject_alternative_name(), Ok(None))
-            && name.is_some_and(|name| name.eq_ignore_ascii_case(host.as_ref()))
-    }
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    pub(super) trust: Arc<Trust>,
+    pub(super) required: bool,
 }
 
-impl ServerCertVerifier for Verifier {
+/// Returns the certificate in a form that rustls can parse.
+fn parsable<'a>(leaf: &CertificateDer<'a>) -> CertificateDer<'a> {
+    Converted::new(leaf).map_or_else(|| leaf.clone(), |converted| converted.certificate)
+}
+
+fn matches_common_name(leaf: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
+    let (Some(leaf), ServerName::DnsName(host)) = (parse(leaf), host) else { return false };
+    let Ok(alternatives) = leaf.subject_alternative_name() else { return false };
+    let mut alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
+    let name =
+        leaf.subject().iter_common_name().last().and_then(|name| name.as_str().ok()).unwrap_or_default();
+    let matches = match (name.strip_prefix("*."), host.as_ref().split_once('.')) {
+        (Some(domain), Some((_, parent))) => domain.contains('.') && domain.eq_ignore_ascii_case(parent),
+        _ => name.eq_ignore_ascii_case(host.as_ref()),
+    };
+    matches && !alternatives.any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(..)))
+}
+
+/// The methods that both verifier traits declare.
+macro_rules! handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            leaf: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls12_signature(message, &parsable(leaf), signature, &ALGORITHMS)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            leaf: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls13_signature(message, &parsable(leaf), signature, &ALGORITHMS)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            ALGORITHMS.supported_schemes()
+        }
+    };
+}
+
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -40,37 +84,34 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(leaf)?;
-        let is_pinned = self.trusted.iter().any(|trusted| trusted[..] == leaf[..]);
-        if !(is_pinned && parse(leaf).is_some_and(|leaf| leaf.validity().is_valid())) {
-            let algorithms = self.algorithms.all;
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)?;
-        }
-        if self.check_host_name && !self.matches_common_name(leaf, host) {
-            verify_server_name(&parsed, host)?;
+        self.trust.verify(Peer::Server, leaf, intermediates, now)?;
+        if self.check_host_name && !(self.use_common_name && matches_common_name(leaf, host)) {
+            verify_server_name(&ParsedCertificate::try_from(&parsable(leaf))?, host)?;
         }
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, leaf, signature, &self.algorithms)
+    handshake_signatures!();
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.required
     }
 
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, leaf, signature, &self.algorithms)
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.trust.issuers
     }
 
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trust.verify(Peer::Client, leaf, intermediates, now)?;
+        Ok(ClientCertVerified::assertion())
     }
+
+    handshake_signatures!();
 }

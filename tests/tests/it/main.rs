@@ -4,4 +4,5 @@
 pub mod checks;
 mod fuzz_checks;
 mod grafana;
+mod patterns;
 mod workspace;

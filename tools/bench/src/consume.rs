@@ -4,7 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use futures::{FutureExt, StreamExt};
 use minikafka_client::{Client, Consumer, Start};
-use minikafka_command::{Failure, Kind, Outcome, connect, print_line, run};
+use minikafka_command::{
+    ClientKind, Failure, Kind, Outcome, connect_as, describe_permitted, print_line, run,
+};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -22,7 +24,7 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
         let size = size.as_ref().map(|size| ("max.partition.fetch.bytes", size.as_str()));
         let mut extra = vec![("allow.auto.create.topics", "false")];
         extra.extend(size);
-        let client = connect(&args.target.connection(), &extra).await?;
+        let client = connect_as(&args.target.connection(), ClientKind::Consumer, &extra).await?;
         if !args.target.json && !args.hide_header {
             print_line(HEADER)?;
         }
@@ -48,7 +50,7 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
 }
 
 async fn one_run(args: &Consume, client: &Client) -> Outcome<Metrics> {
-    let topics = client.admin().describe_topics(std::slice::from_ref(args.topic())).await?;
+    let topics = describe_permitted(&client.admin(), std::slice::from_ref(args.topic())).await?;
     let partitions: Vec<i32> =
         topics.iter().flat_map(|topic| topic.partitions.keys()).map(|partition| partition.0).collect();
     if partitions.is_empty() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_client::{Client, Producer};
-use minikafka_command::{Failure, Outcome, connect, errln, print_line, run};
+use minikafka_command::{ClientKind, Failure, Outcome, connect, connect_as, errln, print_line, run};
 use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -28,7 +28,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
     let created = Cell::new(false);
     let measured = run(async {
         let linger = if args.window == Some(1) { [("linger.ms", "0")].as_slice() } else { &[] };
-        let client = connect(&args.target.connection(), linger).await?;
+        let client = connect_as(&args.target.connection(), ClientKind::Producer, linger).await?;
         let rolling = if args.warmup { warmup::TOPIC_CONFIGS.as_slice() } else { &[] };
         created.set(topic::create_if_missing(&client, args.topic(), &args.shape, rolling).await?);
         let runs = measure(args, &client, &load).await?;

@@ -47,12 +47,18 @@ struct Page {
     files: Vec<(String, String)>,
 }
 
+/// Parsed JSON can take a hundred times the memory of its text.
+const MAX_RESULT_BYTES: usize = 2 << 20;
+
 /// Reads the files, writes the plots and prints the page.
 pub(crate) fn report(args: &Report) -> Outcome {
     let mut files = Vec::new();
     for path in &args.files {
         let named = |error: String| Failure::usage(format!("{}: {error}", path.display()));
         let text = read_text(path).map_err(|error| named(error.to_string()))?;
+        if text.len() > MAX_RESULT_BYTES {
+            return Err(named(format!("a result file has at most {} MiB", MAX_RESULT_BYTES >> 20)));
+        }
         files.push((path, serde_json::from_str::<Value>(&text).map_err(|error| named(error.to_string()))?));
     }
     files.sort_by_key(|(path, results)| {

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use minikafka_model::{ClusterId, Uuid};
@@ -176,7 +176,7 @@ impl DataDir {
         Ok(manifest.cluster_id)
     }
 
-    /// Records that the initialized cluster is secured. Returns the directory for its credentials.
+    /// Records that the initialized cluster is secured, and closes its files to other users. Returns the directory for its credentials.
     pub(crate) fn secure(&self) -> Result<PathBuf, Error> {
         let directory = self.path.join(SECURITY);
         if let Some(manifest) = read_manifest(&self.path)?.filter(|manifest| !manifest.secure) {
@@ -185,6 +185,7 @@ impl DataDir {
             }
             self.write_manifest(&Manifest { secure: true, ..manifest })?;
         }
+        make_private(&self.path).map_err(Error::at(&self.path))?;
         Ok(directory)
     }
 
@@ -213,6 +214,21 @@ pub(crate) fn write_atomically(path: &Path, text: &str) -> Result<(), Error> {
         fs::rename(&temporary, path)
     };
     write().map_err(Error::at(path))
+}
+
+/// Removes the permissions of other users from a tree. Links are not followed, and other users' files stay.
+fn make_private(path: &Path) -> io::Result<()> {
+    let metadata = fs::symlink_metadata(path)?;
+    if metadata.is_symlink() {
+        return Ok(());
+    }
+    if metadata.mode() & 0o077 != 0 && metadata.uid() == rustix::process::geteuid().as_raw() {
+        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & !0o077))?;
+    }
+    if metadata.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| make_private(&entry?.path()))?;
+    }
+    Ok(())
 }
 
 fn entry_names(path: &Path) -> io::Result<Vec<String>> {

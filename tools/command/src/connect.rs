@@ -3,15 +3,20 @@
 use std::future::Future;
 use std::time::Duration;
 
-use minikafka_client::{Client, ClientBuilder, ConfigError};
+use minikafka_client::{Admin, BrokerError, Client, ClientBuilder, ConfigError, Error, TopicView};
+use minikafka_model::{ErrorCode, properties};
 
+use crate::client_file::ClientKind;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::flags::{BOOTSTRAP, Connection};
+use crate::flags::{BOOTSTRAP, Connection, duration};
+use crate::input::read_text;
 
 /// The default of `--timeout` for requests.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default of `--timeout` for record delivery.
 const DEFAULT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The client's default of `linger.ms`.
+const DEFAULT_LINGER: Duration = Duration::from_millis(5);
 
 /// Runs a command on a new runtime until it completes or Ctrl-C interrupts it.
 pub fn run<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
@@ -33,11 +38,37 @@ fn bad_config(error: ConfigError) -> Failure {
 }
 
 /// Applies the defaults, then the configuration file, then the command line.
-pub(crate) fn builder(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<ClientBuilder> {
+pub(crate) fn builder(
+    flags: &Connection,
+    kind: ClientKind,
+    extra: &[(&str, &str)],
+) -> Outcome<ClientBuilder> {
     let flags = &*flags.resolved();
     let millis = |time: Duration| time.as_millis().to_string();
     let timeout = flags.timeout.unwrap_or(DEFAULT_TIMEOUT);
-    let delivery = flags.timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT);
+    let mut file = Vec::new();
+    if let Some(path) = &flags.command_config {
+        let text = read_text(path)
+            .map_err(|it| Failure::usage(format!("{} cannot be read: {it}", path.display())))?;
+        file = properties::parse(&text);
+    }
+    let mut arguments: Vec<(&str, &str)> = extra.to_vec();
+    arguments.extend(flags.set.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    if flags.bootstrap != BOOTSTRAP {
+        arguments.insert(0, ("bootstrap.servers", &flags.bootstrap));
+    }
+    file.retain(|(_, key, _)| kind.uses(key) && arguments.iter().all(|(name, _)| name != key));
+    let given =
+        file.iter().map(|(_, key, value)| (key.as_str(), value.as_str())).chain(arguments.iter().copied());
+    let time = |key: &str| {
+        let (_, value) = given.clone().rfind(|(name, _)| *name == key)?;
+        value.trim().parse().map(Duration::from_millis).ok().or_else(|| duration(value).ok())
+    };
+    // The default makes way for longer timeouts of the user's. `--timeout` instead shortens a request.
+    let (linger, request) = (time("linger.ms").unwrap_or(DEFAULT_LINGER), time("request.timeout.ms"));
+    let needed = linger.saturating_add(request.unwrap_or(DEFAULT_TIMEOUT));
+    let delivery = flags.timeout.unwrap_or(DEFAULT_DELIVERY_TIMEOUT.max(needed));
+    let drops_request_timeout = delivery < needed && time("delivery.timeout.ms").is_none();
     let ours = [
         ("bootstrap.servers", BOOTSTRAP.to_owned()),
         ("client.id", "minikafka-cli".to_owned()),
@@ -46,28 +77,45 @@ pub(crate) fn builder(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<Cli
         ("delivery.timeout.ms", millis(delivery)),
         ("socket.connection.setup.timeout.ms", millis(timeout.min(DEFAULT_TIMEOUT))),
     ];
+    let is_kept = |key: &str| !drops_request_timeout || key != "request.timeout.ms";
     let mut builder = Client::builder();
     for (key, value) in &ours {
         builder = builder.set(key, value).map_err(bad_config)?;
     }
-    if let Some(file) = &flags.command_config {
-        builder = builder.from_properties(file).map_err(bad_config)?;
+    let path = flags.command_config.clone().unwrap_or_default();
+    for (line, key, value) in file.iter().filter(|(_, key, _)| is_kept(key)) {
+        builder = builder
+            .set(key, value)
+            .map_err(|it| Failure::usage(format!("{}:{line}: {it}", path.display())))?;
     }
-    if flags.bootstrap != BOOTSTRAP {
-        builder = builder.set("bootstrap.servers", &flags.bootstrap).map_err(bad_config)?;
-    }
-    for (key, value) in extra {
-        builder = builder.set(key, value).map_err(bad_config)?;
-    }
-    for (key, value) in &flags.set {
+    for (key, value) in arguments.iter().filter(|(key, _)| is_kept(key)) {
         builder = builder.set(key, value).map_err(bad_config)?;
     }
     Ok(builder)
 }
 
-/// Builds a client and connects, so that an unreachable cluster is reported immediately.
+/// Builds an admin client and connects, so that an unreachable cluster is reported immediately.
 pub async fn connect(flags: &Connection, extra: &[(&str, &str)]) -> Outcome<Client> {
-    let client = builder(flags, extra)?.build().map_err(bad_config)?;
+    connect_as(flags, ClientKind::Admin, extra).await
+}
+
+/// Like [`connect`], for any kind of client.
+pub async fn connect_as(flags: &Connection, kind: ClientKind, extra: &[(&str, &str)]) -> Outcome<Client> {
+    let client = builder(flags, kind, extra)?.build().map_err(bad_config)?;
     client.connect().await?;
     Ok(client)
+}
+
+/// Describes topics that the user named. Fails if one may not be described, which would look as if it had no
+/// partitions.
+pub async fn describe_permitted(admin: &Admin, names: &[String]) -> Result<Vec<TopicView>, Error> {
+    let topics = admin.describe_topics(names).await?;
+    let code = ErrorCode::TopicAuthorizationFailed;
+    match topics.iter().find(|topic| topic.error == Some(code)) {
+        Some(topic) => Err(Error::Broker {
+            subject: format!("topic {}", topic.name),
+            error: BrokerError { code, number: code.code(), message: None },
+        }),
+        None => Ok(topics),
+    }
 }

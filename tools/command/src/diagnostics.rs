@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::client_file::ClientKind;
 use crate::connect::{builder, run};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::flags::{BOOTSTRAP, Connection, bare_address};
@@ -77,7 +78,10 @@ impl Connection {
 
     /// The servers and security settings of these flags.
     pub fn brokers(&self) -> Outcome<Brokers> {
-        Ok(Brokers::new(&self.servers(), builder(self, &[])?.connector().map_err(Failure::usage)?))
+        Ok(Brokers::new(
+            &self.servers(),
+            builder(self, ClientKind::Admin, &[])?.connector().map_err(Failure::usage)?,
+        ))
     }
 
     /// Returns the bootstrap servers in effect: from `-X`, `-b`, the configuration file or the default. The

@@ -1,7 +1,6 @@
 //! Command failures: a message, an optional hint, and a stable exit code.
 
 use std::fmt;
-use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -212,7 +211,7 @@ impl Failure {
             .to_string(),
         };
         // If standard error is closed, the exit code still reports the failure.
-        let _ = writeln!(io::stderr(), "{text}");
+        crate::errln!("{text}");
         ExitCode::from(self.kind as u8)
     }
 }

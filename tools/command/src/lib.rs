@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
 mod cause;
+mod client_file;
 mod connect;
 mod diagnostics;
 mod failure;
@@ -16,12 +17,14 @@ mod permission;
 pub mod reassignment;
 
 pub use cause::explained;
-pub use connect::{connect, run};
+pub use client_file::ClientKind;
+pub use connect::{connect, connect_as, describe_permitted, run};
 pub use diagnostics::{Brokers, query_brokers};
 pub use failure::{Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};
 pub use local_cluster::{LocalCluster, allow_local_cluster};
 pub use member::{Interrupts, LEAVE_GRACE, run_member};
-pub use output::{Written, print_line, printable, written};
+pub use minikafka_model::text::{printable, printable_lines};
+pub use output::{Written, print_line, written};
 pub use permission::Permission;

@@ -1,6 +1,10 @@
 //! Writes to standard output and standard error. A closed pipe is not an error.
+//!
+//! Control characters are escaped here, because messages quote names and values that others chose.
 
 use std::io::{self, Write};
+
+use minikafka_model::text::printable_lines;
 
 use crate::failure::{Failure, Outcome};
 
@@ -25,25 +29,17 @@ pub enum Written {
 /// Prints text with one trailing newline to standard output.
 pub fn print_line(text: &str) -> Outcome {
     let mut out = io::stdout().lock();
-    written(writeln!(out, "{}", text.trim_end_matches('\n')).and_then(|()| out.flush())).map(|_| ())
+    written(writeln!(out, "{}", printable_lines(text.trim_end_matches('\n'))).and_then(|()| out.flush()))
+        .map(|_| ())
 }
 
-/// Escapes the control characters in text from a client, so that it stays text on a terminal.
-pub fn printable(text: &str) -> String {
-    let is_plain =
-        |it: char| !it.is_control() && !matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.chars()
-        .map(|it| if is_plain(it) { it.to_string() } else { it.escape_default().to_string() })
-        .collect()
-}
-
-/// Like `eprintln!`, but ignores a closed pipe or a full disk instead of panicking.
+/// Like `eprintln!`, but escapes control characters, and ignores a closed pipe or a full disk instead of panicking.
 #[macro_export]
 macro_rules! errln {
     ($($arguments:tt)*) => {{
         let _ = ::std::io::Write::write_fmt(
             &mut ::std::io::stderr().lock(),
-            format_args!("{}\n", format_args!($($arguments)*)),
+            format_args!("{}\n", $crate::printable_lines(&format!($($arguments)*))),
         );
     }};
 }

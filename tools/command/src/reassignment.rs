@@ -7,6 +7,8 @@ use minikafka_client::{Admin, ConfigChange, ConfigResource, Error, Reassignment}
 use minikafka_model::{BrokerId, PartitionIndex};
 use serde::{Deserialize, Serialize};
 
+use crate::connect::describe_permitted;
+
 const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICA_KEYS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
@@ -102,7 +104,7 @@ pub fn topics(assignment: &Assignment) -> Vec<String> {
 /// # Errors
 /// The request fails.
 pub async fn current_assignment(admin: &Admin, topics: &[String]) -> Result<Assignment, Error> {
-    let partitions = admin.describe_topics(topics).await?.into_iter().flat_map(|topic| {
+    let partitions = describe_permitted(admin, topics).await?.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |(index, it)| ((topic.name.clone(), index), it.replicas))
     });
     Ok(partitions.collect())

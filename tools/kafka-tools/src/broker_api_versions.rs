@@ -1,13 +1,14 @@
 //! `kafka-broker-api-versions.sh`.
 
 use minikafka_client::OfferedVersions;
+use minikafka_command::ClientKind;
 use minikafka_wire::Versions;
 
 use crate::cause;
 use crate::connect::{Settings, block_on};
 use crate::java::Exception;
 use crate::options::{Opt, value};
-use crate::tool::{out, require, run_tool};
+use crate::tool::{out, out_lines, require, run_tool};
 
 const OPTIONS: &[Opt] = &[
     value(
@@ -107,7 +108,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         require(args, &["bootstrap-server"])?;
         let settings = Settings::admin(args, "admin-1")?;
         block_on(async {
-            let client = settings.client()?;
+            let client = settings.client(ClientKind::Admin)?;
             let offers = client.admin().api_versions().await;
             if let Err(error @ minikafka_client::Error::Authentication { .. }) = &offers {
                 return Err(Exception::of_call("metadata", error).into());
@@ -125,7 +126,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
                 let rack = broker.rack.as_deref().unwrap_or("null");
                 let node = format!("{} (id: {} rack: {rack} isFenced: false)", broker.address, broker.id);
                 match offered {
-                    Ok(offered) => out(format_args!("{node} -> (\n{}\n)", lines(&offered))),
+                    Ok(offered) => out_lines(format_args!("{node} -> (\n{}\n)", lines(&offered))),
                     Err(error) => {
                         let exception = Exception::of_call("getApiVersions", &error);
                         out(format_args!("{node} -> ERROR: {exception}"));

@@ -5,13 +5,13 @@ use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 use minikafka_client::{Client, ConfigError};
-use minikafka_command::{Brokers, bare_address, read_text};
+use minikafka_command::{Brokers, ClientKind, bare_address, read_text};
 use minikafka_model::properties::parse;
 
 use crate::cause;
 use crate::java::Exception;
 use crate::options::ParsedOptions;
-use crate::tool::Stop;
+use crate::tool::{Stop, err};
 
 const CONFIG: &str = "org.apache.kafka.common.config.ConfigException";
 
@@ -27,6 +27,15 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     // A thread blocked on standard input must not delay the exit.
     runtime.shutdown_background();
     result
+}
+
+/// Reads a JSON file's text. The message is Kafka's, with the cause unless the file is simply missing.
+pub(crate) fn read_file(path: &str) -> Result<String, Exception> {
+    read_text(path).map_err(|error| {
+        let cause =
+            if error.kind() == std::io::ErrorKind::NotFound { String::new() } else { format!(": {error}") };
+        Exception::new("java.io.IOException", format!("Unable to read file {path}{cause}"))
+    })
 }
 
 /// Reads a `.properties` file.
@@ -57,11 +66,11 @@ pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
         let bad =
             |what: &str| Exception::new(CONFIG, format!("Invalid {what} in bootstrap.servers: {server}"));
         let (host, port) = bare_address(server).rsplit_once(':').ok_or_else(|| bad("url"))?;
-        if host.is_empty() || port.is_empty() || port.bytes().any(|byte| !byte.is_ascii_digit()) {
+        if port.is_empty() || port.bytes().any(|byte| !byte.is_ascii_digit()) {
             return Err(bad("url"));
         }
         let port: u16 = port.parse().map_err(|_| bad("port"))?;
-        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
         if (host, port).to_socket_addrs().is_ok_and(|mut addresses| addresses.next().is_some()) {
             // The scheme stays, so that the client can check it against `security.protocol`.
             known.push(
@@ -106,9 +115,13 @@ impl Settings {
     }
 
     /// Builds the client without connecting.
-    pub(crate) fn client(&self) -> Result<Client, Exception> {
+    pub(crate) fn client(&self, kind: ClientKind) -> Result<Client, Exception> {
         let mut builder = Client::builder();
-        for (key, value) in self.file.iter().chain(&self.own) {
+        for (key, value) in self.file.iter().filter(|(key, _)| kind.uses(key)).chain(&self.own) {
+            if key == "auto.offset.reset" && value.starts_with("by_duration:") {
+                err(format_args!("WARN {key}={value} is not supported; using latest"));
+                continue;
+            }
             builder = match builder.clone().set(key, value) {
                 Ok(builder) => builder,
                 Err(ConfigError::UnknownKey { .. }) => builder,
@@ -126,7 +139,7 @@ impl Settings {
 
     /// Like [`Settings::client`], but wraps errors as Java's admin client does.
     pub(crate) fn admin_client(&self) -> Result<Client, Stop> {
-        self.client().map_err(|cause| {
+        self.client(ClientKind::Admin).map_err(|cause| {
             // Java validates the values before it constructs the client.
             if cause.message().starts_with("Invalid value") || cause.message().starts_with("Configuration") {
                 return Stop::Thrown(cause);

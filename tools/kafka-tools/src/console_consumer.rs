@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
-use minikafka_command::{Interrupts, LEAVE_GRACE, run_member};
+use minikafka_command::{ClientKind, Interrupts, LEAVE_GRACE, run_member};
 use minikafka_model::{ErrorCode, Offset};
 
 use crate::cause;
@@ -173,7 +173,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     let servers = args.value("bootstrap-server")?.unwrap_or_default().to_owned();
     let settings = Settings { own: settings, servers, file };
     run_member(grace, async |interrupts| {
-        let client = settings.client().map_err(|cause| {
+        let client = settings.client(ClientKind::Consumer).map_err(|cause| {
             let text = "Failed to construct kafka consumer";
             Stop::Terse(match cause.message().starts_with("Invalid value") {
                 true => cause.to_string(),

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use minikafka_client::{AttemptOutcome, Client, Delivery, EnqueueError, Error, GaveUp, ProduceError, Record};
-use minikafka_command::{Failure, Kind, LineError, Lines};
+use minikafka_command::{ClientKind, Failure, Kind, LineError, Lines};
 use minikafka_model::ErrorCode;
 use tokio::sync::mpsc;
 
@@ -158,7 +158,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     let settings = settings(args)?;
     let topic = args.value("topic")?.unwrap_or_default();
     block_on(async {
-        let client = settings.client()?;
+        let client = settings.client(ClientKind::Producer)?;
         send(&client, topic, &reader, args.has("sync")).await
     })
 }

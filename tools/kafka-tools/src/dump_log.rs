@@ -8,7 +8,7 @@ use minikafka_storage::dump::{BatchDump, DumpError, FileDump, dump_file, dump_lo
 use crate::dump_text::{RecordText, batch_text, dump_text};
 use crate::java::{Exception, number_format};
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
-use crate::tool::{Stop, err, finish, help_or_version, out, require};
+use crate::tool::{Stop, err, finish, help_or_version, out, out_lines, require};
 
 const OPTIONS: &[Opt] = &[
     flag("cluster-metadata-decoder", "Not supported: records of Kafka's own metadata log."),
@@ -122,7 +122,7 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
             }
             last = record.offset;
         }
-        out(batch_text(&batch, show).trim_end_matches('\n'));
+        out_lines(batch_text(&batch, show).trim_end_matches('\n'));
     })
     .map_err(|error| failed(file, &error))?;
     if invalid > 0 && limit.is_none() {
@@ -161,7 +161,7 @@ fn other(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     } else if !(is_index && args.has("verify-index-only")) {
         let text = dump_text(&dump);
         if !text.is_empty() {
-            out(text.trim_end_matches('\n'));
+            out_lines(text.trim_end_matches('\n'));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use minikafka_client::{Admin, FeatureChange, FeatureUpdate};
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
 use crate::java::{Exception, no_node};
 use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, option, switch};
-use crate::tool::{Stop, err, out};
+use crate::tool::{Stop, err, out, out_lines};
 
 const FEATURE: Arg = option(&["--feature"], "FEATURE", "feature=level; may be repeated.");
 const METADATA: Arg = option(&["--metadata"], "METADATA", "The metadata.version, by its name.");
@@ -216,7 +216,7 @@ fn dependencies(text: &str) -> Result<(), Stop> {
     };
     // This is the only feature dependency in Kafka 4.4.
     if (name, wanted) == ("eligible.leader.replicas.version", 1) {
-        out(format_args!("{shown} requires:\n    {METADATA_VERSION}=23 (4.0-IV1)"));
+        out_lines(format_args!("{shown} requires:\n    {METADATA_VERSION}=23 (4.0-IV1)"));
     } else {
         out(format_args!("{shown} has no dependencies."));
     }

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use minikafka_client::{BrokerError, ElectionType, Error};
-use minikafka_command::read_text;
 use minikafka_model::{ErrorCode, PartitionIndex};
-use serde_json::Value;
+use serde::Deserialize;
 
-use crate::connect::{Settings, block_on, properties};
+use crate::connect::{Settings, block_on, properties, read_file};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, cannot_parse, flag, value};
 use crate::tool::{Stop, check_conflicts, out, run_tool};
@@ -33,6 +32,17 @@ const UNREADABLE: &str = "org.apache.kafka.tools.AdminOperationException";
 
 type TopicPartition = (String, PartitionIndex);
 type Results = Vec<(TopicPartition, Result<(), BrokerError>)>;
+
+#[derive(Deserialize)]
+struct ElectionFile {
+    partitions: Option<Vec<ElectionEntry>>,
+}
+
+#[derive(Deserialize)]
+struct ElectionEntry {
+    topic: Option<String>,
+    partition: Option<PartitionIndex>,
+}
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
@@ -103,10 +113,8 @@ fn election_type(args: &ParsedOptions) -> Result<(ElectionType, &'static str), S
 /// Returns the partitions from the command line or the JSON file, or `None` for all.
 fn partitions(args: &ParsedOptions) -> Result<Option<Vec<TopicPartition>>, Stop> {
     if let Some(path) = args.value("path-to-json-file")? {
-        let text = read_text(path).map_err(|_| {
-            let cause = Exception::new("java.io.IOException", format!("Unable to read file {path}"));
-            Exception::new("java.lang.RuntimeException", cause.to_string())
-        })?;
+        let text =
+            read_file(path).map_err(|it| Exception::new("java.lang.RuntimeException", it.to_string()))?;
         return Ok(Some(of_file(&text)?));
     }
     match args.value("topic")? {
@@ -120,21 +128,22 @@ fn partitions(args: &ParsedOptions) -> Result<Option<Vec<TopicPartition>>, Stop>
 
 fn of_file(text: &str) -> Result<Vec<TopicPartition>, Exception> {
     let wrong = |text: &str| Exception::new(UNREADABLE, text);
-    let json: Value = serde_json::from_str(text).map_err(|_| wrong("Replica election data is empty"))?;
-    let listed = json.get("partitions").and_then(Value::as_array);
-    let listed = listed.ok_or_else(|| wrong("Replica election data is missing \"partitions\" field"))?;
+    // Kafka reports text that is not JSON at all as empty.
+    if !text.trim_start().starts_with(['{', '[']) {
+        return Err(wrong("Replica election data is empty"));
+    }
+    let file: ElectionFile = serde_json::from_str(text)
+        .map_err(|error| wrong(&format!("Replica election data is invalid: {error}")))?;
+    let listed =
+        file.partitions.ok_or_else(|| wrong("Replica election data is missing \"partitions\" field"))?;
+    let missing = |name: &str| {
+        let text = format!("No such field exists: `{name}`");
+        let cause = Exception::new("com.fasterxml.jackson.databind.JsonMappingException", text);
+        Exception::new("java.lang.RuntimeException", cause.to_string())
+    };
     let mut places = Vec::new();
-    for entry in listed {
-        let field = |name: &str| {
-            entry.get(name).ok_or_else(|| {
-                let text = format!("No such field exists: `{name}`");
-                let cause = Exception::new("com.fasterxml.jackson.databind.JsonMappingException", text);
-                Exception::new("java.lang.RuntimeException", cause.to_string())
-            })
-        };
-        let topic = field("topic")?.as_str().unwrap_or_default().to_owned();
-        let partition = field("partition")?.as_i64().and_then(|number| i32::try_from(number).ok());
-        places.push((topic, PartitionIndex(partition.unwrap_or(-1))));
+    for ElectionEntry { topic, partition } in listed {
+        places.push((topic.ok_or_else(|| missing("topic"))?, partition.ok_or_else(|| missing("partition"))?));
     }
     let mut seen = BTreeSet::new();
     let twice: BTreeSet<String> =

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use minikafka_client::{Admin, BrokerError, Error, Reassignment};
-use minikafka_command::read_text;
 use minikafka_command::reassignment::{
     Assignment, Partition, Plan, PlanEntry, clear_throttles, current_assignment, join, live_brokers, name,
     set_throttles, topics,
@@ -14,10 +13,10 @@ use minikafka_model::BrokerId;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on};
+use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, read_file};
 use crate::java::{Exception, hash_order};
 use crate::options::{Opt, ParsedOptions, flag, numbers, value};
-use crate::tool::{Stop, err, finish, help_or_version, out, require};
+use crate::tool::{Stop, err, finish, help_or_version, out, out_lines, require};
 
 const OPTIONS: &[Opt] = &[
     flag("additional", "Execute although other reassignments are in progress, or change their throttle."),
@@ -75,9 +74,9 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
     };
     match block_on(run(&args)) {
         Err(Stop::Terse(line)) => out(line),
-        Err(Stop::Thrown(it)) => out(format_args!("Error: {}\n{it}\n", it.message())),
+        Err(Stop::Thrown(it)) => out_lines(format_args!("Error: {}\n{it}\n", it.message())),
         Err(Stop::Caused(it, cause)) => {
-            out(format_args!("Error: {}\n{it}\nCaused by: {cause}\n", it.message()));
+            out_lines(format_args!("Error: {}\n{it}\nCaused by: {cause}\n", it.message()));
         }
         result => return finish(&args, result),
     }
@@ -149,8 +148,7 @@ struct Tool<'a> {
 impl Tool<'_> {
     fn read<T: DeserializeOwned>(&self, option: &str) -> Result<T, Exception> {
         let path = self.args.value(option)?.unwrap_or_default();
-        let text = read_text(path)
-            .map_err(|_| Exception::new("java.io.IOException", format!("Unable to read file {path}")))?;
+        let text = read_file(path)?;
         serde_json::from_str(&text).map_err(|error| {
             Exception::new("org.apache.kafka.tools.AdminOperationException", format!("{path}: {error}"))
         })
@@ -241,8 +239,8 @@ impl Tool<'_> {
             proposed.extend(topic.iter().map(|(key, _)| (*key).clone()).zip(placed));
         }
         let directories = self.directories(brokers.keys(), &[]).await?;
-        out(format_args!("Current partition replica assignment\n{}\n", json(current, &directories)));
-        out(format_args!(
+        out_lines(format_args!("Current partition replica assignment\n{}\n", json(current, &directories)));
+        out_lines(format_args!(
             "Proposed partition reassignment configuration\n{}",
             json(proposed, &Directories::new())
         ));
@@ -265,7 +263,7 @@ impl Tool<'_> {
         }
         current.retain(|key, _| targets.contains_key(key));
         let directories = self.directories(brokers.keys(), &plan.partitions).await?;
-        out(format_args!("Current partition replica assignment\n\n{}\n", json(current, &directories)));
+        out_lines(format_args!("Current partition replica assignment\n\n{}\n", json(current, &directories)));
         out("Save this to use as the --reassignment-json-file option during rollback");
         if let Some(rate) = throttle {
             out(
@@ -329,7 +327,7 @@ impl Tool<'_> {
             out(format_args!("Successfully cancelled partition reassignment{s} for: {names}"));
         }
         let cleared = self.clear_throttles(&targets).await?.unwrap_or_default();
-        out(format_args!("None of the specified partition moves are active.{cleared}"));
+        out_lines(format_args!("None of the specified partition moves are active.{cleared}"));
         Ok(())
     }
 

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use minikafka_command::{errln, printable_lines};
+
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions};
 
@@ -30,14 +32,19 @@ impl From<Exception> for Stop {
     }
 }
 
-/// Prints a line to standard output, ignoring write errors.
+/// Prints one line to standard output, with its control characters escaped. Tabs separate columns, and stay.
 pub(crate) fn out(line: impl Display) {
-    let _ = writeln!(io::stdout().lock(), "{line}");
+    out_lines(line.to_string().replace('\n', r"\n"));
 }
 
-/// Prints a line to standard error, ignoring write errors.
-pub(crate) fn err(line: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+/// Like [`out`], for text whose line breaks are our own.
+pub(crate) fn out_lines(text: impl Display) {
+    let _ = writeln!(io::stdout().lock(), "{}", printable_lines(&text.to_string()));
+}
+
+/// Prints to standard error, with control characters escaped.
+pub(crate) fn err(text: impl Display) {
+    errln!("{text}");
 }
 
 /// Prints rows whose cells are padded and followed by a tab.

@@ -1,25 +1,30 @@
-//! Selects topics with a regular expression that must match the entire name.
+//! Selects topics with a regular expression in Java's dialect, which must match the entire name.
 
 use minikafka_client::{Admin, TopicView};
-use regex::Regex;
+use minikafka_security::JavaPattern;
 
 use crate::java::Exception;
 use crate::options::ParsedOptions;
+use crate::tool::err;
 
 /// A topic filter. As in Kafka, commas separate alternatives, and spaces and outer quotes are ignored.
 #[derive(Debug, Clone)]
-pub(crate) struct TopicFilter(Regex);
+pub(crate) struct TopicFilter(JavaPattern);
 
 impl TopicFilter {
     pub(crate) fn new(text: &str) -> Result<TopicFilter, Exception> {
         let plain = text.trim().replace(',', "|").replace(' ', "");
         let plain = plain.trim_matches(['"', '\'']);
-        let wrong = || Exception::new("java.lang.RuntimeException", format!("{plain} is an invalid regex."));
-        Regex::new(&format!("^(?:{plain})$")).map(TopicFilter).map_err(|_| wrong())
+        let invalid =
+            |_| Exception::new("java.lang.RuntimeException", format!("{plain} is an invalid regex."));
+        JavaPattern::new(plain).map(TopicFilter).map_err(invalid)
     }
 
     pub(crate) fn takes(&self, name: &str) -> bool {
-        self.0.is_match(name)
+        self.0.matches(name).unwrap_or_else(|error| {
+            err(format_args!("WARN Skipping the topic {name}: {error}"));
+            false
+        })
     }
 }
 
@@ -55,6 +60,8 @@ mod tests {
         let filter = TopicFilter::new("'so.*, orders'").expect("good");
         assert!(filter.takes("solo") && filter.takes("orders"));
         assert!(!filter.takes("my-solo") && !filter.takes("orders2"));
-        assert!(TopicFilter::new("(").is_err());
+        assert!(TopicFilter::new("(").is_err() && TopicFilter::new("a)(b").is_err());
+        let filter = TopicFilter::new(r"(?!__)[\w-.]+").expect("valid in Java");
+        assert!(filter.takes("a-b.c") && !filter.takes("__consumer_offsets"));
     }
 }

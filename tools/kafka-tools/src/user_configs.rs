@@ -23,7 +23,7 @@ pub(crate) async fn alter(
         let spec = match change {
             ConfigChange::Set(text) => {
                 let fields = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(text);
-                Some(PasswordSpec::parse(fields).map_err(invalid)?)
+                Some(PasswordSpec::parse_password_last(fields).map_err(invalid)?)
             }
             _ => None,
         };

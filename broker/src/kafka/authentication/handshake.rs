@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use minikafka_node::IdleTimeout;
-use minikafka_security::{Abandoned, HandshakeError, Stream, tls};
+use minikafka_security::{Abandoned, HandshakeError, PatternError, SetupError, Stream, tls};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -32,6 +32,10 @@ enum Failure {
     Tls(#[from] HandshakeError),
     #[error("no rule of {key} matches its certificate {0:?}", key = principal_mapping::KEY)]
     Unmapped(String),
+    #[error("{key}: {0}", key = principal_mapping::KEY)]
+    Mapping(#[from] PatternError),
+    #[error(transparent)]
+    Setup(#[from] SetupError),
     #[error(transparent)]
     Sasl(#[from] SessionError),
     #[error("its request of {length} bytes exceeds {max} (sasl.server.max.receive.size)")]
@@ -84,13 +88,16 @@ async fn authenticate(
     apis: &KafkaApis,
 ) -> Result<(Stream, BytesMut), Failure> {
     let mut stream = match &security.tls {
-        Some(config) => tls::accept(Arc::clone(config), tcp).await?,
+        Some((stores, client_auth)) => {
+            let config = Arc::new(stores.current().server_config(*client_auth)?);
+            tls::accept(config, tcp).await?
+        }
         None => Stream::Plain(tcp),
     };
     let (user, ahead) = match (session, stream.peer_certificate().map(tls::subject)) {
         (Some(session), _) => exchange_sasl(session, &mut stream, client, apis).await?,
         (None, Some(subject)) => {
-            let user = subject.as_deref().and_then(|subject| security.mapping.user(subject));
+            let user = subject.as_deref().map_or(Ok(None), |subject| security.mapping.user(subject))?;
             (user.ok_or_else(|| Failure::Unmapped(subject.unwrap_or_default()))?, BytesMut::new())
         }
         (None, None) => return Ok((stream, BytesMut::new())),

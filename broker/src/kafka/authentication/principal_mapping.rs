@@ -1,6 +1,6 @@
 //! Maps certificate subjects to user names (`ssl.principal.mapping.rules`, KIP-371).
 
-use minikafka_security::SetupError;
+use minikafka_security::{JavaPattern, PatternError, SetupError};
 use regex::Regex;
 
 pub(super) const KEY: &str = "ssl.principal.mapping.rules";
@@ -10,90 +10,118 @@ enum Rule {
     /// The user name is the subject.
     Default,
     Replace {
-        pattern: Regex,
+        pattern: Box<JavaPattern>,
         replacement: String,
         change_case: fn(&str) -> String,
     },
 }
 
 /// The rules in order. The first one that matches the whole subject applies.
+///
+/// They are read in Java's dialect and then in Rust's, in which `\w` also matches `ü`. Released versions had
+/// only the latter, and nobody who could log in there may be locked out.
 #[derive(Debug)]
 pub(super) struct PrincipalMapping(Vec<Rule>);
 
 impl PrincipalMapping {
     pub(super) fn parse(text: &str) -> Result<PrincipalMapping, SetupError> {
-        let syntax = r"^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,\s*|$)";
-        let syntax = Regex::new(syntax).expect("a valid expression");
-        let (mut rules, mut rest) = (Vec::new(), text.trim());
-        while !rest.is_empty() {
-            let rule = syntax.captures(rest).ok_or_else(|| {
-                SetupError::invalid(
-                    KEY,
-                    format!("expected DEFAULT or RULE:pattern/replacement/[LU] at {rest}"),
-                )
-            })?;
-            rest = &rest[rule[0].len()..];
-            rules.push(match rule.get(1) {
-                None => Rule::Default,
-                Some(pattern) => Rule::Replace {
-                    pattern: Regex::new(&format!("^(?:{})$", pattern.as_str()))
-                        .map_err(|error| SetupError::invalid(KEY, error))?,
-                    replacement: translate_replacement(&rule[2]),
-                    change_case: match &rule[3] {
-                        "L" => str::to_lowercase,
-                        "U" => str::to_uppercase,
-                        _ => str::to_owned,
-                    },
-                },
-            });
+        let released = parse_rules(text, |source| match Regex::new(source) {
+            Ok(_) => JavaPattern::from_rust_syntax(source),
+            Err(_) => Err(PatternError::Unsupported),
+        });
+        match (parse_rules(text, JavaPattern::new), released) {
+            (Ok(java), released) => {
+                Ok(PrincipalMapping(java.into_iter().chain(released.into_iter().flatten()).collect()))
+            }
+            (Err(error), Ok(released)) => {
+                tracing::warn!("{error}; Kafka would not start with it");
+                Ok(PrincipalMapping(released))
+            }
+            (Err(error), Err(_)) => Err(error),
         }
-        Ok(PrincipalMapping(rules))
     }
 
-    /// Returns `None` if no rule matches.
-    pub(super) fn user(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { pattern, replacement, change_case } => {
-                pattern.is_match(subject).then(|| change_case(&pattern.replace(subject, replacement)))
+    /// Returns `None` if no rule matches. A rule that takes too long is an error, because a later rule could
+    /// map the subject to another user.
+    pub(super) fn user(&self, subject: &str) -> Result<Option<String>, PatternError> {
+        for rule in &self.0 {
+            match rule {
+                Rule::Default => return Ok(Some(subject.to_owned())),
+                Rule::Replace { pattern, replacement, change_case } if pattern.matches(subject)? => {
+                    return Ok(Some(change_case(&pattern.replace_all(subject, replacement)?)));
+                }
+                Rule::Replace { .. } => {}
             }
-        })
+        }
+        Ok(None)
     }
 }
 
-/// Converts from Java's syntax, in which a backslash escapes and `$1_x` is group 1 followed by `_x`.
-fn translate_replacement(java: &str) -> String {
-    let (mut translated, mut chars) = (String::new(), java.chars().peekable());
-    while let Some(c) = chars.next() {
-        if c == '$'
-            && let Some(group) = chars.next_if(char::is_ascii_digit)
-        {
-            translated.extend(['$', '{', group, '}']);
-        } else if c == '\\' {
-            translated.extend(chars.peek().filter(|escaped| **escaped == '$'));
-            translated.extend(chars.next());
-        } else {
-            translated.push(c);
-        }
+fn parse_rules(
+    text: &str,
+    compile: fn(&str) -> Result<JavaPattern, PatternError>,
+) -> Result<Vec<Rule>, SetupError> {
+    // Kafka ignores empty rules, and a slash after the case flag.
+    let syntax = r"^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)/?)\s*(?:,[\s,]*|$)";
+    let syntax = Regex::new(syntax).expect("a valid expression");
+    let (mut rules, mut rest) = (Vec::new(), text.trim());
+    while !rest.is_empty() {
+        let rule = syntax.captures(rest).ok_or_else(|| {
+            SetupError::invalid(KEY, format!("expected DEFAULT or RULE:pattern/replacement/[LU] at {rest}"))
+        })?;
+        rest = &rest[rule[0].len()..];
+        rules.push(match rule.get(1).map(|source| source.as_str()) {
+            None => Rule::Default,
+            Some(source) => Rule::Replace {
+                pattern: compile(source)
+                    .map(Box::new)
+                    .map_err(|error| SetupError::invalid(KEY, format!("{source} is invalid: {error}")))?,
+                replacement: rule[2].to_owned(),
+                change_case: match &rule[3] {
+                    "L" => str::to_lowercase,
+                    "U" => str::to_uppercase,
+                    _ => str::to_owned,
+                },
+            },
+        });
     }
-    translated
+    Ok(rules)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn user(rules: &str, subject: &str) -> Option<String> {
+        PrincipalMapping::parse(rules).expect(rules).user(subject).expect(subject)
+    }
+
     #[test]
     fn the_first_rule_that_matches_the_whole_subject_applies() {
         let rules = r"RULE:^CN=(.*?),OU=(a\/b)$/$1_at_$2\$1/U, RULE:CN=(\w+)/$1/L";
-        let mapping = PrincipalMapping::parse(rules).expect("valid");
-        assert_eq!(mapping.user("CN=x,OU=a/b").as_deref(), Some("X_AT_A/B$1"));
-        assert_eq!(mapping.user("CN=Admin").as_deref(), Some("admin"));
-        assert_eq!(mapping.user("CN=Admin,O=other"), None);
-        let mapping = PrincipalMapping::parse(&format!("{rules},DEFAULT")).expect("valid");
-        assert_eq!(mapping.user("O=other").as_deref(), Some("O=other"));
+        assert_eq!(user(rules, "CN=x,OU=a/b").as_deref(), Some("X_AT_A/B$1"));
+        assert_eq!(user(rules, "CN=Admin").as_deref(), Some("admin"));
+        assert_eq!(user(rules, "CN=Admin,O=other"), None);
+        assert_eq!(user(&format!("{rules},DEFAULT"), "O=other").as_deref(), Some("O=other"));
         for rules in ["default", "RULE:a/b", "RULE:(/b/", "RULE:a/b/X"] {
             PrincipalMapping::parse(rules).expect_err(rules);
         }
+    }
+
+    #[test]
+    fn rules_are_in_javas_dialect() {
+        let rules = r"RULE:^CN=(?!root)(?<name>[\w-.]+),.*$/${name}/";
+        assert_eq!(user(rules, "CN=a-b.c,O=x").as_deref(), Some("a-b.c"));
+        assert_eq!(user(rules, "CN=root,O=x"), None);
+        assert_eq!(user(rules, "CN=jürgen,O=x"), None);
+        let slow = PrincipalMapping::parse(r"RULE:((?=a)a+)+\1b/x/,DEFAULT").expect("valid");
+        assert!(slow.user(&"a".repeat(200)).is_err());
+    }
+
+    #[test]
+    fn users_of_released_versions_still_log_in() {
+        assert_eq!(user(r"RULE:^CN=(\w+)$/$1/", "CN=jürgen").as_deref(), Some("jürgen"));
+        assert_eq!(user(r"RULE:^CN=(?P<n>[[:alpha:]]+)$/${n}/", "CN=bob").as_deref(), Some("bob"));
+        assert_eq!(user("RULE:.*/everyone/", "CN=bob").as_deref(), Some("everyone"));
     }
 }

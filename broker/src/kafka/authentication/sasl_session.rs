@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
-use minikafka_security::sasl::{Mechanism, SaslError, plain, scram};
+use minikafka_security::sasl::{Mechanism, SaslError, scram};
 use minikafka_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use minikafka_wire::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use minikafka_wire::{ApiKey, Frame, RequestFrame, RequestRefusal};
@@ -160,7 +160,7 @@ impl<'a> SaslSession<'a> {
             return Err(SessionError::Malformed);
         }
         let (user, last) = match (exchange.mechanism, exchange.scram.take()) {
-            (Mechanism::Plain, _) => (plain::verify(token, &self.settings.plain_users)?, String::new()),
+            (Mechanism::Plain, _) => (self.settings.plain_users.verify(token)?, String::new()),
             (Mechanism::Scram(_), Some(server)) => server.finish(token)?,
             (Mechanism::Scram(mechanism), None) => {
                 let lookup = |user: &str| self.metadata.image().scram_credential(user, mechanism).cloned();

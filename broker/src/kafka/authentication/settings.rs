@@ -1,14 +1,13 @@
-//! The security settings of each listener, loaded once at start.
+//! The security settings of each listener.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::config::{Resolved, keys};
-use minikafka_security::rustls::ServerConfig;
-use minikafka_security::sasl::{LoginModule, Mechanism};
-use minikafka_security::tls::{ClientAuth, TlsSettings};
-use minikafka_security::{PendingHandshakes, Secret, SetupError};
+use minikafka_security::sasl::{LoginModule, Mechanism, plain};
+use minikafka_security::tls::{ClientAuth, ListenerTls};
+use minikafka_security::{PendingHandshakes, SetupError};
 
 use super::principal_mapping::{self, PrincipalMapping};
 use crate::settings::{BrokerSettings, SettingsError};
@@ -21,7 +20,7 @@ pub(crate) type SecuredListeners = BTreeMap<String, ListenerSecurity>;
 
 /// How one listener encrypts and authenticates.
 pub(crate) struct ListenerSecurity {
-    pub(super) tls: Option<Arc<ServerConfig>>,
+    pub(super) tls: Option<(Arc<ListenerTls>, ClientAuth)>,
     pub(super) sasl: Option<SaslSettings>,
     pub(super) mapping: PrincipalMapping,
     pub(super) pending: PendingHandshakes,
@@ -30,7 +29,7 @@ pub(crate) struct ListenerSecurity {
 pub(super) struct SaslSettings {
     /// The enabled mechanisms, each with the lifetime of its sessions.
     pub(super) mechanisms: Vec<(Mechanism, Option<Duration>)>,
-    pub(super) plain_users: BTreeMap<String, Secret>,
+    pub(super) plain_users: plain::Users,
     pub(super) max_request_bytes: usize,
     pub(super) failure_delay: Duration,
 }
@@ -52,15 +51,22 @@ impl ListenerSecurity {
         Ok(secured)
     }
 
+    pub(crate) fn stores(&self) -> Option<Arc<ListenerTls>> {
+        self.tls.as_ref().map(|(stores, _)| Arc::clone(stores))
+    }
+
     fn load(config: &Resolved, listener: &str) -> Result<Option<ListenerSecurity>, SetupError> {
         let protocol = config.listener_protocol(listener);
         if !protocol.uses_tls() && !protocol.uses_sasl() {
             return Ok(None);
         }
-        let tls = || TlsSettings::of_listener(config, listener)?.server_config(client_auth(config, listener));
+        let tls = || {
+            let (stores, client_auth) = (ListenerTls::load(config, listener)?, client_auth(config, listener));
+            stores.current().server_config(client_auth).map(|_| (Arc::new(stores), client_auth))
+        };
         let rules = config.listener_text(listener, principal_mapping::KEY);
         Ok(Some(ListenerSecurity {
-            tls: protocol.uses_tls().then(tls).transpose()?.map(Arc::new),
+            tls: protocol.uses_tls().then(tls).transpose()?,
             sasl: protocol.uses_sasl().then(|| SaslSettings::load(config, listener)).transpose()?,
             mapping: PrincipalMapping::parse(rules.unwrap_or("DEFAULT"))?,
             pending: PendingHandshakes::default(),
@@ -90,20 +96,31 @@ impl SaslSettings {
     fn load(config: &Resolved, listener: &str) -> Result<SaslSettings, SetupError> {
         const SIZE: &str = "sasl.server.max.receive.size";
         const MECHANISMS: &str = "sasl.enabled.mechanisms";
-        let (mut mechanisms, mut plain_users) = (Vec::new(), BTreeMap::new());
-        for name in config.listener_text(listener, MECHANISMS).unwrap_or_default().split(',').map(str::trim) {
-            let mechanism = Mechanism::parse(MECHANISMS, name)?;
+        let (mut mechanisms, mut plain_users) = (Vec::new(), plain::Users::default());
+        let names = config.listener_text(listener, MECHANISMS).unwrap_or_default().split(',').map(str::trim);
+        let has_supported = names.clone().any(|name| Mechanism::parse(MECHANISMS, name).is_ok());
+        for name in names {
+            let mechanism = match Mechanism::parse(MECHANISMS, name) {
+                // Offering fewer mechanisms admits nobody else.
+                Err(error) if has_supported && ["GSSAPI", "OAUTHBEARER"].contains(&name) => {
+                    tracing::warn!("listener {listener}: {error}");
+                    continue;
+                }
+                parsed => parsed?,
+            };
             let get = |key: &str| {
                 let own = config.listener_override(listener, &format!("{name}.{key}"));
                 own.or_else(|| config.listener_text(listener, key))
             };
             let key = format!("listener.name.{listener}.{name}.sasl.jaas.config").to_ascii_lowercase();
-            let module = get("sasl.jaas.config").map(|text| LoginModule::parse(&key, text)).transpose()?;
+            let module = get("sasl.jaas.config");
+            module.map(|text| LoginModule::parse(&key, text)).transpose()?;
             if mechanism == Mechanism::Plain {
                 let remedy = "PLAIN needs a PlainLoginModule with a user_NAME=\"PASSWORD\" option for each \
-                              user; a separate JAAS file is not read";
-                let users = module.map(LoginModule::users).filter(|users| !users.is_empty());
-                plain_users = users.ok_or_else(|| SetupError::missing(key, remedy))?;
+                              user, here or in the JAAS file that KAFKA_OPTS names";
+                let users = module.map(|text| plain::Users::parse(&key, text)).transpose()?;
+                plain_users =
+                    users.filter(|it| !it.is_empty()).ok_or_else(|| SetupError::missing(key, remedy))?;
             }
             let lifetime = get("connections.max.reauth.ms").and_then(|millis| millis.parse().ok());
             mechanisms.push((mechanism, lifetime.filter(|millis| *millis > 0).map(Duration::from_millis)));

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource as Overridden, Image};
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{Dynamic, EACH_ONCE, broker_key, check_changed_keys};
+use minikafka_model::config::{Dynamic, EACH_ONCE, broker_key, check_changed_keys, is_store_key};
 use minikafka_proto::AdminCommand;
 use minikafka_proto::cluster::config_resource::Of;
 use minikafka_proto::cluster::{
     AlterConfigs, ChangedResource, ConfigChange, ConfigOperation, ConfigResource, IncrementalAlterConfigs,
     Outcomes, ReplacedResource, TopicConfig,
 };
+use minikafka_security::tls::ListenerTls;
 use minikafka_wire::{alter_configs as legacy, incremental_alter_configs as wire};
 
 use super::config_warnings::warn_for_resource;
@@ -36,9 +37,10 @@ pub(crate) async fn incremental(
     request: wire::IncrementalAlterConfigsRequest,
     image: Arc<Image>,
     settings: Arc<BrokerSettings>,
+    stores: Arc<[Arc<ListenerTls>]>,
     forwarder: Forwarder,
 ) -> wire::IncrementalAlterConfigsResponse {
-    let broker = Broker { image: &image, settings: &settings };
+    let broker = Broker { image: &image, settings: &settings, stores: &stores };
     let count = counted(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
     let mut groups = Vec::new();
     let validate = |(index, it): (usize, &wire::ConfigResource)| {
@@ -77,7 +79,7 @@ pub(crate) async fn incremental(
             }
             Target::ClientMetrics => return Err(client_metrics(&it.resource_name, &changes)),
         };
-        broker.check_pools(&of, |values| {
+        broker.check_result(&of, changes.iter().map(|it| it.key.as_str()), |values| {
             for it in &changes {
                 match (it.operation(), &it.value) {
                     (ConfigOperation::Set, Some(value)) => values.insert(it.key.clone(), value.clone()),
@@ -119,9 +121,10 @@ pub(crate) async fn replace(
     request: legacy::AlterConfigsRequest,
     image: Arc<Image>,
     settings: Arc<BrokerSettings>,
+    stores: Arc<[Arc<ListenerTls>]>,
     forwarder: Forwarder,
 ) -> legacy::AlterConfigsResponse {
-    let broker = Broker { image: &image, settings: &settings };
+    let broker = Broker { image: &image, settings: &settings, stores: &stores };
     let count = counted(request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())));
     let mut groups = Vec::new();
     let validate = |(index, it): (usize, &legacy::ConfigResource)| {
@@ -152,7 +155,9 @@ pub(crate) async fn replace(
             Target::ClientMetrics => return Err(client_metrics(&it.resource_name, &as_changes(&it.configs))),
         };
         let given = it.configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
-        broker.check_pools(&of, |values| *values = given.collect())?;
+        broker.check_result(&of, it.configs.iter().map(|it| it.name.as_str()), |values| {
+            *values = given.collect()
+        })?;
         let values =
             it.configs.iter().map(|it| TopicConfig { name: it.name.clone(), value: it.value.clone() });
         Ok(Some(ReplacedResource {
@@ -298,6 +303,7 @@ enum Target {
 struct Broker<'a> {
     image: &'a Image,
     settings: &'a BrokerSettings,
+    stores: &'a [Arc<ListenerTls>],
 }
 
 impl Broker<'_> {
@@ -323,7 +329,7 @@ impl Broker<'_> {
         }
     }
 
-    /// Rejects security settings if this broker is secured. The controller knows only whether it is itself.
+    /// Rejects most security settings if this broker is secured. The controller knows only whether it is itself.
     fn check_security(&self, changes: &[ConfigChange]) -> Result<(), ApiError> {
         let mut set = changes.iter().filter(|it| it.operation() != ConfigOperation::Delete);
         set.try_for_each(|it| self.settings.config.check_dynamic_security(&it.key))
@@ -349,8 +355,29 @@ impl Broker<'_> {
         Err((ErrorCode::InvalidConfig, Some(text)))
     }
 
-    /// Checks that `change` at most doubles or halves each thread pool.
-    fn check_pools(&self, resource: &Of, change: impl FnOnce(&mut Values)) -> Result<(), ApiError> {
+    /// Loads the stores of each listener whose keys are set or have changed.
+    fn check_stores(&self, keys: &[&str], before: Option<&Values>, after: &Values) -> Result<(), ApiError> {
+        let set = keys.iter().copied().filter(|key| is_store_key(key) && after.contains_key(*key));
+        if let Some(key) = set.clone().find(|key| !self.stores.iter().any(|it| it.uses(key)))
+            && self.settings.config.is_secured()
+        {
+            let text = format!("{key} names no TLS listener that serves clients or brokers");
+            return Err((ErrorCode::InvalidConfig, Some(text)));
+        }
+        let removed = before.into_iter().flat_map(Values::keys).filter(|key| !after.contains_key(*key));
+        let touched = set.chain(removed.map(String::as_str));
+        let mut stores = self.stores.iter().filter(|it| touched.clone().any(|key| it.uses(key)));
+        stores.try_for_each(|it| it.validate(after)).map_err(|error| invalid(error.to_string()))
+    }
+
+    /// Checks the values that `change`, which names `keys`, would leave: the stores must load, and each thread
+    /// pool may at most double or halve.
+    fn check_result<'k>(
+        &self,
+        resource: &Of,
+        keys: impl Iterator<Item = &'k str>,
+        change: impl FnOnce(&mut Values),
+    ) -> Result<(), ApiError> {
         let of = |resource| self.image.configs(resource).map(|values| &**values);
         let (own, all) = (Overridden::Broker(self.settings.id), Overridden::ClusterDefault);
         let before = Dynamic { broker: of(own), all: of(all) };
@@ -364,6 +391,7 @@ impl Broker<'_> {
             Of::Topic(_) => return Ok(()),
             Of::Broker(_) => {
                 values = changed(before.broker);
+                self.check_stores(&keys.collect::<Vec<_>>(), before.broker, &values)?;
                 Dynamic { broker: Some(&values), ..before }
             }
             Of::AllBrokers(_) => {

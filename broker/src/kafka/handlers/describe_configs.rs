@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::ErrorCode;
 use minikafka_model::config::{
-    ConfigSource, Dynamic, GroupKey, KeyDef, Resolved, Synonym, TopicValue, Update, broker_key,
+    ConfigSource, Dynamic, GroupKey, KeyDef, Resolved, Synonym, TopicValue, Update, broker_key, is_store_key,
 };
 use minikafka_wire::describe_configs::{
     self as wire, ConfigEntry, ConfigResult, ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResponse,
@@ -159,27 +159,30 @@ fn of_broker(
     own_name(name, settings)?;
     let dynamic = dynamic(image, settings);
     let config = &settings.config;
-    let is_set = |name| [dynamic.broker, dynamic.all].into_iter().flatten().any(|it| it.contains_key(name));
+    let is_set =
+        |name: &str| [dynamic.broker, dynamic.all].into_iter().flatten().any(|it| it.contains_key(name));
     let described = config.entries().filter(|(key, _)| key.is_described() || is_set(key.name));
     let known = described.map(|(key, _)| of_broker_key(key, config, dynamic, extras));
     let set = dynamic.broker.into_iter().flat_map(|values| values.iter());
     let unknown = set.filter(|(key, _)| broker_key(key).is_none());
     let unknown = unknown.map(|(key, value)| set_live(key, value, ConfigSource::DynamicBroker, extras));
-    let per_listener = config.listener_entries().map(|(name, key, value)| ConfigEntry {
-        name: name.to_owned(),
-        ..entry(key, value.text().map(str::to_owned), ConfigSource::StaticBroker, extras)
-    });
+    let per_listener =
+        config.listener_entries().filter(|(name, ..)| !is_set(name)).map(|(name, key, value)| ConfigEntry {
+            name: name.to_owned(),
+            ..entry(key, value.text().map(str::to_owned), ConfigSource::StaticBroker, extras)
+        });
     Ok(known.chain(per_listener).chain(unknown).collect())
 }
 
 /// Describes one dynamic value. Kafka accepts unknown keys and treats them as sensitive.
 fn set_live(key: &str, value: &str, source: ConfigSource, extras: Extras) -> ConfigEntry {
-    let known = broker_key(key);
+    let known =
+        broker_key(key).or_else(|| broker_key(key.splitn(4, '.').nth(3).filter(|_| is_store_key(key))?));
     let value = Some(value.to_owned()).filter(|_| known.is_some_and(|key| !key.is_secret()));
     let synonym = ConfigSynonym { name: key.to_owned(), value: value.clone(), source: source.code() };
     let synonyms = if extras.synonyms { vec![synonym] } else { Vec::new() };
     match known {
-        Some(key) => ConfigEntry { synonyms, ..entry(key, value, source, extras) },
+        Some(known) => ConfigEntry { name: key.to_owned(), synonyms, ..entry(known, value, source, extras) },
         None => ConfigEntry {
             name: key.to_owned(),
             config_source: source.code(),

@@ -1,21 +1,23 @@
 //! Matches a subscription's regular expression against the topics, a few new topics at a time.
 
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::sync::Arc;
 
 use minikafka_metadata::{Image, Requester};
 use minikafka_model::acl::Operation::Describe;
 use minikafka_model::acl::ResourceType::Topic;
+use minikafka_model::pattern::{Dialect, translate};
 use minikafka_model::{ErrorCode, TopicId, Uuid};
 use minikafka_wire::consumer_offsets::ResolvedRegex;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::limits::{MAX_COMPILED_REGEX_BYTES, MAX_REGEX_BYTES, MAX_UNICODE_REGEX_BYTES, REGEX_STEP_BYTES};
+use crate::limits::{MAX_COMPILED_REGEX_BYTES, MAX_REGEX_BYTES, REGEX_STEP_BYTES};
 use crate::message::Rejection;
 use crate::operation::Operation;
 use crate::record::{Key, REGEX};
 
-/// Compiles an expression that must match an entire name.
+/// Compiles an expression in RE2's dialect that must match an entire name.
 ///
 /// # Errors
 /// The expression is invalid or too large.
@@ -24,36 +26,15 @@ pub fn compile(source: &str) -> Result<Regex, Rejection> {
     if source.len() > MAX_REGEX_BYTES {
         return Err(invalid(format!("is longer than {MAX_REGEX_BYTES} bytes")));
     }
-    if source.len() > MAX_UNICODE_REGEX_BYTES && has_unicode_flag(source) {
-        return Err(invalid(format!("has the flag u and is longer than {MAX_UNICODE_REGEX_BYTES} bytes")));
-    }
-    let build =
-        |source: &str| RegexBuilder::new(source).unicode(false).size_limit(MAX_COMPILED_REGEX_BYTES).build();
-    let expanded = expand_quotes(source);
-    // The expression is first compiled alone, because `a)(b` would be valid inside the anchors.
-    build(&expanded)
-        .and_then(|_| build(&format!("^(?:{expanded})$")))
-        .map_err(|error| invalid(format!("`{source}` is not a valid regular expression: {error}")))
-}
-
-/// Whether a group sets the flag `u`, as in `(?u)` or `(?iu:a)`. With the flag `x`, blanks and comments may
-/// precede the question mark.
-fn has_unicode_flag(source: &str) -> bool {
-    source.split('?').skip(1).any(|rest| {
-        let flags = rest.split_once([')', ':']).map_or("", |(flags, _)| flags);
-        flags.contains('u') && flags.chars().all(|flag| "imsUuRx-".contains(flag))
+    let not_valid =
+        |error: &dyn Error| invalid(format!("`{source}` is not a valid regular expression: {error}"));
+    let translation = translate(source, Dialect::Re2).map_err(|error| not_valid(&error))?;
+    let mut builder = RegexBuilder::new(&format!("^(?:{})$", translation.text));
+    builder.size_limit(MAX_COMPILED_REGEX_BYTES).build().map_err(|error| match error {
+        // The message would quote the translation.
+        regex::Error::Syntax(_) => invalid(format!("`{source}` is nested too deeply")),
+        other => not_valid(&other),
     })
-}
-
-/// Rewrites RE2's `\Q...\E`, which Java's `Pattern.quote` produces and the regex crate lacks.
-fn expand_quotes(mut rest: &str) -> String {
-    let mut expanded = String::new();
-    while let Some((before, after)) = rest.split_once(r"\Q") {
-        let (literal, after) = after.split_once(r"\E").unwrap_or((after, ""));
-        expanded.extend([before, &regex::escape(literal)]);
-        rest = after;
-    }
-    expanded + rest
 }
 
 /// The topics that match one expression.
@@ -142,19 +123,5 @@ impl Pattern {
         }
         (self.topics, self.matched) = (pass.found, Some((pass.version, pass.image)));
         changed
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_short_expression_may_turn_on_unicode() {
-        let classes = r"[\w\W]".repeat(30);
-        assert!(compile(&format!("(?i)(a?users:){classes}")).is_ok() && compile(r"(?u)\d").is_ok());
-        for flags in ["(?u)", "(?iu:a)", "(?x)( ?u)"] {
-            assert!(compile(&format!("{flags}{classes}")).is_err_and(|(_, text)| text.contains("flag u")));
-        }
     }
 }

@@ -20,6 +20,7 @@ const IMPLEMENTED: &[&str] = &[
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
+    "config.providers",
     "connection.failed.authentication.delay.ms",
     "connections.max.idle.ms",
     "connections.max.reauth.ms",
@@ -126,6 +127,8 @@ const IMPLEMENTED: &[&str] = &[
     "sasl.server.max.receive.size",
     "security.inter.broker.protocol",
     "socket.request.max.bytes",
+    "ssl.allow.dn.changes",
+    "ssl.allow.san.changes",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
@@ -156,7 +159,7 @@ const IMPLEMENTED: &[&str] = &[
 
 /// Implemented keys that Kafka can update at run time but minikafka cannot.
 const READ_AT_START: &[&str] =
-    &["listener.security.protocol.map", "listeners", "num.recovery.threads.per.data.dir"];
+    &["config.providers", "listener.security.protocol.map", "listeners", "num.recovery.threads.per.data.dir"];
 
 /// The only implemented value of `replica.selector.class`.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -180,7 +183,6 @@ const REASONS: &[(&str, &str)] = &[
     ("oauthbearer.", "OAUTHBEARER is not implemented"),
     ("sasl.mechanism.", "nodes authenticate each other with certificates"),
     ("sasl.login.", "PLAIN and SCRAM need no login service"),
-    ("ssl.allow.", "key stores are read only at start"),
     ("manager.algorithm", JAVA_PROVIDERS),
     ("ssl.provider", JAVA_PROVIDERS),
     ("ssl.secure.random", JAVA_PROVIDERS),
@@ -253,10 +255,30 @@ pub fn is_security_key(key: &str) -> bool {
     !is_foreign && key != "listener.security.protocol.map" && PARTS.iter().any(|part| key.contains(part))
 }
 
+/// The keys of a listener's key store and trust store.
+pub const STORE_KEYS: &[&str] = &[
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+
+/// Whether a key is one of [`STORE_KEYS`] with a listener's prefix. Only these can change at run time.
+pub fn is_store_key(key: &str) -> bool {
+    ListenerKey::parse(key).is_some_and(|it| !it.has_mechanism && STORE_KEYS.contains(&it.key))
+}
+
 fn works_per_listener(ListenerKey { has_mechanism, key, .. }: ListenerKey<'_>) -> bool {
     matches!(key, "sasl.jaas.config" | "connections.max.reauth.ms")
         || (!has_mechanism
             && (key.starts_with("ssl.") || key.starts_with("sasl."))
+            && !key.starts_with("ssl.allow.")
             && IMPLEMENTED.contains(&key))
 }
 
@@ -301,6 +323,7 @@ pub(super) fn ignored_value(key: &str, value: &str) -> Option<&'static str> {
 pub fn setting_warning(scope: Scope, key: &str, value: &str) -> Option<String> {
     let reason = match scope {
         Scope::Topic => topic_no_effect(key),
+        Scope::Broker if is_store_key(key) => None,
         Scope::Broker | Scope::ClusterDefault if READ_AT_START.contains(&key) => {
             Some("it cannot be changed at run time; set it in the broker's configuration file and restart")
         }

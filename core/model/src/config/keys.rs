@@ -97,6 +97,8 @@ keys! {
     REQUEST_TIMEOUT_MS: Duration = "request.timeout.ms";
     SECURITY_INTER_BROKER_PROTOCOL: Text = "security.inter.broker.protocol";
     SOCKET_REQUEST_MAX_BYTES: usize = "socket.request.max.bytes";
+    SSL_ALLOW_DN_CHANGES: bool = "ssl.allow.dn.changes";
+    SSL_ALLOW_SAN_CHANGES: bool = "ssl.allow.san.changes";
     SUPER_USERS: Text = "super.users";
     TRANSACTION_MAX_TIMEOUT_MS: i64 = "transaction.max.timeout.ms";
     TRANSACTIONAL_ID_EXPIRATION_MS: Duration = "transactional.id.expiration.ms";

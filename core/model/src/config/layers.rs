@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::effect::{Scope, no_effect, setting_warning};
+use super::effect::{STANDARD_AUTHORIZER, Scope, no_effect, setting_warning};
 use super::key::BadValue;
 use super::resolved::{Resolved, Value};
 use super::source::{Note, Source};
@@ -71,6 +71,9 @@ pub struct Resolution {
 
 /// Keys that Kafka has renamed.
 const RENAMED: &[(&str, &str)] = &[("broker.id", "node.id")];
+/// The predecessors of the standard authorizer, which enforce the same ACLs.
+const ZOOKEEPER_AUTHORIZERS: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 /// The prefix of per-listener settings.
 const PER_LISTENER: &str = "listener.name.";
 
@@ -84,7 +87,14 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
     let mut ids = BTreeMap::new();
     // The settings whose keys are not in the table.
     let mut others: BTreeMap<String, Value> = BTreeMap::new();
-    for Given { key, value, source } in given {
+    for Given { key, mut value, source } in given {
+        if key == "authorizer.class.name" && ZOOKEEPER_AUTHORIZERS.contains(&value.trim()) {
+            notes.push(Note(format!(
+                "{source}: {} needs ZooKeeper; using {STANDARD_AUTHORIZER}",
+                value.trim()
+            )));
+            value = STANDARD_AUTHORIZER.to_owned();
+        }
         if let Err(problem) = check_pem_value(&key, &value) {
             problems.push(Problem::Conflict(format!("{source}: {problem}")));
             break;

@@ -8,7 +8,7 @@ use super::effect::{Scope, setting_warning};
 use super::key::{KeyDef, items};
 use super::source::{Note, Source};
 use super::syntax::ListenerKey;
-use super::{broker_key, broker_keys};
+use super::{HIDDEN, broker_key, broker_keys};
 
 /// Values that were set while the cluster runs, by broker key.
 #[derive(Debug, Clone, Copy, Default)]
@@ -53,6 +53,8 @@ pub struct Resolved {
     values: BTreeMap<&'static str, Value>,
     /// The `listener.name.*` settings by their full name in lower case.
     pub(super) per_listener: BTreeMap<String, Value>,
+    /// The values that config providers supplied, as they were written.
+    placeholders: BTreeMap<String, String>,
 }
 
 impl fmt::Debug for Resolved {
@@ -63,7 +65,12 @@ impl fmt::Debug for Resolved {
 
 impl Resolved {
     pub(super) fn new(values: BTreeMap<&'static str, Value>) -> Resolved {
-        Resolved { values, per_listener: BTreeMap::new() }
+        Resolved { values, per_listener: BTreeMap::new(), placeholders: BTreeMap::new() }
+    }
+
+    /// Makes [`Resolved::lines`] show a key's placeholders instead of what they stand for.
+    pub fn show_placeholder(&mut self, key: &str, written: String) {
+        self.placeholders.insert(key.to_ascii_lowercase(), written);
     }
 
     pub(super) fn set(&mut self, key: &'static str, value: Value) {
@@ -178,7 +185,7 @@ impl Resolved {
     fn shown(&self) -> impl Iterator<Item = (&str, &str, &Source)> {
         let all = self.entries().map(|(key, value)| (key.name, key, value)).chain(self.listener_entries());
         all.filter(|(.., value)| value.source != Source::Default).map(|(name, key, value)| {
-            (name, if key.is_secret() { "[hidden]" } else { value.text().unwrap_or("null") }, &value.source)
+            (name, if key.is_secret() { HIDDEN } else { value.text().unwrap_or("null") }, &value.source)
         })
     }
 
@@ -195,7 +202,11 @@ impl Resolved {
 
     /// The lines that a node logs at start: each explicitly set value with its source. Secrets are hidden.
     pub fn lines(&self) -> Vec<String> {
-        self.shown().map(|(name, text, source)| format!("{name} = {text} ({source})")).collect()
+        let line = |(name, text, source): (&str, &str, _)| {
+            let placeholder = self.placeholders.get(name).filter(|_| text != HIDDEN);
+            format!("{name} = {} ({source})", placeholder.map_or(text, String::as_str))
+        };
+        self.shown().map(line).collect()
     }
 
     /// The built-in default of a key.

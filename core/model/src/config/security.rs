@@ -3,10 +3,11 @@
 
 use std::fmt;
 
-use super::effect::{STANDARD_AUTHORIZER, ignored_value, is_security_key, no_effect};
-use super::keys;
+use super::effect::{STANDARD_AUTHORIZER, ignored_value, is_security_key, is_store_key, no_effect};
+use super::layers::nearest_key;
 use super::resolved::Resolved;
 use super::syntax::ListenerKey;
+use super::{STORE_KEYS, broker_key, keys};
 
 /// How the connections of a listener are encrypted and authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -65,8 +66,35 @@ impl fmt::Display for SecurityProtocol {
     }
 }
 
-/// Keys without effect that weaken nothing, because nodes authenticate each other with certificates.
-const HARMLESS: &[&str] = &["sasl.mechanism.controller.protocol", "sasl.mechanism.inter.broker.protocol"];
+/// The beginnings of Kafka's keys that weaken nothing when they are ignored. Nodes authenticate each other with
+/// certificates, never log in, and offer neither Kerberos nor Java's providers.
+const HARMLESS: &[&str] = &[
+    "sasl.client.callback.handler.class",
+    "sasl.kerberos.",
+    "sasl.login.",
+    "sasl.mechanism.",
+    "sasl.oauthbearer.",
+    "ssl.keymanager.algorithm",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
+];
+/// The parts of an unknown key that suggest that it is meant to keep someone out.
+const RESTRICTIONS: &[&str] =
+    &["auth", "acl", "cipher", "crl", "ocsp", "principal", "protocols", "revo", "super.user", "verif"];
+
+/// Whether a security key has no effect, and ignoring it admits nobody whom Kafka would refuse.
+fn is_harmless(key: &str) -> bool {
+    let name = ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key);
+    let restricts = |key: &str| RESTRICTIONS.iter().any(|part| key.contains(part));
+    let is_stray = || {
+        name == key
+            && broker_key(key).is_none()
+            && !restricts(key)
+            && !nearest_key(key).is_some_and(restricts)
+    };
+    let is_for_an_image = name.ends_with(".filename") || name.ends_with(".credentials");
+    is_for_an_image || HARMLESS.iter().any(|start| name.starts_with(start)) || is_stray()
+}
 
 impl Resolved {
     /// The protocol of a listener. [`super::resolve`] rejects a listener that has none.
@@ -113,10 +141,16 @@ impl Resolved {
     /// # Errors
     /// The node is secured and the key is a security setting, so the change would only seem to apply.
     pub fn check_dynamic_security(&self, key: &str) -> Result<(), String> {
-        if is_security_key(key) && self.is_secured() {
-            return Err(format!("{key} is read only at start; set it in the configuration file and restart"));
+        if !is_security_key(key) || !self.is_secured() || is_store_key(key) || is_harmless(key) {
+            return Ok(());
         }
-        Ok(())
+        Err(match no_effect(key) {
+            Some(reason) => format!("the security setting {key} cannot be applied: {reason}"),
+            None if STORE_KEYS.contains(&key) => {
+                format!("{key} can change only for one listener, as listener.name.NAME.{key}")
+            }
+            None => format!("{key} is read only at start; set it in the configuration file and restart"),
+        })
     }
 
     /// Whether this node uses mutual TLS with any other node.
@@ -142,17 +176,20 @@ impl Resolved {
         let prefixed = ListenerKey::parse(key);
         let name = prefixed.map_or(key, |prefixed| prefixed.key);
         let is_default = value.is_empty() || Resolved::default_of(name) == Some(value);
-        if !is_security_key(name) || is_default || HARMLESS.contains(&name) {
+        if !is_security_key(name) || is_default || is_harmless(key) {
             return None;
         }
         if let Some(ListenerKey { listener, .. }) = prefixed
             && listener != "http"
             && !self.protocols().ok()?.contains_key(&listener.to_ascii_uppercase())
         {
-            return Some(format!(
-                "listener.security.protocol.map has no listener named {listener} (in the name of an \
-                 environment variable, write _ as __)"
-            ));
+            // Users of a listener that does not exist restrict nothing.
+            return (!name.ends_with("sasl.jaas.config")).then(|| {
+                format!(
+                    "listener.security.protocol.map has no listener named {listener} (in the name of an \
+                     environment variable, write _ as __)"
+                )
+            });
         }
         if let Some(ListenerKey { listener, .. }) = prefixed {
             let protocol = self.listener_protocol(listener);
@@ -241,7 +278,13 @@ mod tests {
             assert_eq!(secured.problems.len(), 1, "{line}: {:?}", secured.problems);
         }
         for line in [
-            "ssl.keymanager.algorithm=SunX509",
+            "ssl.keymanager.algorithm=PKIX",
+            "security.protocol=SASL_SSL",
+            "sasl.mechanism=PLAIN",
+            "sasl.kerberos.service.name=kafka",
+            "ssl.keystore.filename=a.jks",
+            "listener.name.sasl.ssl.plain.sasl.jaas.config=x",
+            "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
             "sasl.mechanism.inter.broker.protocol=PLAIN",
             "listener.name.sasl_ssl.max.connections=5",
         ] {

@@ -12,7 +12,7 @@ use self::selection::{Pattern, Selection};
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, flag, value};
-use crate::tool::{Stop, out, run_tool};
+use crate::tool::{Stop, out, out_lines, run_tool};
 
 const OPTIONS: &[Opt] = &[
     flag("add", "Add ACLs."),
@@ -44,7 +44,10 @@ const OPTIONS: &[Opt] = &[
 pub(crate) fn main(arguments: &[String]) -> u8 {
     run_tool(OPTIONS, "This tool helps to manage acls on kafka.", arguments, |args| match run(args) {
         Err(Stop::Thrown(exception)) => {
-            out(format_args!("Error while executing ACL command: {}\n{exception}\n", exception.message()));
+            out_lines(format_args!(
+                "Error while executing ACL command: {}\n{exception}\n",
+                exception.message()
+            ));
             Err(Stop::Exit(1))
         }
         result => result,
@@ -80,7 +83,7 @@ async fn add(admin: &Admin, selection: Selection) -> Result<(), Error> {
             out(format_args!("Acl (pattern={pattern}, entry={}) already exists.", text::entry(acl)));
         }
         if !new.is_empty() {
-            out(format_args!("Adding ACLs for resource `{pattern}`: \n {}", text::entries(&new)));
+            out_lines(format_args!("Adding ACLs for resource `{pattern}`: \n {}", text::entries(&new)));
         }
         missing.extend(new);
     }
@@ -128,7 +131,7 @@ async fn list(admin: &Admin, selection: &Selection, principals: &[&str]) -> Resu
         for acls in acls.chunk_by(|a, b| a.pattern() == b.pattern()) {
             let (kind, pattern_type, name) = acls[0].pattern();
             let pattern = text::pattern(kind, name, pattern_type);
-            out(format_args!(
+            out_lines(format_args!(
                 "Current ACLs for resource `{pattern}`:\n{}",
                 text::entries(acls.iter().copied())
             ));

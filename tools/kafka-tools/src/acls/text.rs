@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use minikafka_command::printable;
 use minikafka_model::acl::{Acl, ResourceType};
 
 /// Turns `DescribeConfigs` into `DESCRIBE_CONFIGS`.
@@ -18,11 +19,12 @@ pub(super) fn constant(name: impl Display) -> String {
 
 pub(super) fn pattern(kind: ResourceType, name: &str, pattern_type: impl Display) -> String {
     let (kind, pattern_type) = (constant(kind), constant(pattern_type));
+    let name = printable(name);
     format!("ResourcePattern(resourceType={kind}, name={name}, patternType={pattern_type})")
 }
 
 pub(super) fn entry(acl: &Acl) -> String {
-    let Acl { principal, host, .. } = acl;
+    let (principal, host) = (printable(&acl.principal), printable(&acl.host));
     let (operation, permission) = (constant(acl.operation), constant(acl.permission));
     format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission})")
 }

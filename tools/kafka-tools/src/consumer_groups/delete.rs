@@ -6,7 +6,7 @@ use super::output::{Table, print_error};
 use super::selection;
 use crate::java::Exception;
 use crate::options::ParsedOptions;
-use crate::tool::{Stop, out};
+use crate::tool::{Stop, out, out_lines};
 
 pub(super) async fn groups(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
@@ -26,7 +26,7 @@ pub(super) async fn groups(admin: &Admin, args: &ParsedOptions) -> Result<(), St
         out(format_args!("* Group '{group}' could not be deleted due to: {exception}"));
     }
     if !deleted.is_empty() {
-        out(format_args!("\nThese consumer groups were deleted successfully: {deleted}"));
+        out_lines(format_args!("\nThese consumer groups were deleted successfully: {deleted}"));
     }
     Ok(())
 }

@@ -4,10 +4,13 @@ mod delete;
 mod describe;
 mod list;
 mod output;
+mod plan_file;
 mod reset;
 mod selection;
 
 use std::time::Duration;
+
+use minikafka_model::pattern::{Dialect, translate};
 
 use crate::cause;
 use crate::connect::{Settings, block_on};
@@ -82,7 +85,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
         )));
     };
     if let Some(pattern) = args.value("validate-regex")? {
-        match regex::Regex::new(pattern) {
+        match translate(pattern, Dialect::Re2) {
             Ok(_) => out(format_args!("The regular expression `{pattern}` is valid.")),
             Err(error) => out(format_args!("The regular expression `{pattern}` is invalid: {error}.")),
         }

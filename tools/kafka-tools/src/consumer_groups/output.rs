@@ -38,7 +38,8 @@ pub(super) fn or_dash(value: Option<impl ToString>) -> String {
 }
 
 pub(super) fn print_error(text: impl Display) {
-    out(format_args!("\nError: {text}"));
+    out("");
+    out(format_args!("Error: {text}"));
 }
 
 /// Converts the failure of the named admin call.

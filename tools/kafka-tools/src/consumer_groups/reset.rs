@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use jiff::{Span, SpanRelativeTo, Timestamp};
-use minikafka_client::{Admin, ErrorCode, Offset, ResetTo, TopicPartition, WallMs};
-use minikafka_command::read_text;
+use minikafka_client::{Admin, ErrorCode, Offset, ResetTo, WallMs};
 
 use super::output::{Table, failed, print_error};
-use super::selection;
+use super::{plan_file, selection};
 use crate::java::Exception;
 use crate::options::ParsedOptions;
 use crate::tool::{Stop, check_conflicts, err, out};
@@ -27,8 +26,6 @@ const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute opt
     --dry-run option explicitly if you are scripting this command and want to keep the current default \
     behavior without prompting.";
 
-type Targets = BTreeMap<TopicPartition, ResetTo>;
-
 pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
     match (args.has("dry-run"), args.has("execute")) {
         (true, true) => {
@@ -42,7 +39,16 @@ pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Sto
     let scenario = scenario(args)?;
     let single = args.values("group").len() == 1;
     let mut rows = Vec::new();
-    for group in selection::groups(admin, args).await? {
+    let groups = selection::groups(admin, args).await?;
+    let mut plans = match scenario {
+        Some(_) => BTreeMap::new(),
+        None => plan_file::read(
+            args.value("from-file")?.unwrap_or_default(),
+            &Vec::from_iter(groups.iter().cloned()),
+            single,
+        )?,
+    };
+    for group in groups {
         if !is_inactive(admin, &group).await? {
             continue;
         }
@@ -67,7 +73,10 @@ pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Sto
                     "One of the reset scopes should be defined: --all-topics, --topic.".to_owned(),
                 ));
             }
-            (None, _) => read_plan(args.value("from-file")?.unwrap_or_default(), &group, single)?,
+            (None, _) => plans.remove(&group).unwrap_or_else(|| {
+                print_error(format_args!("No reset plan for group {group} found"));
+                BTreeMap::new()
+            }),
         };
         let plan = admin.plan_offset_reset(&group, &targets).await.map_err(failed("listOffsets"))?;
         if args.has("execute") && !plan.is_empty() {
@@ -76,10 +85,7 @@ pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Sto
         rows.extend(plan.into_iter().map(|((topic, index), new)| (group.clone(), topic, index, new.offset)));
     }
     if args.has("export") {
-        for (group, topic, index, offset) in rows {
-            let group = if single { String::new() } else { quote(&group) + "," };
-            out(format_args!("{group}{topic},{index},{offset}"));
-        }
+        plan_file::print(&rows, single);
         out("");
     } else {
         let mut table = Table::new(&rows);
@@ -135,43 +141,4 @@ async fn is_inactive(admin: &Admin, id: &str) -> Result<bool, Exception> {
         ));
     }
     Ok(state == "Empty")
-}
-
-/// Reads lines of `group,topic,partition,offset`. For a single group, the first field is optional.
-fn read_plan(path: &str, group: &str, single: bool) -> Result<Targets, Stop> {
-    let text = read_text(path).map_err(|error| Stop::Terse(format!("{path}: {error}")))?;
-    let mut targets = Targets::new();
-    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        // Only the group id can contain a comma.
-        let mut fields = line.rsplitn(4, ',').map(unquote);
-        let offset = fields.next().and_then(|text| text.parse().ok());
-        let index = fields.next().and_then(|text| text.parse().ok());
-        let (topic, owner) = (fields.next(), fields.next().or_else(|| single.then(|| group.to_owned())));
-        let (Some(offset), Some(index), Some(topic), Some(owner)) = (offset, index, topic, owner) else {
-            return Err(Stop::Terse(format!("{path}:{number}: expected [group,]topic,partition,offset")));
-        };
-        if owner == group {
-            targets.insert((topic, index), ResetTo::Offset(Offset(offset)));
-        }
-    }
-    if targets.is_empty() {
-        print_error(format_args!("No reset plan for group {group} found"));
-    }
-    Ok(targets)
-}
-
-fn quote(field: &str) -> String {
-    if field.contains([',', '"', ' ']) {
-        format!("\"{}\"", field.replace('"', "\"\""))
-    } else {
-        field.to_owned()
-    }
-}
-
-fn unquote(field: &str) -> String {
-    let field = field.trim();
-    field
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'))
-        .map_or(field.to_owned(), |inner| inner.replace("\"\"", "\""))
 }

@@ -11,7 +11,7 @@ use minikafka_model::{BrokerId, ErrorCode};
 use crate::connect::{Settings, block_on};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, flag, numbers, value};
-use crate::tool::{Stop, check_conflicts, err, out, require, run_tool};
+use crate::tool::{Stop, check_conflicts, err, out, out_lines, require, run_tool};
 use crate::topic_filter::{find, must_exist};
 
 const OPTIONS: &[Opt] = &[
@@ -135,7 +135,7 @@ async fn execute(args: &ParsedOptions, admin: &Admin) -> Result<(), Exception> {
     } else if args.has("list") {
         let topics = find(admin, args.value("topic")?, internal).await?;
         let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-        out(names.join("\n"));
+        out_lines(names.join("\n"));
         Ok(())
     } else if args.has("describe") {
         describe::describe(args, admin, internal).await

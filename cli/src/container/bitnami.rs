@@ -1,0 +1,230 @@
+//! The variables and paths of Bitnami's image.
+
+use std::path::Path;
+
+use minikafka_model::config::SecurityProtocol;
+use minikafka_security::sasl::JaasFile;
+
+use super::sources::{INTER_BROKER, Sources, properties_text};
+
+/// Where users mount files, in order of precedence.
+pub(super) const CONFIG_DIRECTORIES: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
+const DATA: &str = "/bitnami/kafka/data";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const SCRAM_USERS: &str = "minikafka.initial.scram.credentials";
+const LOGIN_MODULES: &str = "org.apache.kafka.common.security";
+/// The variables that `NAME_FILE` can supply from a file.
+const FROM_FILES: [&str; 13] = [
+    "KAFKA_CERTIFICATE_PASSWORD",
+    "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
+    "KAFKA_CLIENT_LISTENER_NAME",
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CLUSTER_ID",
+    "KAFKA_CONTROLLER_PASSWORD",
+    "KAFKA_CONTROLLER_USER",
+    "KAFKA_INTER_BROKER_PASSWORD",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_KRAFT_CLUSTER_ID",
+    "KAFKA_TLS_CLIENT_AUTH",
+    "KAFKA_TLS_TYPE",
+];
+/// Old variables and their keys.
+const ALIASES: [(&str, &str); 3] = [
+    ("KAFKA_LOGS_DIRS", "log.dirs"),
+    ("KAFKA_MAX_MESSAGE_BYTES", "message.max.bytes"),
+    ("KAFKA_SEGMENT_BYTES", "log.segment.bytes"),
+];
+
+type User = (String, String);
+
+/// Whether the variables were written for Bitnami's image.
+pub(super) fn is_used(sources: &Sources) -> bool {
+    let marks =
+        ["CFG_LISTENERS", "CFG_PROCESS_ROLES", "CFG_ZOOKEEPER_CONNECT", "CLIENT_USERS", "BROKER_USER"];
+    marks.iter().any(|name| sources.variable(&format!("KAFKA_{name}")).is_some())
+}
+
+/// Reads the variables that stand for others.
+pub(super) fn read_indirect_variables(sources: &mut Sources) -> Result<(), String> {
+    for name in FROM_FILES {
+        let variable = format!("{name}_FILE");
+        if let Some(path) = sources.take(&variable) {
+            let value = Sources::secret(&variable, &path)?;
+            if name.starts_with("KAFKA_CFG_") {
+                sources.set(MECHANISMS, value.clone());
+            }
+            sources.env.insert(name.to_owned(), value);
+        }
+    }
+    for (variable, key) in ALIASES {
+        if let Some(value) = sources.take(variable) {
+            sources.or(key, &value);
+        }
+    }
+    Ok(())
+}
+
+/// Returns Bitnami's data directory if a volume is mounted there.
+pub(super) fn mounted_data_directory(sources: &Sources) -> Option<String> {
+    let mounts = std::fs::read_to_string(sources.path("/proc/self/mounts")).ok()?;
+    let mut targets = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+    targets.any(|target| target != "/" && Path::new(DATA).starts_with(target)).then(|| DATA.to_owned())
+}
+
+/// Configures TLS and SASL. Returns the settings of the client files that Bitnami's image provides.
+pub(super) fn secure(sources: &mut Sources) -> Result<String, String> {
+    let mut client = stores(sources)?;
+    let listener = sources.take("KAFKA_CLIENT_LISTENER_NAME").or(sources.take("KAFKA_CLIENT_LISTENER"));
+    let protocol = sources.protocol(listener.as_deref().unwrap_or("CLIENT"));
+    let chosen = sources.take("KAFKA_CLIENT_SASL_MECHANISM");
+    if let Some((user, password)) = users(sources)?.first().filter(|_| protocol.uses_sasl()) {
+        let enabled = sources.key(MECHANISMS).unwrap_or_default();
+        let strongest = ["SCRAM-SHA-512", "SCRAM-SHA-256"].into_iter().find(|it| enabled.contains(it));
+        let mechanism = chosen.unwrap_or_else(|| strongest.unwrap_or("PLAIN").to_owned());
+        let module = if mechanism == "PLAIN" { "plain.Plain" } else { "scram.Scram" };
+        let options = format!("username={} password={}", quoted(user), quoted(password));
+        client.push((
+            "sasl.jaas.config".to_owned(),
+            format!("{LOGIN_MODULES}.{module}LoginModule required {options};"),
+        ));
+        client.push(("sasl.mechanism".to_owned(), mechanism));
+    }
+    if protocol != SecurityProtocol::Plaintext {
+        client.push(("security.protocol".to_owned(), protocol.to_string()));
+    }
+    Ok(properties_text(&client))
+}
+
+/// Uses the stores in the `certs` directory, unless a key store is configured. Returns their settings.
+fn stores(sources: &mut Sources) -> Result<Vec<(String, String)>, String> {
+    let is_pem = sources.take("KAFKA_TLS_TYPE").is_some_and(|kind| kind.eq_ignore_ascii_case("PEM"));
+    let (password, trust_store) =
+        (sources.take("KAFKA_CERTIFICATE_PASSWORD"), sources.take("KAFKA_TLS_TRUSTSTORE_FILE"));
+    let listeners = sources.listeners_with(SecurityProtocol::uses_tls);
+    let find = |name: &str, extension: &str| {
+        sources
+            .find(CONFIG_DIRECTORIES.map(|directory| format!("{directory}/certs/kafka.{name}.{extension}")))
+    };
+    let extension = if is_pem { "pem" } else { "jks" };
+    let is_configured =
+        ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|key| sources.key(key).is_some());
+    let key_store = find("keystore", extension).filter(|_| !is_configured && !listeners.is_empty());
+    let mut settings = Vec::new();
+    if let Some(key_store) = key_store {
+        settings.extend(
+            trust_store
+                .or_else(|| find("truststore", extension))
+                .map(|path| ("ssl.truststore.location", path)),
+        );
+        if is_pem {
+            let key =
+                find("keystore", "key").ok_or(format!("{key_store} needs kafka.keystore.key beside it"))?;
+            settings.push(("ssl.keystore.key", Sources::secret("KAFKA_TLS_TYPE", &key)?));
+            settings.push(("ssl.keystore.certificate.chain", Sources::secret("KAFKA_TLS_TYPE", &key_store)?));
+        } else {
+            settings.push(("ssl.keystore.location", key_store));
+        }
+        for key in ["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"] {
+            settings.extend(password.clone().map(|password| (key, password)));
+        }
+    }
+    let settings: Vec<_> =
+        settings.into_iter().map(|(key, value)| (key.to_owned(), sources.or(key, &value))).collect();
+    let default = (!settings.is_empty()).then(|| "required".to_owned());
+    if let Some(mode) = sources.take("KAFKA_TLS_CLIENT_AUTH").or(default).filter(|_| !listeners.is_empty()) {
+        sources.or("ssl.client.auth", &mode);
+    }
+    for name in listeners {
+        if let Some(mode) = sources.take(&format!("KAFKA_TLS_{}_CLIENT_AUTH", name.to_ascii_uppercase())) {
+            sources.set(&format!("listener.name.{}.ssl.client.auth", name.to_ascii_lowercase()), mode);
+        }
+    }
+    Ok(settings)
+}
+
+/// Creates the PLAIN and SCRAM users, and returns those that are meant for clients.
+fn users(sources: &mut Sources) -> Result<Vec<User>, String> {
+    let mut list = |names: [&str; 2]| -> Vec<String> {
+        let text = sources.take(names[0]).or(sources.take(names[1])).unwrap_or_default();
+        text.split([',', ';', ' ', '\n']).filter(|it| !it.is_empty()).map(str::to_owned).collect()
+    };
+    let (mut names, mut passwords) = (
+        list(["KAFKA_CLIENT_USERS", "KAFKA_BROKER_USER"]),
+        list(["KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD"]),
+    );
+    let broker = sources.take("KAFKA_INTER_BROKER_USER").zip(sources.take("KAFKA_INTER_BROKER_PASSWORD"));
+    // Nodes authenticate each other with certificates.
+    sources.consumed.extend(["KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD"].map(str::to_owned));
+    let listeners = sources.listeners_with(SecurityProtocol::uses_sasl);
+    let is_dedicated_controller = sources.key("process.roles").as_deref() == Some("controller");
+    if !is_used(sources) || (listeners.is_empty() && (names.is_empty() || !is_dedicated_controller)) {
+        return Ok(Vec::new());
+    }
+    let mechanisms = match sources.has_key_ending(MECHANISMS) {
+        true => sources.key(MECHANISMS).unwrap_or_default(),
+        false => sources.or(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
+    };
+    let named =
+        JaasFile::from_environment(&|name| sources.variable(name)).filter(|it| Path::new(&it.path).exists());
+    let mounted = sources.find(CONFIG_DIRECTORIES.map(|directory| format!("{directory}/kafka_jaas.conf")));
+    let lacks_plain_users = mechanisms.contains("PLAIN") && !sources.has_key_ending("sasl.jaas.config");
+    if lacks_plain_users && names.is_empty() {
+        // The node reads a file that KAFKA_OPTS names.
+        if let (None, Some(path)) = (&named, mounted.clone()) {
+            let module = JaasFile::at(path).module(&["KafkaServer"], "PlainLoginModule");
+            sources.set("sasl.jaas.config", module.map_err(|error| error.to_string())?);
+        }
+        if named.is_some() || mounted.is_some() {
+            return Ok(Vec::new());
+        }
+        names.push("user".to_owned());
+        if passwords.is_empty() {
+            passwords.push("bitnami".to_owned());
+            sources.warnings.push(
+                "as in Bitnami's image, `user` logs in with a password that everyone knows; set \
+                 KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
+                    .to_owned(),
+            );
+        }
+    }
+    if !names.is_empty() && names.len() != passwords.len() {
+        return Err(format!(
+            "KAFKA_CLIENT_USERS has {} entries and KAFKA_CLIENT_PASSWORDS has {}; commas, semicolons and \
+             spaces separate them",
+            names.len(),
+            passwords.len()
+        ));
+    }
+    let clients: Vec<User> = names.into_iter().zip(passwords).collect();
+    let inter_broker = sources.key(INTER_BROKER).unwrap_or_default();
+    for listener in
+        listeners.iter().filter(|it| lacks_plain_users && !sources.is_controller(it)).collect::<Vec<_>>()
+    {
+        let broker = broker.iter().filter(|_| listener.eq_ignore_ascii_case(&inter_broker));
+        let options = broker
+            .chain(&clients)
+            .map(|(name, it)| format!(" {}={}", quoted(&format!("user_{name}")), quoted(it)));
+        let module =
+            format!("{LOGIN_MODULES}.plain.PlainLoginModule required{};", options.collect::<String>());
+        sources
+            .set(&format!("listener.name.{}.plain.sasl.jaas.config", listener.to_ascii_lowercase()), module);
+    }
+    let of_brokers = sources.key("sasl.mechanism.inter.broker.protocol").unwrap_or_default();
+    let mut credentials = Vec::new();
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"].into_iter().filter(|it| mechanisms.contains(it)) {
+        let broker =
+            broker.iter().filter(|it| of_brokers == mechanism && clients.iter().all(|other| other.0 != it.0));
+        credentials.extend(
+            clients.iter().chain(broker).map(|(name, it)| format!("{mechanism}=[name={name},password={it}]")),
+        );
+    }
+    if !credentials.is_empty() {
+        sources.or(SCRAM_USERS, &credentials.join(";"));
+    }
+    Ok(clients)
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\""))
+}

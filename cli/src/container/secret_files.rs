@@ -1,0 +1,37 @@
+//! The variables with which Apache's and Confluent's images name files in `/etc/kafka/secrets`.
+
+use std::path::Path;
+
+use minikafka_model::config::SecurityProtocol;
+
+use super::sources::{ADVERTISED, Sources};
+
+const DIRECTORY: &str = "/etc/kafka/secrets";
+/// Each variable and the key that it sets. A password is the content of the file.
+const VARIABLES: [(&str, &str); 5] = [
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
+
+pub(super) fn apply(sources: &mut Sources) -> Result<(), String> {
+    let uses_tls = !sources.listeners_with(SecurityProtocol::uses_tls).is_empty()
+        || sources.key("controller.listener.names").is_some_and(|names| sources.protocol(&names).uses_tls());
+    // Those images go by the listener's name. Elsewhere the variables only fill gaps.
+    let advertises_tls = sources.key(ADVERTISED).is_some_and(|listeners| listeners.contains("SSL://"));
+    let asks_clients = sources.key("ssl.client.auth").is_some_and(|mode| mode != "none");
+    for (variable, key) in VARIABLES {
+        let Some(name) = sources.take(variable).filter(|_| uses_tls) else { continue };
+        let is_required = advertises_tls && (asks_clients || !key.starts_with("ssl.truststore."));
+        let in_directory = sources.path(&format!("{DIRECTORY}/{name}"));
+        let path =
+            if name.starts_with('/') && !Path::new(&in_directory).exists() { name } else { in_directory };
+        if is_required || (sources.key(key).is_none() && Path::new(&path).exists()) {
+            let value = if key.ends_with(".location") { path } else { Sources::secret(variable, &path)? };
+            sources.set(key, value);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,158 @@
+//! The settings of a container: what the user gave, and what has been derived from it so far.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+
+use minikafka_command::read_text;
+use minikafka_model::config::{HIDDEN, SecurityProtocol};
+use minikafka_model::properties;
+use minikafka_node::key_of_variable;
+
+pub(super) const ADVERTISED: &str = "advertised.listeners";
+pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+pub(super) const VOTERS: &str = "controller.quorum.voters";
+pub(super) const SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub(super) const INTER_BROKER: &str = "inter.broker.listener.name";
+
+pub(super) struct Sources {
+    pub(super) env: BTreeMap<String, String>,
+    file: BTreeMap<String, String>,
+    /// The root of the container's file system.
+    root: PathBuf,
+    /// These override everything else.
+    derived: Vec<(String, String)>,
+    /// Variables that must not reach the node.
+    pub(super) consumed: BTreeSet<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// `NAME://host:port` entries as (name, host, port).
+pub(super) fn split(listeners: &str) -> impl Iterator<Item = (&str, &str, &str)> {
+    listeners.split(',').filter_map(|entry| {
+        let (name, address) = entry.trim().split_once("://")?;
+        let (host, port) = address.rsplit_once(':')?;
+        Some((name, host, port))
+    })
+}
+
+/// Formats settings as lines of a `.properties` file.
+pub(super) fn properties_text<'a>(settings: impl IntoIterator<Item = &'a (String, String)>) -> String {
+    settings.into_iter().fold(String::new(), |mut text, (key, value)| {
+        let _ =
+            writeln!(text, "{key}={}", value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r"));
+        text
+    })
+}
+
+impl Sources {
+    pub(super) fn new(env: &BTreeMap<String, String>, file: &str, root: &Path) -> Sources {
+        let file = properties::parse(file).into_iter().map(|(_, key, value)| (key, value));
+        Sources {
+            env: env.clone(),
+            // The file may be the output of `--print`, whose secrets have to be derived again.
+            file: file.filter(|(_, value)| !value.trim().is_empty() && value != HIDDEN).collect(),
+            root: root.to_owned(),
+            derived: Vec::new(),
+            consumed: BTreeSet::new(),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Returns a variable unless it is unset or empty.
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
+        self.env.get(name).map(|value| value.trim()).filter(|value| !value.is_empty()).map(str::to_owned)
+    }
+
+    /// Like [`Sources::variable`], for one that is not a configuration key.
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+        self.consumed.insert(name.to_owned());
+        self.variable(name)
+    }
+
+    /// The variables that set a key, in order of precedence.
+    fn variables(&self, key: &str) -> Vec<String> {
+        let mut names: Vec<String> =
+            self.env.keys().filter(|name| key_of_variable(name).as_deref() == Some(key)).cloned().collect();
+        names.sort_by_key(|name| name.starts_with("KAFKA_CFG_"));
+        names
+    }
+
+    /// The value of a key.
+    pub(super) fn key(&self, key: &str) -> Option<String> {
+        let derived = self.derived.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.clone());
+        derived
+            .or_else(|| self.variables(key).iter().find_map(|name| self.variable(name)))
+            .or_else(|| self.file.get(key).cloned())
+    }
+
+    /// Whether any key with this ending is set, with or without a listener's prefix.
+    pub(super) fn has_key_ending(&self, ending: &str) -> bool {
+        let variables = self.env.keys().filter(|name| self.variable(name).is_some());
+        variables
+            .filter_map(|name| key_of_variable(name))
+            .chain(self.file.keys().cloned())
+            .any(|it| it.ends_with(ending))
+    }
+
+    pub(super) fn is_derived(&self, key: &str) -> bool {
+        self.derived.iter().any(|(name, _)| name == key)
+    }
+
+    /// Overrides a key.
+    pub(super) fn set(&mut self, key: &str, value: impl Into<String>) {
+        self.consumed.extend(self.variables(key));
+        self.derived.push((key.to_owned(), value.into()));
+    }
+
+    /// Returns a key's value, after setting it to `default` if it has none.
+    pub(super) fn or(&mut self, key: &str, default: &str) -> String {
+        self.key(key).unwrap_or_else(|| {
+            self.set(key, default);
+            default.to_owned()
+        })
+    }
+
+    pub(super) fn derived_text(&self) -> String {
+        properties_text(&self.derived)
+    }
+
+    /// Resolves an absolute path in the container.
+    pub(super) fn path(&self, path: &str) -> String {
+        self.root.join(path.trim_start_matches('/')).display().to_string()
+    }
+
+    /// Returns the first of the paths that exists.
+    pub(super) fn find(&self, paths: impl IntoIterator<Item = String>) -> Option<String> {
+        paths.into_iter().map(|path| self.path(&path)).find(|path| Path::new(path).exists())
+    }
+
+    /// Reads the file that a variable names, without its final line break.
+    pub(super) fn secret(variable: &str, path: &str) -> Result<String, String> {
+        let text = read_text(path).map_err(|error| format!("{variable}: cannot read {path}: {error}"))?;
+        Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    }
+
+    /// Whether a listener is in `controller.listener.names`.
+    pub(super) fn is_controller(&self, listener: &str) -> bool {
+        let names = self.key("controller.listener.names").unwrap_or_default();
+        names.split(',').any(|name| name.trim().eq_ignore_ascii_case(listener))
+    }
+
+    /// The protocol of a listener: from the map, else by its name, else PLAINTEXT.
+    pub(super) fn protocol(&self, listener: &str) -> SecurityProtocol {
+        let map = self.key(PROTOCOL_MAP).unwrap_or_default();
+        let mut entries = map.split(',').filter_map(|entry| entry.split_once(':'));
+        let mapped = entries.find(|(name, _)| name.trim().eq_ignore_ascii_case(listener));
+        SecurityProtocol::from_name(mapped.map_or(listener, |(_, protocol)| protocol)).unwrap_or_default()
+    }
+
+    /// The names of this node's listeners whose protocol is `wanted`.
+    pub(super) fn listeners_with(&self, wanted: fn(SecurityProtocol) -> bool) -> Vec<String> {
+        let listeners = self.key("listeners").unwrap_or_default();
+        split(&listeners)
+            .filter(|(name, ..)| wanted(self.protocol(name)))
+            .map(|(name, ..)| name.to_owned())
+            .collect()
+    }
+}

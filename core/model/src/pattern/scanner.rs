@@ -1,0 +1,110 @@
+//! The position in an expression, and the flags that apply there.
+
+use super::{Dialect, SyntaxError};
+
+/// The flags that can change what text without line breaks matches.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Flags {
+    pub(super) ignore_case: bool,
+    /// Java's `u`. Without it, case is ignored only in ASCII.
+    pub(super) unicode_case: bool,
+    /// Java's `U`. Without it, `\w`, `\d` and `\s` match only ASCII.
+    pub(super) unicode_classes: bool,
+    pub(super) dot_matches_all: bool,
+    pub(super) comments: bool,
+}
+
+pub(super) struct Scanner {
+    chars: Vec<char>,
+    pub(super) position: usize,
+    pub(super) dialect: Dialect,
+    pub(super) flags: Flags,
+}
+
+impl Scanner {
+    pub(super) fn new(source: &str, dialect: Dialect) -> Scanner {
+        Scanner { chars: source.chars().collect(), position: 0, dialect, flags: Flags::default() }
+    }
+
+    pub(super) fn is_java(&self) -> bool {
+        self.dialect == Dialect::Java
+    }
+
+    pub(super) fn error<T>(&self, problem: &'static str) -> Result<T, SyntaxError> {
+        Err(SyntaxError { problem, index: self.position.saturating_sub(1) })
+    }
+
+    pub(super) fn rest(&self) -> &[char] {
+        &self.chars[self.position..]
+    }
+
+    pub(super) fn peek(&self) -> Option<char> {
+        self.rest().first().copied()
+    }
+
+    pub(super) fn next(&mut self) -> Option<char> {
+        self.peek().inspect(|_| self.position += 1)
+    }
+
+    /// Consumes ASCII `text` if it comes next.
+    pub(super) fn eat(&mut self, text: &str) -> bool {
+        let found = self.rest().iter().copied().take(text.len()).eq(text.chars());
+        self.position += if found { text.len() } else { 0 };
+        found
+    }
+
+    /// Consumes at most `max` characters for which `wanted` holds.
+    pub(super) fn take(&mut self, max: usize, wanted: impl Fn(char) -> bool) -> String {
+        let text: String = self.rest().iter().take(max).take_while(|c| wanted(**c)).collect();
+        self.position += text.chars().count();
+        text
+    }
+
+    /// Skips what Java's flag `x` ignores.
+    pub(super) fn skip_comments(&mut self) {
+        while self.flags.comments {
+            self.take(usize::MAX, |c| c.is_ascii_whitespace());
+            if !self.eat("#") {
+                break;
+            }
+            self.take(usize::MAX, |c| c != '\n');
+        }
+    }
+
+    /// Reads a repeat count. RE2 allows no leading zero.
+    pub(super) fn number(&mut self) -> Option<u32> {
+        let digits = self.take(usize::MAX, |c| c.is_ascii_digit());
+        let has_leading_zero = digits.len() > 1 && digits.starts_with('0');
+        (!digits.is_empty() && (self.is_java() || !has_leading_zero))
+            .then(|| digits.parse().unwrap_or(u32::MAX))
+    }
+
+    /// Reads `name>`.
+    pub(super) fn group_name(&mut self) -> Result<String, SyntaxError> {
+        let is_java = self.is_java();
+        let name = self.take(usize::MAX, |c| c.is_ascii_alphanumeric() || (c == '_' && !is_java));
+        let is_valid = name.starts_with(|c: char| !is_java || c.is_ascii_alphabetic()) && self.eat(">");
+        if is_valid { Ok(name) } else { self.error("invalid group name") }
+    }
+
+    /// Reads the rest of `(?flags)` or `(?flags:`. Returns whether it opens a group.
+    pub(super) fn set_flags(&mut self) -> Result<bool, SyntaxError> {
+        let (mut on, mut previous) = (true, '?');
+        loop {
+            let flag = self.next().unwrap_or('?');
+            match (flag, self.is_java()) {
+                ('i', _) => self.flags.ignore_case = on,
+                ('s', _) => self.flags.dot_matches_all = on,
+                ('u', true) => self.flags.unicode_case = on,
+                ('U', true) => (self.flags.unicode_case, self.flags.unicode_classes) = (on, on),
+                ('x', true) => self.flags.comments = on,
+                // RE2's `U` changes which match is preferred, not whether a whole name matches.
+                ('m' | 'U', _) | ('d', true) => {}
+                ('-', _) if on => on = false,
+                (':' | ')', is_java) if is_java || previous != '-' => return Ok(flag == ':'),
+                _ => return self.error("unsupported flag or kind of group"),
+            }
+            previous = flag;
+        }
+    }
+}

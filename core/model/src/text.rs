@@ -1,0 +1,44 @@
+//! Escapes text from users, so that it stays text in a log or on a terminal.
+//!
+//! The escapes are JSON's, so escaping a JSON document does not change its values.
+
+use std::fmt::Write;
+
+/// Escapes control characters, line separators and the marks that reorder text. The result is one line.
+pub fn printable(text: &str) -> String {
+    escape(text, &[])
+}
+
+/// Like [`printable`], but keeps line feeds and tabs.
+pub fn printable_lines(text: &str) -> String {
+    escape(text, &['\n', '\t'])
+}
+
+fn escape(text: &str, kept: &[char]) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            _ if kept.contains(&c) => escaped.push(c),
+            '\n' | '\r' | '\t' => escaped.extend(c.escape_default()),
+            _ if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') => {
+                let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+            }
+            _ => escaped.push(c),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_a_terminal_would_interpret_is_escaped() {
+        let text = "é\\ 中\n\t\r\x1b[2J\u{9b}\u{202e}";
+        assert_eq!(printable(text), r"é\ 中\n\t\r\u001b[2J\u009b\u202e");
+        assert_eq!(printable_lines("a\n\tb\r"), "a\n\tb\\r");
+        let json = printable_lines(&serde_json::to_string_pretty(&[text]).unwrap());
+        assert_eq!(serde_json::from_str::<[String; 1]>(&json).unwrap(), [text]);
+    }
+}

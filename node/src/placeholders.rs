@@ -1,0 +1,79 @@
+//! Applies config providers to a node's settings, and keeps what they supply out of its messages.
+
+use minikafka_model::config::{BadValue, Given, Note, Problem, Resolution};
+use minikafka_security::config_provider::{ConfigProviders, PROVIDERS};
+
+use crate::security::restricts_http;
+
+/// With a placeholder's text as their value, these keys would leave even a plaintext node open.
+const SECURING_KEYS: [&str; 2] = ["authorizer.class.name", "minikafka.initial.scram.credentials"];
+/// A shorter value is no secret, and occurs in messages by chance.
+const MIN_SECRET_BYTES: usize = 4;
+
+/// The settings that had placeholders.
+#[derive(Default)]
+pub(crate) struct Placeholders {
+    /// Each setting as it was written, with its value.
+    replaced: Vec<(Given, String)>,
+    /// Each setting that keeps its placeholder, with the reason.
+    unresolved: Vec<(Given, String)>,
+}
+
+impl Placeholders {
+    /// Replaces the placeholders in `settings`, which are in increasing precedence, and removes the settings of
+    /// the providers themselves.
+    pub(crate) fn replace(
+        settings: &mut Vec<Given>,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Placeholders {
+        let (mut providers, mut found) = (ConfigProviders::default(), Placeholders::default());
+        settings.retain(|it| !providers.set(&it.key, &it.value) || it.key == PROVIDERS);
+        let mut later_keys = Vec::new();
+        for setting in settings.iter_mut().rev() {
+            let (written, is_overridden) = (setting.clone(), later_keys.contains(&setting.key));
+            later_keys.push(setting.key.clone());
+            match providers.resolve(&setting.value, variable) {
+                Ok(value) if value == setting.value => {}
+                Ok(value) => {
+                    setting.value.clone_from(&value);
+                    found.replaced.extend((!is_overridden).then_some((written, value)));
+                }
+                Err(error) => found.unresolved.extend((!is_overridden).then(|| (written, error.to_string()))),
+            }
+        }
+        found
+    }
+
+    /// Returns all problems. An unresolved placeholder is one on a secured node, and a warning elsewhere.
+    pub(crate) fn report(self, found: &mut Resolution) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (Given { key, source, .. }, reason) in &self.unresolved {
+            let text = format!("{source}: {key}: {reason}");
+            if restricts_http(&found.resolved)
+                || SECURING_KEYS.contains(&key.as_str())
+                || !found.problems.is_empty()
+            {
+                problems.push(text);
+            } else {
+                found.notes.push(Note(text));
+            }
+        }
+        for (written, _) in &self.replaced {
+            found.resolved.show_placeholder(&written.key, written.value.clone());
+            for problem in &mut found.problems {
+                if let Problem::BadValue { error: BadValue::Unfit { value: Some(value), .. }, source } =
+                    problem
+                    && *source == written.source
+                {
+                    value.clone_from(&written.value);
+                }
+            }
+        }
+        let secrets = self.replaced.iter().filter(|(_, value)| value.trim().len() >= MIN_SECRET_BYTES);
+        let hide = |text: String| {
+            secrets.clone().fold(text, |text, (it, value)| text.replace(value.trim(), &it.value))
+        };
+        problems.extend(found.problems.iter().map(|problem| hide(problem.to_string())));
+        problems
+    }
+}

@@ -1,0 +1,133 @@
+//! Kafka's `env`, `file` and `directory` config providers (KIP-421), which keep secrets out of a
+//! configuration. They replace placeholders of the form `${PROVIDER:[PATH:]KEY}`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Component, Path, PathBuf};
+
+use minikafka_model::properties;
+
+use crate::java_pattern::JavaPattern;
+
+/// The key that lists the providers' names. Their settings have it as a prefix.
+pub const PROVIDERS: &str = "config.providers";
+const PACKAGE: &str = "org.apache.kafka.common.config.provider";
+/// A placeholder with one of these names is a mistake even if no provider is configured.
+const USUAL_NAMES: [&str; 4] = ["env", "file", "dir", "directory"];
+
+/// A placeholder that has no value. The message never contains a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot resolve {placeholder}: {reason}")]
+pub struct Unresolved {
+    placeholder: String,
+    reason: String,
+}
+
+/// The configured providers.
+#[derive(Debug, Clone, Default)]
+pub struct ConfigProviders {
+    settings: BTreeMap<String, String>,
+}
+
+impl ConfigProviders {
+    /// Stores the setting and returns true if it configures providers.
+    pub fn set(&mut self, key: &str, value: &str) -> bool {
+        let is_ours =
+            key.strip_prefix(PROVIDERS).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+        if is_ours {
+            self.settings.insert(key.to_owned(), value.trim().to_owned());
+        }
+        is_ours
+    }
+
+    /// Replaces the placeholders in a value. `variable` looks up an environment variable.
+    ///
+    /// # Errors
+    /// A placeholder has no value. Kafka would use its text, even as a password.
+    pub fn resolve(
+        &self,
+        value: &str,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<String, Unresolved> {
+        let (mut resolved, mut rest) = (String::new(), value);
+        while let Some((before, after)) = rest.split_once("${")
+            && let Some((inner, after)) = after.split_once('}')
+        {
+            let placeholder = format!("${{{inner}}}");
+            let is_placeholder = |(name, _): &(&str, &str)| {
+                self.settings.contains_key(PROVIDERS) || USUAL_NAMES.contains(name)
+            };
+            resolved.push_str(before);
+            resolved.push_str(&match inner.split_once(':').filter(is_placeholder) {
+                Some((name, reference)) => self
+                    .get(name, reference, variable)
+                    .map_err(|reason| Unresolved { placeholder, reason })?,
+                None => placeholder,
+            });
+            rest = after;
+        }
+        Ok(resolved + rest)
+    }
+
+    fn get(
+        &self,
+        name: &str,
+        reference: &str,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<String, String> {
+        if !self.settings.get(PROVIDERS).is_some_and(|names| names.split(',').any(|it| it.trim() == name)) {
+            return Err(format!("add {name} to {PROVIDERS}, and set {PROVIDERS}.{name}.class"));
+        }
+        let setting =
+            |suffix: &str| self.settings.get(&format!("{PROVIDERS}.{name}.{suffix}")).map(String::as_str);
+        let (path, key) = reference.split_once(':').unwrap_or(("", reference));
+        let unreadable = |path: &Path, error: io::Error| format!("cannot read {}: {error}", path.display());
+        // Strimzi had an EnvVarConfigProvider of its own, and programs that shade the client add a prefix.
+        match setting("class").and_then(|class| class.rsplit('.').next()) {
+            Some("EnvVarConfigProvider") if !path.is_empty() => Err("this provider takes no path".to_owned()),
+            Some("EnvVarConfigProvider") => {
+                let pattern = JavaPattern::new(setting("param.allowlist.pattern").unwrap_or(".*"));
+                match pattern.and_then(|pattern| pattern.matches(key)) {
+                    Ok(true) => variable(key).ok_or_else(|| format!("the variable {key} is not set")),
+                    Ok(false) => Err("the provider's allowlist.pattern excludes the variable".to_owned()),
+                    Err(error) => Err(format!("the provider's allowlist.pattern is invalid: {error}")),
+                }
+            }
+            Some("FileConfigProvider") => {
+                let path = allowed(path, setting("param.allowed.paths"))?;
+                let text =
+                    File::open(&path).and_then(properties::read_text).map_err(|it| unreadable(&path, it))?;
+                let found = properties::parse(&text).into_iter().rfind(|(_, name, _)| name == key);
+                found.map(|(.., value)| value).ok_or_else(|| "the file does not set this key".to_owned())
+            }
+            Some("DirectoryConfigProvider") if key.contains('/') => Err("expected a file name".to_owned()),
+            Some("DirectoryConfigProvider") => {
+                let path = allowed(path, setting("param.allowed.paths"))?.join(key);
+                File::open(&path).and_then(properties::read_text).map_err(|it| unreadable(&path, it))
+            }
+            _ => Err(format!(
+                "set {PROVIDERS}.{name}.class to {PACKAGE}.EnvVarConfigProvider, FileConfigProvider or \
+                 DirectoryConfigProvider"
+            )),
+        }
+    }
+}
+
+/// Checks a path against `allowed.paths` (KIP-993). As in Kafka, links are not followed first.
+fn allowed(path: &str, roots: Option<&str>) -> Result<PathBuf, String> {
+    if path.is_empty() {
+        return Err("expected ${PROVIDER:PATH:KEY}".to_owned());
+    }
+    let Some(roots) = roots.filter(|roots| !roots.is_empty()) else { return Ok(path.into()) };
+    let mut normal = PathBuf::new();
+    for part in Path::new(path).components() {
+        if part != Component::ParentDir || !normal.pop() {
+            normal.push(part);
+        }
+    }
+    match roots.split(',').map(str::trim).any(|root| root.starts_with('/') && normal.starts_with(root)) {
+        true => Ok(normal),
+        false => Err("the provider's allowed.paths excludes the path".to_owned()),
+    }
+}

@@ -1,0 +1,132 @@
+//! Java's regular expressions, as in principal mapping rules, config providers and Kafka's tools.
+
+use std::collections::BTreeMap;
+
+use fancy_regex::{Captures, Regex, RegexBuilder};
+use minikafka_model::pattern::{Dialect, SyntaxError, translate};
+
+/// How often one match may backtrack. Only look-around, back references and atomic groups backtrack.
+const MAX_BACKTRACKS: usize = 100_000;
+
+/// Why an expression cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PatternError {
+    /// Java rejects it too, or it uses a feature that is not supported.
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
+    /// The engine cannot compile it.
+    #[error("it is too large, or has a look-behind that is not supported")]
+    Unsupported,
+    /// Matching was abandoned.
+    #[error("matching needs more than {MAX_BACKTRACKS} steps; simplify the expression")]
+    TooSlow,
+}
+
+/// A compiled expression.
+#[derive(Debug, Clone)]
+pub struct JavaPattern {
+    anchored: Regex,
+    unanchored: Regex,
+    names: BTreeMap<String, usize>,
+}
+
+impl JavaPattern {
+    /// Compiles an expression as `java.util.regex.Pattern` reads it.
+    ///
+    /// # Errors
+    /// It is invalid or too large.
+    pub fn new(source: &str) -> Result<JavaPattern, PatternError> {
+        let translation = translate(source, Dialect::Java)?;
+        Ok(JavaPattern { names: translation.names, ..JavaPattern::from_rust_syntax(&translation.text)? })
+    }
+
+    /// Compiles an expression as Rust's engines read it.
+    ///
+    /// # Errors
+    /// It is invalid or too large.
+    pub fn from_rust_syntax(source: &str) -> Result<JavaPattern, PatternError> {
+        let build = |source: &str| {
+            RegexBuilder::new(source)
+                .backtrack_limit(MAX_BACKTRACKS)
+                .build()
+                .or(Err(PatternError::Unsupported))
+        };
+        let unanchored = build(source)?;
+        let names = unanchored.capture_names().zip(0..).filter_map(|(name, it)| Some((name?.to_owned(), it)));
+        Ok(JavaPattern {
+            anchored: build(&format!(r"\A(?:{source})\z"))?,
+            names: names.collect(),
+            unanchored,
+        })
+    }
+
+    /// Whether the entire text matches.
+    ///
+    /// # Errors
+    /// The match takes too long.
+    pub fn matches(&self, text: &str) -> Result<bool, PatternError> {
+        self.anchored.is_match(text).or(Err(PatternError::TooSlow))
+    }
+
+    /// Replaces every match, as `String.replaceAll` does. A reference to a missing group stays as it is
+    /// written. Unlike in Java, `.*` does not match a second time, at the end.
+    ///
+    /// # Errors
+    /// A match takes too long.
+    pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, PatternError> {
+        let (mut replaced, mut end) = (String::new(), 0);
+        for groups in self.unanchored.captures_iter(text) {
+            let groups = groups.or(Err(PatternError::TooSlow))?;
+            let found = groups.get(0).expect("group 0 is the match").range();
+            replaced.push_str(&text[end..found.start]);
+            self.expand(replacement, &groups, &mut replaced);
+            end = found.end;
+        }
+        Ok(replaced + &text[end..])
+    }
+
+    fn expand(&self, replacement: &str, groups: &Captures<'_, str>, output: &mut String) {
+        let mut chars = replacement.chars();
+        while let Some(c) = chars.next() {
+            match (c, self.reference(chars.as_str(), groups.len())) {
+                ('\\', _) => output.extend(chars.next()),
+                ('$', Some((group, rest))) => {
+                    output.extend(groups.get(group).map(|it| it.as_str()));
+                    chars = rest.chars();
+                }
+                _ => output.push(c),
+            }
+        }
+    }
+
+    /// Reads `{name}`, or the most digits that are the number of a group. Also returns the text after it.
+    fn reference<'a>(&self, text: &'a str, groups: usize) -> Option<(usize, &'a str)> {
+        if let Some((name, rest)) = text.strip_prefix('{').and_then(|it| it.split_once('}')) {
+            return Some((self.names.get(name).copied().or_else(|| name.parse().ok())?, rest));
+        }
+        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        (1..=digits).rev().find_map(|length| {
+            Some((text[..length].parse().ok().filter(|group| *group < groups)?, &text[length..]))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backtracking_is_limited() {
+        let pattern = JavaPattern::new(r"((?=a)a+)+\1b").unwrap();
+        assert!(matches!(pattern.matches(&"a".repeat(200)), Err(PatternError::TooSlow)));
+        assert!(!JavaPattern::new("(a+)+b").unwrap().matches(&"a".repeat(200)).unwrap());
+        assert!(matches!(JavaPattern::new("((a{999}){999}){999}"), Err(PatternError::Unsupported)));
+    }
+
+    #[test]
+    fn replacements_have_javas_syntax() {
+        let pattern = JavaPattern::new(r"(?<first>\w)(\w)").unwrap();
+        assert_eq!(pattern.replace_all("ab-cd", r"$20${first}\$$7").unwrap(), "b0a$$7-d0c$$7");
+    }
+}

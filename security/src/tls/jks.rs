@@ -1,0 +1,107 @@
+//! Reads Java's JKS and JCEKS stores.
+//!
+//! The crates for this format panic on a damaged file, and cannot read a trust store without its password.
+
+use pkcs8::der::Decode;
+use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use sha1::{Digest, Sha1};
+
+use super::store::{Password, Store, StoreError};
+
+const PRIVATE_KEY_ENTRY: usize = 1;
+const CERTIFICATE_ENTRY: usize = 2;
+const DIGEST_BYTES: usize = 20;
+/// The constant that the format hashes between the password and the content.
+const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
+const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
+
+struct Reader<'a> {
+    rest: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    fn bytes(&mut self, count: usize) -> Result<&'a [u8], StoreError> {
+        self.rest.split_off(..count).ok_or(StoreError::DamagedJks)
+    }
+
+    fn number(&mut self, width: usize) -> Result<usize, StoreError> {
+        Ok(self.bytes(width)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
+    }
+
+    /// Reads bytes that follow their length.
+    fn field(&mut self, width: usize) -> Result<&'a [u8], StoreError> {
+        let length = self.number(width)?;
+        self.bytes(length)
+    }
+
+    fn certificate(&mut self, version: usize) -> Result<CertificateDer<'static>, StoreError> {
+        if version > 1 {
+            let _kind = self.field(2)?;
+        }
+        Ok(self.field(4)?.to_vec().into())
+    }
+}
+
+/// Reads a store. As in Java, the key's password defaults to the store's, and an empty password skips the
+/// integrity check. A trust store has no `key_password`, and takes only the first certificate of a key.
+pub(super) fn read(
+    bytes: &[u8],
+    password: &Password,
+    key_password: Option<&Password>,
+) -> Result<Store, StoreError> {
+    let (content, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::DamagedJks)?;
+    let (mut store, mut reader, mut first_key) = (Store::default(), Reader { rest: content }, None);
+    let (_magic, version) = (reader.number(4)?, reader.number(4)?);
+    for _ in 0..reader.number(4)? {
+        let (kind, _alias, _date) = (reader.number(4)?, reader.field(2)?, reader.bytes(8)?);
+        match kind {
+            CERTIFICATE_ENTRY => store.certificates.push(reader.certificate(version)?),
+            PRIVATE_KEY_ENTRY => {
+                first_key.get_or_insert(reader.field(4)?);
+                for position in 0..reader.number(4)? {
+                    let certificate = reader.certificate(version)?;
+                    store
+                        .certificates
+                        .extend((position == 0 || key_password.is_some()).then_some(certificate));
+                }
+            }
+            _ => return Err(StoreError::Jceks),
+        }
+    }
+    if !password.text.is_empty() && hash(&[&utf16(password), DIGEST_SALT, content]) != *digest {
+        return Err(StoreError::Password(password.key));
+    }
+    if let (Some(key), Some(own)) = (first_key, key_password) {
+        store.keys.push(recover_key(key, own).or_else(|error| match own.text.is_empty() {
+            true => recover_key(key, password).or(Err(error)),
+            false => Err(error),
+        })?);
+    }
+    Ok(store)
+}
+
+/// A protected key is a salt, the key masked with a chain of hashes, and a checksum.
+fn recover_key(der: &[u8], password: &Password) -> Result<PrivateKeyDer<'static>, StoreError> {
+    let info = EncryptedPrivateKeyInfo::from_der(der).or(Err(StoreError::DamagedJks))?;
+    if info.encryption_algorithm.oid.to_string() != KEY_PROTECTOR {
+        return Err(StoreError::Jceks);
+    }
+    let (salt, rest) = info.encrypted_data.as_bytes().split_first_chunk().ok_or(StoreError::DamagedJks)?;
+    let (masked, checksum) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::DamagedJks)?;
+    let secret = utf16(password);
+    let hashes = std::iter::successors(Some(*salt), |previous| Some(hash(&[&secret, previous])));
+    let key: Vec<u8> = masked.iter().zip(hashes.skip(1).flatten()).map(|(byte, mask)| byte ^ mask).collect();
+    if hash(&[&secret, &key]) != *checksum {
+        return Err(StoreError::Password(password.key));
+    }
+    Ok(PrivateKeyDer::Pkcs8(key.into()))
+}
+
+fn utf16(password: &Password) -> Vec<u8> {
+    password.text.encode_utf16().flat_map(u16::to_be_bytes).collect()
+}
+
+fn hash(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
+    parts.iter().fold(Sha1::new(), Digest::chain_update).finalize().into()
+}

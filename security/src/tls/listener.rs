@@ -1,0 +1,210 @@
+//! Reloads the stores of a node's listener when their files or dynamic settings change.
+//!
+//! Open connections are not affected. Stores that fail to load or to pass the checks are not used.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+
+use minikafka_model::config::{Resolved, STORE_KEYS, keys};
+use parking_lot::Mutex;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use x509_parser::prelude::X509Certificate;
+
+use super::certificate::{parse, subject};
+use super::settings::TlsSettings;
+use crate::error::SetupError;
+
+/// A broker's dynamic settings by key.
+type Values = BTreeMap<String, String>;
+/// The inode, size and change time of each store's file.
+type FileVersions = [Option<(u64, u64, i64, i64)>; 2];
+
+const LOCATIONS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
+
+/// The current TLS settings of a listener.
+pub struct ListenerTls {
+    /// `None` for settings that never change.
+    source: Option<Source>,
+    state: Mutex<State>,
+}
+
+struct Source {
+    config: Resolved,
+    listener: String,
+}
+
+struct State {
+    settings: Arc<TlsSettings>,
+    /// The certificate before the last renewal.
+    previous: Option<CertificateDer<'static>>,
+    /// The listener's dynamic settings, without its prefix.
+    overrides: Values,
+    /// The files as of the last attempt to load them.
+    versions: FileVersions,
+}
+
+impl fmt::Debug for ListenerTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ListenerTls").finish_non_exhaustive()
+    }
+}
+
+impl From<TlsSettings> for ListenerTls {
+    fn from(settings: TlsSettings) -> ListenerTls {
+        let state = State {
+            settings: settings.into(),
+            previous: None,
+            overrides: Values::new(),
+            versions: [None; 2],
+        };
+        ListenerTls { source: None, state: Mutex::new(state) }
+    }
+}
+
+impl ListenerTls {
+    /// Loads the static settings of a listener.
+    ///
+    /// # Errors
+    /// As [`TlsSettings::load`].
+    pub fn load(config: &Resolved, listener: &str) -> Result<ListenerTls, SetupError> {
+        let source = Source { config: config.clone(), listener: listener.to_owned() };
+        let versions = source.versions(&Values::new());
+        let mut loaded = ListenerTls::from(TlsSettings::of_listener(config, listener)?);
+        (loaded.source, loaded.state.get_mut().versions) = (Some(source), versions);
+        Ok(loaded)
+    }
+
+    /// Returns the settings for a new connection, after loading the files again if they have changed.
+    pub fn current(&self) -> Arc<TlsSettings> {
+        let mut state = self.state.lock();
+        if let Some(source) = &self.source
+            && source.versions(&state.overrides) != state.versions
+        {
+            state.reload(source, true);
+        }
+        Arc::clone(&state.settings)
+    }
+
+    /// Whether this is the listener's certificate, or was until the last renewal.
+    pub fn is_own(&self, certificate: &CertificateDer<'_>) -> bool {
+        let state = self.state.lock();
+        state.settings.certificate().into_iter().chain(&state.previous).any(|own| own[..] == certificate[..])
+    }
+
+    /// Checks the stores that a broker's dynamic settings name.
+    ///
+    /// # Errors
+    /// They cannot be loaded, or cannot replace the current ones.
+    pub fn validate(&self, dynamic: &Values) -> Result<(), SetupError> {
+        let Some(source) = &self.source else { return Ok(()) };
+        let current = self.current();
+        source.load(&source.overrides(dynamic), &current, true).map(drop)
+    }
+
+    /// Applies a broker's dynamic settings. They were validated against the stores of their time.
+    pub fn reconfigure(&self, dynamic: &Values) {
+        let Some(source) = &self.source else { return };
+        let (mut state, overrides) = (self.state.lock(), source.overrides(dynamic));
+        if state.overrides != overrides {
+            state.overrides = overrides;
+            state.reload(source, false);
+        }
+    }
+
+    /// Whether a key of a broker's dynamic settings belongs to this listener's stores.
+    pub fn uses(&self, key: &str) -> bool {
+        self.source.as_ref().is_some_and(|source| source.store_key(key).is_some())
+    }
+}
+
+impl State {
+    fn reload(&mut self, source: &Source, compare: bool) {
+        self.versions = source.versions(&self.overrides);
+        match source.load(&self.overrides, &self.settings, compare) {
+            Ok(settings) => {
+                tracing::info!("Listener {} loaded its key store and trust store again", source.listener);
+                if settings.certificate() != self.settings.certificate() {
+                    self.previous = self.settings.certificate().cloned();
+                }
+                self.settings = Arc::new(settings);
+            }
+            Err(error) => tracing::warn!("Listener {} keeps its old stores: {error}", source.listener),
+        }
+    }
+}
+
+impl Source {
+    fn store_key(&self, key: &str) -> Option<&'static str> {
+        let is_own = |it: &&str| key.eq_ignore_ascii_case(&format!("listener.name.{}.{it}", self.listener));
+        STORE_KEYS.iter().copied().find(is_own)
+    }
+
+    fn overrides(&self, dynamic: &Values) -> Values {
+        dynamic
+            .iter()
+            .filter_map(|(key, it)| Some((self.store_key(key)?.to_owned(), it.trim().to_owned())))
+            .collect()
+    }
+
+    fn file(&self, overrides: &Values, key: &str) -> Option<std::fs::Metadata> {
+        let path =
+            overrides.get(key).map(String::as_str).or_else(|| self.config.listener_text(&self.listener, key));
+        std::fs::metadata(path?).ok()
+    }
+
+    fn versions(&self, overrides: &Values) -> FileVersions {
+        let version = |it: std::fs::Metadata| (it.ino(), it.size(), it.ctime(), it.ctime_nsec());
+        LOCATIONS.map(|key| self.file(overrides, key).filter(std::fs::Metadata::is_file).map(version))
+    }
+
+    fn load(&self, overrides: &Values, old: &TlsSettings, compare: bool) -> Result<TlsSettings, SetupError> {
+        // Opening a pipe would block.
+        if let Some(key) =
+            LOCATIONS.iter().find(|key| self.file(overrides, key).is_some_and(|it| !it.is_file()))
+        {
+            return Err(SetupError::invalid(key, "is not a regular file"));
+        }
+        let new = TlsSettings::with_overrides(&self.config, &self.listener, overrides)?;
+        let lost =
+            [old.certificate().is_some() && new.certificate().is_none(), old.has_trust() && !new.has_trust()];
+        if let Some((key, _)) = LOCATIONS.into_iter().zip(lost).find(|(_, lost)| *lost) {
+            return Err(SetupError::missing(key, "a listener cannot give up a store while it runs"));
+        }
+        match self.objection(old, &new).filter(|_| compare) {
+            Some(problem) => Err(SetupError::invalid(LOCATIONS[0], problem)),
+            None => Ok(new),
+        }
+    }
+
+    /// Returns why peers that accept the old stores would reject the new ones.
+    fn objection(&self, old: &TlsSettings, new: &TlsSettings) -> Option<String> {
+        let (before, after) = (old.certificate()?, new.certificate()?);
+        let (parsed_before, parsed_after) = (parse(before)?, parse(after)?);
+        let names = |certificate: &X509Certificate<'_>| -> Vec<String> {
+            let extension = certificate.subject_alternative_name().ok().flatten();
+            extension.iter().flat_map(|it| &it.value.general_names).map(ToString::to_string).collect()
+        };
+        let dropped = names(&parsed_before).into_iter().find(|name| !names(&parsed_after).contains(name));
+        let connects_nodes = self.listener == self.config.inter_broker_listener()
+            || self.config.controller_listeners().contains(&self.listener);
+        if subject(before) != subject(after) && !self.config.get(keys::SSL_ALLOW_DN_CHANGES) {
+            let (before, after) = (subject(before)?, subject(after)?);
+            Some(format!(
+                "the subject would change from {before} to {after}; restart, or set ssl.allow.dn.changes"
+            ))
+        } else if let Some(name) = dropped.filter(|_| !self.config.get(keys::SSL_ALLOW_SAN_CHANGES)) {
+            Some(format!("the new certificate lacks {name}; restart, or set ssl.allow.san.changes"))
+        } else if parsed_before.validity().is_valid() && !parsed_after.validity().is_valid() {
+            Some("the new certificate has expired or is not valid yet".to_owned())
+        } else if connects_nodes
+            && old.is_node_identity(UnixTime::now())
+            && !new.is_node_identity(UnixTime::now())
+        {
+            Some("other nodes would reject the certificate: it must have version 3, allow serverAuth and clientAuth, and chain to the trust store".to_owned())
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Selects the settings of a client file that concern a command.
+//!
+//! One file often serves producers, consumers and admin tools. Each of Kafka's clients ignores the keys of the
+//! others, even where they would conflict.
+
+/// The kind of client that a command needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ClientKind {
+    /// It neither writes nor reads records.
+    #[default]
+    Admin,
+    /// It writes records outside transactions.
+    Producer,
+    /// It reads records.
+    Consumer,
+}
+
+/// The beginnings of keys.
+const PRODUCER_KEYS: &[&str] = &[
+    "acks",
+    "batch.size",
+    "buffer.memory",
+    "compression.",
+    "delivery.timeout.ms",
+    "enable.idempotence",
+    "linger.ms",
+    "max.block.ms",
+    "max.in.flight.",
+    "max.request.size",
+    "partitioner.",
+    "require.min.insync.replicas",
+    "retries",
+];
+const CONSUMER_KEYS: &[&str] = &[
+    "auto.commit.",
+    "auto.offset.reset",
+    "fetch.",
+    "group.",
+    "heartbeat.",
+    "max.partition.fetch.bytes",
+    "max.poll.",
+    "partition.assignment.strategy",
+    "session.timeout.ms",
+];
+
+impl ClientKind {
+    /// Whether a setting in a file applies to this kind of client.
+    pub fn uses(self, key: &str) -> bool {
+        let is_in = |keys: &[&str]| keys.iter().any(|start| key.starts_with(start));
+        key != "transactional.id"
+            && (self == ClientKind::Producer || !is_in(PRODUCER_KEYS))
+            && (self == ClientKind::Consumer || !is_in(CONSUMER_KEYS))
+    }
+}

@@ -1,0 +1,68 @@
+//! The CSV of `--export` and `--from-file`: `group,topic,partition,offset`, or for one group the last three.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal, Write};
+
+use minikafka_client::{Offset, ResetTo, TopicPartition};
+use minikafka_command::{printable_lines, read_text};
+
+use crate::tool::{Stop, err};
+
+type Plans = BTreeMap<String, BTreeMap<TopicPartition, ResetTo>>;
+
+/// Returns the targets of each of `groups` that has any. Every row is used, or named in a warning or an error.
+pub(super) fn read(path: &str, groups: &[String], single: bool) -> Result<Plans, Stop> {
+    let text = read_text(path).map_err(|error| Stop::Terse(format!("{path}: {error}")))?;
+    let mut reader = csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let (mut plans, mut has_short_rows, mut foreign) = (Plans::new(), false, Vec::new());
+    for row in reader.records() {
+        let row = row.map_err(|error| Stop::Terse(format!("{path}: {error}")))?;
+        // The position is where the previous row ended.
+        let position = row.position().cloned().unwrap_or_else(csv::Position::new);
+        let skipped = text[position.byte() as usize..].bytes().take_while(|it| b"\r\n".contains(it));
+        let line = position.line() + skipped.filter(|it| *it == b'\n').count() as u64;
+        let invalid = || Stop::Terse(format!("{path}:{line}: expected [group,]topic,partition,offset"));
+        let fields: Vec<&str> = row.iter().take(5).collect();
+        let (group, topic, index, offset) = match fields[..] {
+            [blank] if blank.trim().is_empty() => continue,
+            [topic, index, offset] if single => (groups[0].as_str(), topic, index, offset),
+            [group, topic, index, offset] => (group, topic, index, offset),
+            _ => return Err(invalid()),
+        };
+        has_short_rows |= fields.len() == 3;
+        let [topic, index, offset] = [topic, index, offset].map(|field| field.trim().trim_matches('"'));
+        let (Ok(index), Ok(offset)) = (index.parse(), offset.parse()) else { return Err(invalid()) };
+        let Some(group) = [group, group.trim()].into_iter().find(|it| groups.iter().any(|name| name == it))
+        else {
+            foreign.push((line, group.to_owned()));
+            continue;
+        };
+        let plan = plans.entry(group.to_owned()).or_default();
+        if plan.insert((topic.to_owned(), index), ResetTo::Offset(Offset(offset))).is_some() {
+            err(format_args!("WARN {path}:{line}: this row replaces an earlier one for {topic}-{index}"));
+        }
+    }
+    for (line, group) in foreign {
+        let text = format!(
+            "{path}:{line}: the row has four columns and is for the group {group:?}, which is not selected"
+        );
+        if has_short_rows || (single && plans.is_empty()) {
+            return Err(Stop::Terse(format!("{text}; expected topic,partition,offset")));
+        }
+        err(format_args!("WARN {text}"));
+    }
+    Ok(plans)
+}
+
+/// Prints rows of group, topic, partition and offset. A file gets the exact names, so that it can be read back.
+pub(super) fn print(rows: &[(String, String, i32, Offset)], single: bool) {
+    let mut text = String::new();
+    for (group, topic, index, offset) in rows {
+        let is_plain = group.chars().all(|c| c > ',');
+        let group = if is_plain { group.clone() } else { format!("\"{}\"", group.replace('"', "\"\"")) };
+        text += &format!("{}{topic},{index},{offset}\n", if single { String::new() } else { group + "," });
+    }
+    let mut out = io::stdout();
+    let text = if out.is_terminal() { printable_lines(&text) } else { text };
+    let _ = out.write_all(text.as_bytes());
+}
