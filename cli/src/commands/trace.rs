@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use minikafka_command::{BOOTSTRAP, Failure, Outcome, Output};
+use minikafka_command::{BOOTSTRAP, Outcome, Output};
 use minikafka_model::TraceId;
 use serde_json::Value;
 
