@@ -272,6 +272,11 @@ def test_markers_and_aborted_records_are_no_lag(c, mk, topic):
 
 def test_a_client_whose_writes_fail_is_listed_explained_and_in_the_headline(c, mk, topic):
     c.create(topic, [[1, 2, 3], [2, 3, 1]], max_message_bytes=200)
+    # Until the followers have fetched, they are the more urgent explanation.
+    healthy = Producer({"bootstrap.servers": c.bootstrap, "acks": "all"})
+    for partition in (0, 1):
+        healthy.produce(topic, b"x", partition=partition)
+    assert healthy.flush(60) == 0
     name = "bill\x1b[2Jing"
     producer = Producer({"bootstrap.servers": c.bootstrap, "client.id": name, "acks": 1})
 
