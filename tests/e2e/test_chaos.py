@@ -1,6 +1,7 @@
 """`minikafka chaos`: the cluster survives it, and its verdict reports real failures."""
 
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -11,6 +12,7 @@ import threading
 import confluent_kafka
 import pytest
 from cluster import BINARY, eventually
+from stored_batches import producer_epochs
 
 KINDS = {
     *("kill", "stop", "pause", "cut", "slow-disk", "restart-all", "restart-leader", "kill-leader"),
@@ -149,6 +151,9 @@ class ConfluentClients:
             self.consumed[message.partition()].append((message.offset(), int(message.value())))
         return min(map(len, self.acknowledged + self.consumed))
 
+    def has_read(self, logs):
+        return all(len(read) >= len(log) for read, log in zip(self.consumed, logs, strict=True))
+
     def close(self):
         self.consumer.close()
 
@@ -161,15 +166,22 @@ def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
                 clients.poll()
             run.wait_for("recovered")
             eventually("all records are delivered and read", lambda: clients.poll() >= clients.sent, 120)
+            epochs = [producer_epochs(clients.producer, "external", index) for index in range(3)]
+            eventually("the copies are read", lambda: clients.poll() and clients.has_read(epochs), 60)
         run.interrupt()
         assert set(run.verdict("passed", 0)["faults_by_kind"]) >= KINDS
     assert clients.sent > 100
     values = list(range(clients.sent))
-    for acknowledged, consumed in zip(clients.acknowledged, clients.consumed, strict=True):
-        assert consumed == list(enumerate(values))
+    for acknowledged, consumed, epoch_at in zip(clients.acknowledged, clients.consumed, epochs, strict=True):
+        assert [offset for offset, _ in consumed] == list(range(len(epoch_at)))
+        assert list(dict.fromkeys(value for _, value in consumed)) == values
+        # After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka sends what is unacknowledged again under a new epoch.
+        # No broker can tell those copies from new records. Within an epoch, nothing is repeated or skipped.
+        for (offset, value), (_, following) in itertools.pairwise(consumed):
+            assert following == value + 1 or epoch_at[offset + 1] > epoch_at[offset], offset
         assert [value for _, value in acknowledged] == values
         # librdkafka has no offset for a batch whose success it infers from the success of a later one.
-        assert [(offset, value) for offset, value in acknowledged if offset not in (value, None)] == []
+        assert {it for it in acknowledged if it[0] is not None} <= set(consumed)
 
 
 @pytest.mark.parametrize("flag", ["--acks 1", "--unclean-elections"])

@@ -9,6 +9,7 @@ from clients import ask, codec
 from cluster import BINARY, Cluster, eventually, probe
 from confluent_kafka import Consumer, Producer, TopicPartition
 from lab_client import Lab, request
+from stored_batches import producer_epochs
 
 NOT_ENOUGH_REPLICAS, NOT_LEADER, INVALID_RECORD = 19, 6, 87
 
@@ -88,6 +89,29 @@ def test_a_count_applies_to_the_cluster_and_not_to_each_broker(c, mk, topic):
     assert sum(end(c, topic, index) for index in range(3)) == 14
     assert "has 4 hits" in mk("wait", "hits", rule["id"])
     assert "4 of 5 hits, and has ended" in mk("wait", "hits", rule["id"], "--count", 5, code=5)
+
+
+def test_librdkafka_repeats_a_write_when_another_partition_makes_it_bump_its_epoch(c, mk, topic):
+    c.create(topic, [[1], [2]])
+    settings = {"enable.idempotence": True, "linger.ms": 0, "batch.num.messages": 1, "log_level": 2}
+    producer = Producer({"bootstrap.servers": c.bootstrap, "reconnect.backoff.max.ms": 100, **settings})
+    for index in (0, 1):
+        producer.produce(topic, "first", partition=index)
+    assert producer.flush(30) == 0
+
+    lost = mk("lab", "fail", "produce", "--topic", topic, "-p", 0, "--lose-response", "-o", "json")
+    producer.produce(topic, "stored, but not acknowledged", partition=0)
+    mk("wait", "hits", lost["id"], "--count", 2)
+    assert end(c, topic) == 2
+
+    rejection = ("--error", NOT_ENOUGH_REPLICAS, "--delay", "500ms", "--count", 1)
+    mk("lab", "fail", "produce", "--topic", topic, "-p", 1, *rejection)
+    producer.produce(topic, "rejected", partition=1)
+    producer.produce(topic, "out of order", partition=1)
+    eventually("the write is repeated", lambda: end(c, topic) == 3, 30)
+    mk("lab", "clear")
+    assert producer.flush(30) == 0
+    assert producer_epochs(producer, topic, 0) == [0, 0, 1]
 
 
 def test_only_the_selected_partition_fails(c, mk, topic):
