@@ -178,7 +178,7 @@ impl Explainer {
         topic.partitions.keys().copied().filter(is_troubled).map(|it| it.0).take(MAX_TROUBLED).collect()
     }
 
-    fn coordinator(&self, group: &str) -> CoordinatorDiagnostics {
+    pub(crate) fn coordinator(&self, group: &str) -> CoordinatorDiagnostics {
         CoordinatorDiagnostics {
             broker: self.id,
             status: self.groups.status(group),

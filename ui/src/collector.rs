@@ -4,17 +4,14 @@ use std::sync::Arc;
 
 use minikafka_lab::view::Role;
 use minikafka_watch::{Report, WatchRequest};
-use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::agent::{POLL_TIMEOUT, Reply};
+use crate::events;
 use crate::hub::{Hub, INTERVAL, State};
 use crate::link::Link;
 
 const MAX_NODES: usize = 128;
-const MAX_EVENTS: u64 = 300;
-/// How often leaders report the offsets of the partitions that are not watched.
-const OVERVIEW_INTERVAL_MS: u64 = 950;
 
 /// Adds a node unless it is known, and returns its link. Returns `None` if there are too many nodes.
 pub(crate) fn add_node(hub: &Arc<Hub>, id: i32, role: Role, link: Link) -> Option<Link> {
@@ -33,9 +30,11 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
     loop {
         hub.until_polling().await;
         let (started, poll_now) = (hub.now(), hub.poll_now.notified());
-        request.led = started >= overview_at + OVERVIEW_INTERVAL_MS;
         {
             let state = hub.lock();
+            // All nodes report at about the same time, because a lag combines the offsets of two of them.
+            let due_since = started - started % state.overview_interval_ms();
+            request.led = overview_at < due_since.max(state.overview_wanted_at);
             // A new process may belong to a new cluster, whose offsets start again.
             request.metadata_offset = state.observed.metadata.offset.filter(|_| !restarted);
             request.questions = state.watched();
@@ -48,7 +47,11 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
             record_events(&mut hub.lock(), id, report, &mut request);
             overview_at = if request.led { started } else { overview_at };
         }
-        hub.lock().observed.update(now, id, process, result);
+        {
+            let mut state = hub.lock();
+            state.lag_is_outdated |= request.led;
+            state.observed.update(now, id, process, result);
+        }
         // After a timeout, nobody should wait for the next poll, which will probably time out too.
         let took = now - started;
         let current_until =
@@ -58,20 +61,12 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
     }
 }
 
-/// Moves the report's events to the recording, and advances the cursor in `request`.
+/// Records the report's events, and advances the cursor in `request`.
 fn record_events(state: &mut State, node: i32, report: &mut Report, request: &mut WatchRequest) {
     if request.incarnation != report.incarnation {
         (request.incarnation, request.after) = (report.incarnation, 0);
     }
-    for mut event in std::mem::take(&mut report.events) {
-        request.after = event.get("seq").and_then(Value::as_u64).unwrap_or(request.after);
-        // A single failure causes hundreds of events on the partitions of the internal topics.
-        if event.get("topic").and_then(Value::as_str).is_some_and(|topic| topic.starts_with("__")) {
-            continue;
-        }
-        event.insert("node".to_owned(), node.into());
-        state.last_event += 1;
-        state.recording.set("events", &state.last_event, &event);
-        state.recording.set("events", &state.last_event.saturating_sub(MAX_EVENTS), &());
-    }
+    let last = report.events.last().and_then(|event| event.get("seq")?.as_u64());
+    request.after = last.unwrap_or(request.after);
+    events::record(state, node, std::mem::take(&mut report.events));
 }

@@ -23,12 +23,16 @@ pub enum Error {
     NotFound(String),
     #[error("{0} viewers are connected already; close another tab")]
     TooManyViewers(usize),
+    #[error("{0} scans are running already; cancel one or wait")]
+    TooManyScans(usize),
     #[error("scenarios need the brokers 1, 2 and 3")]
     TooFewBrokers,
     #[error("no broker is running")]
     NoBroker,
     #[error("node {0}: {1}")]
     Node(i32, String),
+    #[error("{0}")]
+    Query(String),
     #[error("this did not happen: {0}")]
     Unmet(String),
     #[error("the cluster is not healthy after {0} s: {1}")]
@@ -69,8 +73,8 @@ impl IntoResponse for Error {
                 (StatusCode::BAD_REQUEST, "invalid")
             }
             Self::Unhealthy(..) => (StatusCode::GATEWAY_TIMEOUT, "unhealthy"),
-            Self::TooManyViewers(_) => (StatusCode::TOO_MANY_REQUESTS, "too_many"),
-            Self::NoBroker | Self::Node(..) | Self::Unmet(_) | Self::Client(_) => {
+            Self::TooManyViewers(_) | Self::TooManyScans(_) => (StatusCode::TOO_MANY_REQUESTS, "too_many"),
+            Self::NoBroker | Self::Node(..) | Self::Query(_) | Self::Unmet(_) | Self::Client(_) => {
                 (StatusCode::BAD_GATEWAY, "unavailable")
             }
         };

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use minikafka_client::{Admin, ClientBuilder};
+use minikafka_client::{Admin, ClientBuilder, Connector};
 use minikafka_explain::PartitionQuery;
 use minikafka_lab::view::{Cluster, Severity, State as NodeState};
-use minikafka_lab::{ActionRecord, Observed, ProducerConfig, View, Write, check};
+use minikafka_lab::{ActionRecord, Observed, ObservedNode, ProducerConfig, View, Write, check};
 use minikafka_model::TraceId;
 use minikafka_node::Clock;
 use minikafka_request_rules::LAB_CLIENT_ID;
@@ -20,13 +20,21 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
+use crate::lag::Lags;
 use crate::link::Link;
 use crate::recording::Recording;
 
-/// The interval between polls of a node, and between updates to viewers.
+/// The interval between polls of a node, and between updates to the viewers of a small cluster.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
+/// A cluster with this many partitions gets overviews and updates half as often, and so on. That keeps the cost
+/// of an open page constant.
+const PARTITIONS_PER_INTERVAL: usize = 1500;
+/// The page takes a longer silence for a gap in the recording.
+const MAX_UPDATE_INTERVAL: Duration = Duration::from_millis(1500);
 /// How long polling continues after it was last needed, so that a reload leaves no gap.
 const LINGER_MS: u64 = 3000;
+/// How long a page waits for slow nodes before it shows what the others have reported.
+pub(crate) const FIRST_VIEW_WAIT: Duration = Duration::from_millis(400);
 /// The number of partitions that are watched even if no viewer names any.
 const MIN_WATCHED: usize = 4;
 /// A viewer that is more updates behind receives a new snapshot.
@@ -48,8 +56,21 @@ pub enum Launcher {
 struct ClusterRow<'a> {
     #[serde(flatten)]
     cluster: &'a Cluster,
-    lab: bool,
+    #[serde(flatten)]
+    access: Access,
     launcher: Launcher,
+    /// The addresses of each listener, those for clients first.
+    bootstrap: Vec<(&'a str, String)>,
+}
+
+/// What the server lets a browser do.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(crate) struct Access {
+    /// Whether changes are accepted, with the key.
+    pub(crate) lab: bool,
+    /// Whether viewing needs the key.
+    pub(crate) secure: bool,
+    pub(crate) records_need_key: bool,
 }
 
 #[derive(Default)]
@@ -58,6 +79,11 @@ pub(crate) struct State {
     pub(crate) observed: Observed,
     pub(crate) view: View,
     pub(crate) recording: Recording,
+    pub(crate) lags: Lags,
+    /// Whether a node has sent an overview since `lags` was updated.
+    pub(crate) lag_is_outdated: bool,
+    /// Nodes send an overview at once if their last one is older than this.
+    pub(crate) overview_wanted_at: u64,
     /// The partitions that each viewer watches. An entry expires when its stream is dropped.
     pub(crate) viewers: Vec<Weak<Vec<PartitionQuery>>>,
     pub(crate) last_event: u64,
@@ -71,9 +97,26 @@ pub(crate) struct State {
     /// A saved recording that the page opens.
     pub(crate) replay: Option<Arc<str>>,
     needed_at: u64,
+    published_at: u64,
 }
 
 impl State {
+    /// How many times longer the intervals are than in a small cluster.
+    fn slowdown(&self) -> u32 {
+        let size = self.observed.metadata.partitions.len() + self.lags.offsets / 10;
+        1 + (size / PARTITIONS_PER_INTERVAL).min(14) as u32
+    }
+
+    /// How often brokers report all their partitions and groups.
+    pub(crate) fn overview_interval_ms(&self) -> u64 {
+        1000 * u64::from(self.slowdown())
+    }
+
+    /// The address of a broker's inter-broker listener, if the broker responds.
+    pub(crate) fn address(&self, broker: i32) -> Option<&str> {
+        self.observed.nodes.get(&broker).filter(|_| self.view.responds(broker))?.broker()?.address.as_deref()
+    }
+
     /// The partitions to report in detail, most important first.
     pub(crate) fn watched(&self) -> Vec<PartitionQuery> {
         let viewed = self.viewers.iter().rev().filter_map(Weak::upgrade).flat_map(|it| Vec::clone(&it));
@@ -101,7 +144,7 @@ pub(crate) struct Hub {
     pub(crate) polled: watch::Sender<BTreeMap<i32, u64>>,
     pub(crate) shutdown: CancellationToken,
     polling: watch::Sender<bool>,
-    lab: bool,
+    access: Access,
     launcher: Launcher,
     client: ClientBuilder,
     clock: Clock,
@@ -110,7 +153,7 @@ pub(crate) struct Hub {
 }
 
 impl Hub {
-    pub(crate) fn new(lab: bool, launcher: Launcher, client: ClientBuilder) -> Arc<Self> {
+    pub(crate) fn new(access: Access, launcher: Launcher, client: ClientBuilder) -> Arc<Self> {
         let hub = Arc::new(Self {
             state: Mutex::default(),
             updates: broadcast::Sender::new(BACKLOG),
@@ -118,7 +161,7 @@ impl Hub {
             polled: watch::Sender::default(),
             shutdown: CancellationToken::new(),
             polling: watch::Sender::new(false),
-            lab,
+            access,
             launcher,
             client,
             clock: Clock::new(),
@@ -167,6 +210,21 @@ impl Hub {
         self.synchronize(limit).await;
     }
 
+    /// Like [`Hub::refresh`], and with the current offsets of all partitions and groups.
+    pub(crate) async fn refresh_offsets(&self, limit: Duration) {
+        self.lock().overview_wanted_at = self.now();
+        self.refresh(limit).await;
+    }
+
+    /// Keeps polling, and waits for the nodes only if the view is outdated because polling had stopped.
+    pub(crate) async fn ensure_view(&self) {
+        if self.is_polling() && self.now() < self.lock().published_at + 2 * MAX_UPDATE_INTERVAL.as_millis() as u64 {
+            self.demand();
+        } else {
+            self.refresh(FIRST_VIEW_WAIT).await;
+        }
+    }
+
     /// Like [`Hub::refresh`], for background work that must not keep the polling going.
     pub(crate) async fn synchronize(&self, limit: Duration) {
         let poll_all = async {
@@ -187,7 +245,8 @@ impl Hub {
     async fn publish_periodically(self: Arc<Self>) {
         loop {
             self.until_polling().await;
-            sleep(INTERVAL).await;
+            let slowdown = self.lock().slowdown();
+            sleep((INTERVAL * slowdown).min(MAX_UPDATE_INTERVAL)).await;
             self.publish();
         }
     }
@@ -197,7 +256,8 @@ impl Hub {
         let (state, now) = (&mut *self.lock(), self.now());
         let view = state.observed.view(now, &state.watched());
         let recording = &mut state.recording;
-        let cluster = ClusterRow { cluster: &view.cluster, lab: self.lab, launcher: self.launcher };
+        let (access, launcher, bootstrap) = (self.access, self.launcher, bootstrap(&state.observed));
+        let cluster = ClusterRow { cluster: &view.cluster, access, launcher, bootstrap };
         recording.set("meta", &"cluster", &cluster);
         recording.set("meta", &"health", &view.health);
         recording.diff("nodes", &state.view.nodes, &view.nodes);
@@ -207,7 +267,10 @@ impl Hub {
             check(action, &view, state.writes.make_contiguous(), now);
             recording.set("actions", &action.id, action);
         }
-        state.view = view;
+        if std::mem::take(&mut state.lag_is_outdated) {
+            state.lags.update(now, &state.observed, &view, recording);
+        }
+        (state.view, state.published_at) = (view, now);
         // Sending fails only if there is no viewer.
         let _ = self.updates.send(recording.commit(now));
         state.viewers.retain(|viewer| viewer.strong_count() > 0);
@@ -219,18 +282,34 @@ impl Hub {
 
     /// Configures a Kafka client for the brokers that are running now.
     pub(crate) fn client(&self) -> Result<ClientBuilder, Error> {
+        let builder = self.client.clone().bootstrap(self.running_brokers()?).client_id("minikafka-ui");
+        Ok(builder.set("allow.auto.create.topics", "false")?.set("default.api.timeout.ms", "10000")?)
+    }
+
+    /// The addresses of the brokers that are running now, separated by commas.
+    pub(crate) fn running_brokers(&self) -> Result<String, Error> {
         let state = self.lock();
         let running = state.view.brokers().filter(|node| node.state == NodeState::Running);
-        let addresses: Vec<_> =
-            running.filter_map(|node| state.observed.nodes[&node.id].broker()?.address.as_deref()).collect();
-        if addresses.is_empty() {
-            return Err(Error::NoBroker);
-        }
-        let builder = self.client.clone().bootstrap(addresses.join(",")).client_id("minikafka-ui");
-        Ok(builder.set("allow.auto.create.topics", "false")?.set("default.api.timeout.ms", "10000")?)
+        let addresses: Vec<_> = running.filter_map(|node| state.address(node.id)).collect();
+        if addresses.is_empty() { Err(Error::NoBroker) } else { Ok(addresses.join(",")) }
+    }
+
+    pub(crate) fn connector(&self) -> Result<Connector, Error> {
+        Ok(self.client.connector()?)
     }
 
     pub(crate) fn admin(&self) -> Result<Admin, Error> {
         Ok(self.client()?.client_id(LAB_CLIENT_ID).set("request.timeout.ms", "5000")?.build()?.admin())
     }
+}
+
+fn bootstrap(observed: &Observed) -> Vec<(&str, String)> {
+    let mut listeners = BTreeMap::<_, Vec<&str>>::new();
+    for broker in observed.nodes.values().filter_map(ObservedNode::broker) {
+        for (name, address) in &broker.listeners {
+            let is_internal = broker.address.as_ref() == Some(address);
+            listeners.entry((is_internal, &**name)).or_default().push(address);
+        }
+    }
+    listeners.into_iter().map(|((_, name), addresses)| (name, addresses.join(","))).collect()
 }

@@ -3,7 +3,8 @@
 //! ```text
 //! node ◄── agent ◄── link ◄── collector ──► hub ──► recording ──► http ──► browser
 //!                     ▲                      ▲                     │
-//!                     └────── lab: actions, rules, scenarios ◄─────┘
+//!                     └────── lab: actions, rules, scenarios ◄─────┤
+//! node ◄──── Kafka protocol ◄── console: topics, records, groups ◄─┘
 //! ```
 //!
 //! An [`Agent`] runs next to each node's supervisor: in this process under `minikafka up`, and in the entry
@@ -15,16 +16,19 @@
 
 mod agent;
 mod collector;
+mod console;
 mod error;
-mod groups;
+mod events;
 mod http;
 mod hub;
 mod lab;
+mod lag;
 mod link;
 mod recording;
 mod server;
 
 pub use agent::{Agent, Supervisor};
+pub use console::OWN_CLIENTS;
 pub use error::Error;
 pub use hub::Launcher;
 pub use lab::Lab;

@@ -14,9 +14,8 @@ use minikafka_security::Secret;
 
 use crate::agent::{Agent, Child};
 use crate::collector::add_node;
-use crate::groups;
 use crate::http::{self, Guard};
-use crate::hub::{Hub, Launcher};
+use crate::hub::{Access, Hub, Launcher};
 use crate::lab::Lab;
 use crate::link::Link;
 
@@ -48,16 +47,19 @@ impl Server {
     /// Serves browsers on `listener`, in tasks of the current runtime.
     pub fn start(listener: Listener, options: Options) -> Self {
         let Options { lab, secure, client, launcher, allowed_hosts, assets } = options;
-        let key = (lab || secure).then(|| format!("{:032x}", rand::random::<u128>()));
+        // Another name for the server means that a proxy or a forwarded port lets others in.
+        let records_need_key = secure || !listener.address().ip().is_loopback() || !allowed_hosts.is_empty();
+        let key = (lab || records_need_key).then(|| format!("{:032x}", rand::random::<u128>()));
         let mut address = listener.address();
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         // Browsers do not send the fragment, so the key reaches no log and no Referer header.
         let fragment = key.as_ref().map(|key| format!("#key={key}")).unwrap_or_default();
-        let hub = Hub::new(lab, launcher, client);
+        let permitted = Access { lab, secure, records_need_key };
+        let hub = Hub::new(permitted, launcher, client);
         let access = key.as_deref().filter(|_| secure).map(HttpAccess::with_token).unwrap_or_default();
-        let guard = Guard { key: key.filter(|_| lab).map(Secret::new), allowed_hosts };
+        let guard = Guard { access: permitted, key: key.map(Secret::new), allowed_hosts };
         let lab = Lab::new(Arc::clone(&hub));
         let routes = HttpRoutes {
             router: http::routes(Arc::clone(&lab), guard, assets),
@@ -65,7 +67,6 @@ impl Server {
             refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints",
         };
         hub.spawn(access.serve(listener, routes, Shutdown::new()));
-        hub.spawn(groups::poll(Arc::clone(&hub)));
         Self { hub, lab, url: format!("http://{address}/{fragment}") }
     }
 

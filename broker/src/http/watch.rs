@@ -24,10 +24,18 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         requests: it.traffic.requests.get(),
         busy_ns: it.traffic.busy_ns.get(),
     });
-    let listener = image.broker(broker.id).and_then(|own| own.listener(&settings.inter_broker_listener));
+    let own = image.broker(broker.id);
+    let listener = own.and_then(|own| own.listener(&settings.inter_broker_listener));
+    let listeners = own.into_iter().flat_map(|own| &own.listeners);
+    let mut groups = Vec::new();
+    if request.led {
+        broker.groups.read_all(|shard| groups.extend(shard.summaries()));
+    }
     let trace = request.trace.as_ref().and_then(|id| id.parse().ok());
     BrokerReport {
         address: listener.map(|it| host_port(&it.host, it.port)),
+        listeners: listeners.map(|it| (it.name.clone(), host_port(&it.host, it.port))).collect(),
+        groups,
         heartbeat_ms: settings.heartbeat_interval.as_millis() as u64,
         lag_ms: settings.replica_lag_time_max.as_millis() as u64,
         metadata: Metadata::newer_than(request.metadata_offset, &image, |key| settings.config.text(key)),
@@ -44,9 +52,15 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
 }
 
 fn led(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
-    let status = Some(hosted.lock()).filter(|it| it.replica.leads())?.replica.status();
+    let core = Some(hosted.lock()).filter(|it| it.replica.leads())?;
+    let (status, bytes) = (core.replica.status(), core.replica.log()?.size());
+    let last_stable_offset = core.replica.last_stable_offset();
+    drop(core);
     let bounds = status.bounds?;
     let led = Led {
+        log_start: bounds.log_start.0,
+        unstable_from: last_stable_offset.filter(|it| *it < bounds.high_watermark).map(|it| it.0),
+        bytes,
         log_end: bounds.log_end.0,
         high_watermark: bounds.high_watermark.0,
         waiting_for: late_followers(&status, now),

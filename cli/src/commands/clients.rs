@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 
 use minikafka_command::{Failure, Outcome, Output, errln, print_line, printable};
 use minikafka_explain::{ClientList, ListedClient};
-use minikafka_request_rules::LAB_CLIENT_ID;
+use minikafka_ui::OWN_CLIENTS;
 
 use super::diagnostics;
 use crate::args::Clients;
 use crate::table::Table;
-
-const OWN_CLIENTS: [&str; 3] = [LAB_CLIENT_ID, "minikafka-ui", "minikafka-cli"];
 
 pub(crate) fn clients(args: &Clients) -> Outcome {
     let response = diagnostics::query(&args.target, "clients", &[])?;

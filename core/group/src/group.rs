@@ -57,6 +57,14 @@ impl Group {
         }
     }
 
+    pub(crate) fn member_count(&self) -> usize {
+        match self {
+            Group::Absent => 0,
+            Group::Classic(group) => group.members.len(),
+            Group::Consumer(group) => group.members.len(),
+        }
+    }
+
     /// Returns the topics that the members subscribe to, or `None` if that is unknown.
     pub(crate) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         match self {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use minikafka_coordinator::{Outcome, StateMachine};
 use minikafka_metadata::{Image, TopicImage};
 use minikafka_model::batch::{BatchHeader, Marker, Record};
-use minikafka_model::group::{GroupState, GroupStatus, GroupType, Rebalance};
+use minikafka_model::group::{GroupState, GroupStatus, GroupSummary, GroupType, Rebalance};
 use minikafka_model::{Mono, Offset, SteadyClock, Ticket, Uuid, WallMs};
 use minikafka_wire::consumer_offsets::OffsetCommit;
 use minikafka_wire::{consumer_group_describe, describe_groups};
@@ -26,6 +26,19 @@ struct Entry {
     history: VecDeque<Rebalance>,
     /// The group's entry in `Groups::timers`.
     wake: Option<Mono>,
+}
+
+impl Entry {
+    fn time_completed_rebalances(&mut self, now: WallMs) {
+        let is_running = |it: &Rebalance| it.took_ms.is_none();
+        if self.history.back().is_some_and(is_running)
+            && matches!(self.group.summary(), Some((_, GroupState::Stable | GroupState::Empty, _)))
+        {
+            for rebalance in self.history.iter_mut().filter(|it| is_running(it)) {
+                rebalance.took_ms = Some(now.0.saturating_sub(rebalance.at.0).max(0).unsigned_abs());
+            }
+        }
+    }
 }
 
 /// The groups and offsets of one partition of `__consumer_offsets`.
@@ -49,6 +62,24 @@ impl Groups {
     /// Lists each group's id with its type, state and protocol type.
     pub fn list(&self) -> impl Iterator<Item = (&str, (GroupType, GroupState, &str))> {
         self.entries.iter().filter_map(|(id, entry)| Some((&**id, entry.group.summary()?)))
+    }
+
+    /// Lists each group with its offsets.
+    pub fn summaries(&self) -> impl Iterator<Item = GroupSummary> {
+        self.entries.iter().filter_map(|(id, entry)| {
+            let (_, state, _) = entry.group.summary()?;
+            let mut offsets: Vec<(String, Vec<i32>, Vec<i64>)> = Vec::new();
+            for (topic, partition, commit) in self.offsets.of_group(id) {
+                match offsets.last_mut().filter(|(last, ..)| last == topic) {
+                    Some((_, partitions, committed)) => {
+                        partitions.push(partition);
+                        committed.push(commit.offset);
+                    }
+                    None => offsets.push((topic.to_owned(), vec![partition], vec![commit.offset])),
+                }
+            }
+            Some(GroupSummary { id: id.to_string(), state, members: entry.group.member_count(), offsets })
+        })
     }
 
     /// The number of stored offsets.
@@ -113,6 +144,7 @@ impl Groups {
         entry.group.downgrade_if_due(&mut op);
         let exists = !matches!(entry.group, Group::Absent);
         let wake = op.wake.filter(|_| exists);
+        entry.time_completed_rebalances(cx.now.wall);
         if wake != entry.wake {
             if let Some(old) = std::mem::replace(&mut entry.wake, wake) {
                 self.timers.remove(&(old, Arc::clone(id)));

@@ -100,6 +100,7 @@ impl Operation<'_, '_> {
             cause,
             member_id: member.map(str::to_owned),
             client_reason: reason.filter(|it| !it.is_empty()).map(|it| it.chars().take(255).collect()),
+            took_ms: None,
         };
         if self.history.len() == REBALANCE_HISTORY {
             self.history.pop_front();

@@ -121,6 +121,17 @@ pub struct GroupStatus {
     pub rebalances: Vec<Rebalance>,
 }
 
+/// A group in a list of all groups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupSummary {
+    pub id: String,
+    pub state: GroupState,
+    /// The number of members.
+    pub members: usize,
+    /// Each topic with its partitions, and with their committed offsets in the same order.
+    pub offsets: Vec<(String, Vec<i32>, Vec<i64>)>,
+}
+
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
@@ -181,6 +192,9 @@ pub struct Rebalance {
     pub member_id: Option<String>,
     /// The reason that the client gave (KIP-800), cut to 255 characters.
     pub client_reason: Option<String>,
+    /// The time until the group was stable or empty again. `None` while it still rebalances.
+    #[serde(default)]
+    pub took_ms: Option<u64>,
 }
 
 /// Why a group rebalances.

@@ -3,13 +3,18 @@
 //! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
 //! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
 
+mod log_page;
+
 use std::collections::BTreeMap;
 
 use minikafka_explain::{FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
+use minikafka_model::group::GroupSummary;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+pub use log_page::{LogPage, LogRange, TransactionOutcome};
 
 /// The maximum number of partitions that are watched in detail.
 pub const MAX_WATCHED: usize = 16;
@@ -28,7 +33,7 @@ pub struct WatchRequest {
     pub after: u64,
     /// The node returns its metadata only if that is newer than this offset.
     pub metadata_offset: Option<i64>,
-    /// Whether to return the offsets of all partitions that the node leads.
+    /// Whether to return the offsets of all partitions that the node leads, and the groups that it coordinates.
     pub led: bool,
     /// The partitions to report in detail.
     pub questions: Vec<PartitionQuery>,
@@ -82,12 +87,18 @@ pub struct Fault {
 pub struct BrokerReport {
     /// The advertised address of the inter-broker listener.
     pub address: Option<String>,
+    /// The name and the advertised address of each listener.
+    #[serde(default)]
+    pub listeners: Vec<(String, String)>,
     pub registered: bool,
     pub stopping: bool,
     pub heartbeat_ms: u64,
     pub lag_ms: u64,
     pub metadata: Option<Metadata>,
     pub led: Option<BTreeMap<String, Led>>,
+    /// Reported together with `led`.
+    #[serde(default)]
+    pub groups: Vec<GroupSummary>,
     pub facts: BTreeMap<String, NodeDiagnostics>,
     pub logs: BTreeMap<String, Log>,
     #[serde(default)]
@@ -99,11 +110,18 @@ pub struct BrokerReport {
 }
 
 /// A partition as its leader sees it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Led {
+    pub log_start: i64,
     pub log_end: i64,
     pub high_watermark: i64,
+    /// The last stable offset, if it is below the high watermark.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unstable_from: Option<i64>,
+    pub bytes: u64,
     /// The ISR members that have held back the high watermark for a noticeable time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waiting_for: Vec<i32>,
 }
 

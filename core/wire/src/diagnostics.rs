@@ -19,7 +19,7 @@ wire_structs! {
     pub struct DiagnosticRequest {
         client_software_name: String = ClientSoftwareName(3),
         client_software_version: String = ClientSoftwareVersion(3),
-        /// `explain` or `trace`, as in the HTTP API. Empty in an ordinary ApiVersions request.
+        /// The name of the query, such as `explain`. Empty in an ordinary ApiVersions request.
         route: String = Route(3) tag(19787),
         params: Vec<Param> = Params(3) tag(19788),
     }
@@ -39,6 +39,8 @@ wire_structs! {
         json: TaggedBytes = Json(3) tag(19787),
         /// Why the query is invalid, in UTF-8.
         invalid: TaggedBytes = Invalid(3) tag(19788),
+        /// The record batches of a `log` query.
+        records: TaggedBytes = Records(3) tag(19789),
     }
 }
 

@@ -35,6 +35,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "node",
             "client",
             "cluster",
+            "command",
         ],
     ),
     ("quorum", &["model", "storage", "metadata", "control", "raft"]),

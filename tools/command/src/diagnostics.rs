@@ -3,14 +3,15 @@
 use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
 use minikafka_client::{Address, Connector, Error};
 use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation;
 use minikafka_model::properties;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
-use minikafka_wire::{Frame, decode_response, encode_request};
+use minikafka_wire::{Frame, WireError, decode_response, encode_request};
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -106,16 +107,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
     params: &[(&str, String)],
     limit: Duration,
 ) -> Outcome<T> {
-    let request = DiagnosticRequest {
-        client_software_name: CLIENT.to_owned(),
-        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-        route: route.to_owned(),
-        params: params
-            .iter()
-            .map(|(name, value)| Param { name: (*name).to_owned(), value: value.clone() })
-            .collect(),
-    };
-    let frame = encode_request(CORRELATION_ID, Some(CLIENT), VERSION, &request).map_err(Failure::usage)?;
+    let frame = encode(route, params).map_err(Failure::usage)?;
     let (address, response) = first_response(brokers, &frame, limit).await?;
     if !response.invalid.0.is_empty() {
         let (text, denied) =
@@ -174,25 +166,68 @@ async fn first_response(
     }
 }
 
-async fn exchange(
-    connector: &Connector,
-    address: &Address,
-    mut frame: Frame,
-) -> io::Result<DiagnosticResponse> {
-    let mut stream = connector.connect(address, 2 * TIMEOUT).await.map_err(|error| match error {
-        Error::Unreachable { mut attempts } if attempts.len() == 1 => io::Error::other(attempts.remove(0).1),
-        other => io::Error::other(other),
-    })?;
-    stream.write_all_buf(&mut frame).await?;
-    stream.flush().await?;
-    let length = stream
-        .read_u32()
-        .await
-        .map_err(|_| io::Error::other("it closed the connection, and may require authentication"))?;
-    if length > MAX_RESPONSE_BYTES {
-        return Err(io::Error::other("it is not a plaintext Kafka listener; for TLS, pass --command-config"));
+fn encode(route: &str, params: &[(&str, String)]) -> Result<Frame, WireError> {
+    let request = DiagnosticRequest {
+        client_software_name: CLIENT.to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        route: route.to_owned(),
+        params: params
+            .iter()
+            .map(|(name, value)| Param { name: (*name).to_owned(), value: value.clone() })
+            .collect(),
+    };
+    encode_request(CORRELATION_ID, Some(CLIENT), VERSION, &request)
+}
+
+async fn exchange(connector: &Connector, address: &Address, frame: Frame) -> io::Result<DiagnosticResponse> {
+    QueryConnection::open(connector, address).await?.exchange(frame).await
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// A connection for several queries to one broker. It must be dropped after an error or a cancelled query.
+pub struct QueryConnection(Box<dyn Stream>);
+
+impl QueryConnection {
+    /// Connects and authenticates.
+    pub async fn open(connector: &Connector, address: &Address) -> io::Result<QueryConnection> {
+        match connector.connect(address, 2 * TIMEOUT).await {
+            Ok(stream) => Ok(QueryConnection(Box::new(stream))),
+            Err(Error::Unreachable { mut attempts }) if attempts.len() == 1 => {
+                Err(io::Error::other(attempts.remove(0).1))
+            }
+            Err(other) => Err(io::Error::other(other)),
+        }
     }
-    let mut body = Vec::new();
-    stream.take(length.into()).read_to_end(&mut body).await?;
-    decode_response::<DiagnosticRequest>(&body.into(), CORRELATION_ID, VERSION).map_err(io::Error::other)
+
+    /// Returns the JSON and the record batches of the response.
+    pub async fn query<T: DeserializeOwned>(
+        &mut self,
+        route: &str,
+        params: &[(&str, String)],
+    ) -> io::Result<(T, Bytes)> {
+        let response = self.exchange(encode(route, params).map_err(io::Error::other)?).await?;
+        if !response.invalid.0.is_empty() {
+            return Err(io::Error::other(String::from_utf8_lossy(&response.invalid.0)));
+        }
+        Ok((serde_json::from_slice(&response.json.0)?, response.records.0))
+    }
+
+    async fn exchange(&mut self, mut frame: Frame) -> io::Result<DiagnosticResponse> {
+        let stream = &mut self.0;
+        stream.write_all_buf(&mut frame).await?;
+        stream.flush().await?;
+        let length = stream
+            .read_u32()
+            .await
+            .map_err(|_| io::Error::other("it closed the connection, and may require authentication"))?;
+        if length > MAX_RESPONSE_BYTES {
+            return Err(io::Error::other("it is not a plaintext Kafka listener; for TLS, pass --command-config"));
+        }
+        let mut body = Vec::with_capacity(length.min(2 << 20) as usize);
+        stream.take(length.into()).read_to_end(&mut body).await?;
+        decode_response::<DiagnosticRequest>(&body.into(), CORRELATION_ID, VERSION).map_err(io::Error::other)
+    }
 }

@@ -19,7 +19,7 @@ pub mod reassignment;
 pub use cause::explained;
 pub use client_file::ClientKind;
 pub use connect::{connect, connect_as, describe_permitted, run};
-pub use diagnostics::{Brokers, query_brokers};
+pub use diagnostics::{Brokers, QueryConnection, query_brokers};
 pub use failure::{Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};

@@ -1,24 +1,26 @@
-//! Rejects requests from other web sites, and changes without the lab key.
+//! Rejects requests from other web sites, and changes or reads of records without the key.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, header};
+use axum::http::header;
 use axum::middleware::Next;
 use axum::response::IntoResponse;
 use minikafka_cluster::LAB_KEY_HEADER;
 use minikafka_node::request_host;
 use minikafka_security::Secret;
 
+use super::console::RECORDS_PATH;
 use crate::error::Error;
+use crate::hub::Access;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'";
 
 pub(crate) struct Guard {
-    /// `None` if the lab is off.
+    pub(crate) access: Access,
     pub(crate) key: Option<Secret>,
     pub(crate) allowed_hosts: Vec<String>,
 }
@@ -30,7 +32,8 @@ impl Guard {
             || self.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))
     }
 
-    fn check(&self, headers: &HeaderMap, is_read: bool) -> Result<(), Error> {
+    fn check(&self, request: &Request) -> Result<(), Error> {
+        let headers = request.headers();
         let get = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         // After DNS rebinding, another site's requests are same-origin, but they still name its domain.
         if !request_host(headers).is_some_and(|host| self.allows(&host)) {
@@ -39,11 +42,15 @@ impl Guard {
         if get("origin").is_some_and(|origin| origin.split_once("://").map(|it| it.1) != get("host")) {
             return Err(Error::Forbidden("requests from other web sites are not allowed"));
         }
-        if is_read {
+        if request.method().is_safe() {
             return Ok(());
         }
-        let key = self.key.as_ref().ok_or(Error::NoLab)?;
-        if !key.matches(get(LAB_KEY_HEADER).unwrap_or_default().as_bytes()) {
+        let is_change = request.uri().path() != RECORDS_PATH;
+        if is_change && !self.access.lab {
+            return Err(Error::NoLab);
+        }
+        let sent = get(LAB_KEY_HEADER).unwrap_or_default().as_bytes();
+        if (is_change || self.access.records_need_key) && !self.key.as_ref().is_some_and(|key| key.matches(sent)) {
             return Err(Error::BadKey);
         }
         if get("content-type").and_then(|it| it.split(';').next()) != Some("application/json") {
@@ -58,7 +65,7 @@ pub(super) async fn apply(
     request: Request,
     next: Next,
 ) -> impl IntoResponse {
-    let response = match guard.check(request.headers(), request.method().is_safe()) {
+    let response = match guard.check(&request) {
         Ok(()) => next.run(request).await,
         Err(error) => error.into_response(),
     };

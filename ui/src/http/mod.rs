@@ -1,6 +1,7 @@
-//! The HTTP routes. `docs/lab.md` describes them.
+//! The HTTP routes. `docs/lab.md` and `docs/web-ui.md` describe them.
 
 mod assets;
+mod console;
 mod guard;
 mod stream;
 
@@ -68,7 +69,8 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) ->
         .route("/v1/lab/producer", put(start_producer).delete(stop_producer))
         .route("/v1/lab/scenarios", get(list_scenarios).delete(cancel_scenario))
         .route("/v1/lab/scenarios/{name}", post(start_scenario))
-        .with_state(lab)
+        .with_state(Arc::clone(&lab))
+        .merge(console::routes(Arc::clone(&lab.hub)))
         .fallback(asset)
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state(Arc::new(guard), guard::apply))

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Query, State};
@@ -17,12 +16,10 @@ use tokio::sync::broadcast::Receiver;
 
 use crate::agent::POLL_TIMEOUT;
 use crate::error::Error;
-use crate::hub::Hub;
+use crate::hub::{FIRST_VIEW_WAIT, Hub};
 
 const MAX_VIEWERS: usize = 16;
 const MAX_TOPIC_BYTES: usize = 249;
-/// How long the first snapshot of a stream waits for slow nodes.
-const FIRST_SNAPSHOT_WAIT: Duration = Duration::from_millis(400);
 
 #[derive(Deserialize)]
 pub(super) struct Selection {
@@ -63,7 +60,7 @@ pub(super) async fn live(
     Query(selection): Query<Selection>,
 ) -> Result<impl IntoResponse, Error> {
     let viewer = register(&hub, &selection)?;
-    hub.refresh(FIRST_SNAPSHOT_WAIT).await;
+    hub.refresh(FIRST_VIEW_WAIT).await;
     let (snapshot, updates) = subscribe(&hub);
     let updates = stream::unfold((hub, viewer, updates), |(hub, viewer, mut updates)| async move {
         let (record, updates) = match hub.shutdown.run_until_cancelled(updates.recv()).await? {

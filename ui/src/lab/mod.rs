@@ -24,6 +24,7 @@ use producer::LabProducer;
 use recovery::Recovery;
 use rules::Rules;
 use scenarios::Runner;
+pub(crate) use topics::all_accepted;
 
 /// Breaks and heals a cluster. The HTTP routes and `minikafka check` use it.
 pub struct Lab {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use minikafka_model::acl::Operation::{Alter, Describe, DescribeConfigs};
+use minikafka_model::ErrorCode;
+use minikafka_model::acl::Operation::{Alter, Describe, DescribeConfigs, Read};
 use minikafka_model::acl::{CLUSTER_NAME, ResourceType};
 use minikafka_wire::{
     alter_partition_reassignments, alter_user_scram_credentials, api_versions, create_acls, delete_acls,
@@ -58,8 +59,14 @@ impl Authorize for sasl_authenticate::SaslAuthenticateRequest {
 
 impl Authorize for diagnostics::DiagnosticRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
-        Verdict::require(access.cluster(Describe), |response: &mut Self::Response, _| {
-            let text = "CLUSTER_AUTHORIZATION_FAILED: explain and trace need Describe on the cluster";
+        let mut topics = self.params.iter().filter(|it| it.name == "topic" && self.route == "log");
+        let mut readable = || topics.try_for_each(|topic| access.topic(Read, &topic.value));
+        Verdict::require(access.cluster(Describe).and_then(|()| readable()), |response: &mut Self::Response, code| {
+            let text = if code == ErrorCode::TopicAuthorizationFailed.code() {
+                "TOPIC_AUTHORIZATION_FAILED: records need Read on the topic"
+            } else {
+                "CLUSTER_AUTHORIZATION_FAILED: explain and trace need Describe on the cluster"
+            };
             response.invalid = diagnostics::TaggedBytes(text.into());
         })
     }

@@ -1,11 +1,19 @@
-//! Serves `explain`, `trace` and `clients` queries that arrive in an ApiVersions request.
+//! Serves the queries that arrive in an ApiVersions request.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use minikafka_node::DiagnosticQuery;
 use minikafka_wire::api::advertised;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, TaggedBytes, VERSION};
 use minikafka_wire::{ApiKey, RequestFrame};
+use serde::Serialize;
+use serde_json::Value;
 
+use super::log_queries;
 use crate::explain::Explainer;
+
+pub(super) type Params = BTreeMap<String, String>;
 
 /// Whether a request carries a query.
 pub(crate) fn is_query(frame: &RequestFrame) -> bool {
@@ -15,15 +23,47 @@ pub(crate) fn is_query(frame: &RequestFrame) -> bool {
 
 pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> DiagnosticResponse {
     let params = request.params.into_iter().map(|param| (param.name, param.value)).collect();
-    let result = match request.route.as_str() {
-        "explain" => explainer.query(DiagnosticQuery::Explain, params).await,
-        "trace" => explainer.query(DiagnosticQuery::Trace, params).await,
-        "clients" => explainer.query(DiagnosticQuery::Clients, params).await,
-        other => Err(format!("unknown route '{other}'; expected explain, trace or clients")),
+    let of_cluster = match request.route.as_str() {
+        "explain" => Some(DiagnosticQuery::Explain),
+        "trace" => Some(DiagnosticQuery::Trace),
+        "clients" => Some(DiagnosticQuery::Clients),
+        _ => None,
+    };
+    let result = match of_cluster {
+        Some(query) => explainer.query(query, params).await.map(|json| (json, Bytes::new())),
+        None => {
+            let limit = explainer.diagnostics.clone();
+            let _permit = limit.queries.acquire().await;
+            let query = move || query_this_broker(&explainer, &request.route, &params);
+            tokio::task::spawn_blocking(query).await.unwrap_or_else(|error| Err(error.to_string()))
+        }
     };
     let response = DiagnosticResponse { api_keys: advertised(), ..DiagnosticResponse::default() };
     match result {
-        Ok(json) => DiagnosticResponse { json: TaggedBytes(json.to_string().into()), ..response },
+        Ok((json, records)) => DiagnosticResponse {
+            json: TaggedBytes(json.to_string().into()),
+            records: TaggedBytes(records),
+            ..response
+        },
         Err(invalid) => DiagnosticResponse { invalid: TaggedBytes(invalid.into()), ..response },
     }
+}
+
+fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result<(Value, Bytes), String> {
+    fn json(value: impl Serialize) -> Value {
+        serde_json::to_value(value).unwrap_or_default()
+    }
+    match route {
+        "group" => Ok((json(broker.coordinator(&param::<String>(params, "id")?)), Bytes::new())),
+        "offsets" => Ok((json(log_queries::offsets(broker, params)?), Bytes::new())),
+        "log" => log_queries::read(broker, params).map(|(page, records)| (json(page), records)),
+        other => {
+            Err(format!("unknown route '{other}'; expected explain, trace, clients, group, offsets or log"))
+        }
+    }
+}
+
+pub(super) fn param<T: std::str::FromStr>(params: &Params, name: &str) -> Result<T, String> {
+    let value = params.get(name).and_then(|value| value.parse().ok());
+    value.ok_or_else(|| format!("parameter '{name}' is missing or invalid"))
 }

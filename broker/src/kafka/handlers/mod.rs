@@ -26,6 +26,7 @@ pub(crate) mod init_producer_id;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_offsets;
 mod log_level;
+mod log_queries;
 pub(crate) mod metadata;
 pub(crate) mod offset_for_leader_epoch;
 mod outcome;

@@ -33,6 +33,7 @@ fn group(waits: &[(WaitKind, Option<&str>)]) -> GroupStatus {
             .map(|(kind, id)| Wait { kind: *kind, member_id: id.map(str::to_owned), remaining_ms: 9000 })
             .collect(),
         rebalances: vec![Rebalance {
+            took_ms: None,
             at: WallMs(60),
             epoch: 2,
             cause: RebalanceCause::Left,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use minikafka_model::group::GroupSummary;
 use minikafka_watch::{BrokerReport, ControllerReport, Fetcher, Led, Report};
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,9 @@ use crate::view::{FetcherRate, Role, State};
 
 /// A node whose last report is older than this is silent.
 const MAX_AGE_MS: u64 = 2000;
+
+/// Offsets that were reported further apart than this give no rate.
+const MAX_RATE_MS: u64 = 30_000;
 
 /// The state of a node's process, according to its supervisor.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -42,7 +46,12 @@ pub struct ObservedNode {
     pub(super) seen_at: Option<u64>,
     /// The process that sent `report`.
     seen_pid: Option<u32>,
-    pub(super) led: BTreeMap<String, Led>,
+    /// The partitions that it leads, as of its last overview.
+    pub led: BTreeMap<String, Led>,
+    /// The rate of each of those that grew.
+    pub records_per_s: BTreeMap<String, f64>,
+    /// The groups that it coordinates, as of its last overview.
+    pub groups: Vec<GroupSummary>,
     pub(super) growing: BTreeSet<String>,
     pub(super) rates: Vec<FetcherRate>,
     counters: Vec<Fetcher>,
@@ -82,10 +91,14 @@ impl ObservedNode {
         if let Some(broker) = &mut report.roles.broker
             && let Some(led) = broker.led.take()
         {
-            let grew = |key: &&String| self.led.get(*key).is_some_and(|old| old.log_end < led[*key].log_end);
-            let recent = now < self.counted_at + MAX_AGE_MS;
-            self.growing = led.keys().filter(grew).filter(|_| recent).cloned().collect();
-            self.led = led;
+            let elapsed = now.saturating_sub(self.counted_at).max(1);
+            let rate = |(key, new): (&String, &Led)| {
+                let records = new.log_end - self.led.get(key)?.log_end;
+                (records > 0).then(|| (key.clone(), records as f64 * 1000.0 / elapsed as f64))
+            };
+            self.records_per_s = led.iter().filter(|_| elapsed < MAX_RATE_MS).filter_map(rate).collect();
+            self.growing = self.records_per_s.keys().filter(|_| elapsed < MAX_AGE_MS).cloned().collect();
+            (self.led, self.groups) = (led, std::mem::take(&mut broker.groups));
             self.rates = broker.fetchers.iter().map(|fetcher| self.rate(now, fetcher)).collect();
             (self.counters, self.counted_at) = (broker.fetchers.clone(), now);
         }

@@ -74,7 +74,7 @@ pub struct Record {
 pub struct Records {
     pub(super) header: BatchHeader,
     plain: Bytes,
-    skip_headers: bool,
+    max_headers: usize,
     at: usize,
     walked: i32,
     failed: bool,
@@ -94,13 +94,19 @@ impl Records {
             CompressionType::None => packed,
             _ => codec.decompress(&packed, MAX_DECOMPRESSED_BYTES)?.into(),
         };
-        Ok(Records { header, plain, skip_headers: false, at: 0, walked: 0, failed: false })
+        Ok(Records { header, plain, max_headers: usize::MAX, at: 0, walked: 0, failed: false })
     }
 
     /// Leaves [`Record::headers`] empty. A decoded header takes up to 32 times its encoded size.
     #[must_use]
     pub fn without_headers(self) -> Records {
-        Records { skip_headers: true, ..self }
+        self.with_first_headers(0)
+    }
+
+    /// Keeps at most `count` headers of each record.
+    #[must_use]
+    pub fn with_first_headers(self, count: usize) -> Records {
+        Records { max_headers: count, ..self }
     }
 
     /// The decompressed bytes of all records.
@@ -147,11 +153,11 @@ impl Records {
         if !(0..=capacity).contains(&count) {
             return Err("its header count is out of range");
         }
-        let mut headers = Vec::with_capacity(if self.skip_headers { 0 } else { count as usize });
+        let mut headers = Vec::with_capacity(self.max_headers.min(count as usize));
         for _ in 0..count {
             let key = self.nullable(cursor, "a header's key is cut short")?.ok_or("a header has no key")?;
             let value = self.nullable(cursor, "a header's value is cut short")?;
-            if !self.skip_headers {
+            if headers.len() < self.max_headers {
                 headers.push(Header { key, value });
             }
         }

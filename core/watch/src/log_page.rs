@@ -1,0 +1,52 @@
+//! The responses of the `offsets` and `log` queries, with which the UI server reads up to a leader's log end.
+
+use minikafka_model::batch::BatchHeader;
+use serde::{Deserialize, Serialize};
+
+/// The offsets that a leader holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogRange {
+    pub partition: i32,
+    pub start: i64,
+    pub end: i64,
+}
+
+/// What a leader knows about the batches that accompany this.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct LogPage {
+    /// The offset of the first batch that the page omits. `None` at the log end.
+    pub next: Option<i64>,
+    pub high_watermark: i64,
+    /// Each replica with the end of its log, as far as the leader knows. The leader is first.
+    pub replicas: Vec<(i32, Option<i64>)>,
+    /// The producer id and the first offset of each open transaction.
+    pub open: Vec<(i64, i64)>,
+    /// The producer id and the first and last offset of each aborted transaction. `None` if damage hides them.
+    pub aborted: Option<Vec<(i64, i64, i64)>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransactionOutcome {
+    Open,
+    Committed,
+    Aborted,
+    Unknown,
+}
+
+impl LogPage {
+    /// What became of the transaction of a data batch, if it belongs to one.
+    pub fn outcome(&self, batch: &BatchHeader) -> Option<TransactionOutcome> {
+        let producer = batch.producer_id.filter(|_| batch.is_transactional() && !batch.is_control())?.0;
+        let offset = batch.base_offset.0;
+        let Some(aborted) = &self.aborted else { return Some(TransactionOutcome::Unknown) };
+        // The aborted transactions were listed after the open ones, so they are the newer information.
+        Some(if aborted.iter().any(|&(id, first, last)| id == producer && (first..=last).contains(&offset)) {
+            TransactionOutcome::Aborted
+        } else if self.open.iter().any(|&(id, first)| id == producer && first <= offset) {
+            TransactionOutcome::Open
+        } else {
+            TransactionOutcome::Committed
+        })
+    }
+}

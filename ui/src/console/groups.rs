@@ -1,0 +1,224 @@
+//! Lists and describes consumer groups, and resets their offsets.
+
+use std::collections::BTreeMap;
+
+use minikafka_client::{ErrorCode, GroupDescription, ResetTo};
+use minikafka_explain::CoordinatorDiagnostics;
+use minikafka_model::{Offset, WallMs};
+use minikafka_watch::partition_key;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::{Listing, QUERY_TIMEOUT, connect, query_cluster, topics, within};
+use crate::agent::POLL_TIMEOUT;
+use crate::error::Error;
+use crate::hub::{Hub, State};
+use crate::lag::{GroupLag, led};
+
+/// The number of samples in a row of the list.
+const TREND_SAMPLES: usize = 30;
+const MAX_MEMBERS: usize = 200;
+
+#[derive(Default, Serialize)]
+struct Partition<'a> {
+    topic: &'a str,
+    partition: i32,
+    committed: Option<i64>,
+    high_watermark: Option<i64>,
+    lag: Option<i64>,
+    member: Option<&'a str>,
+    /// What keeps consumers from making progress here.
+    obstacle: Option<Obstacle>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Obstacle {
+    NoLeader,
+    /// The group has reached the last stable offset.
+    OpenTransaction,
+    /// The committed offset is below the log start.
+    Deleted,
+    /// The group has members, but none owns the partition.
+    Unassigned,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub(crate) enum Reset {
+    /// Computes the offsets for a topic.
+    Preview { topic: String, partition: Option<i32>, to: Target },
+    /// Commits offsets, such as those of a preview.
+    Apply { topic: String, offsets: Vec<(i32, i64)> },
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Target {
+    Earliest,
+    Latest,
+    Offset(i64),
+    Shift(i64),
+    TimeMs(i64),
+}
+
+pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
+    hub.ensure_view().await;
+    let state = hub.lock();
+    let all = state.lags.groups.values();
+    let mut groups: Vec<_> = all.filter(|it| listing.topic.iter().all(|topic| it.topics.contains(topic))).collect();
+    let totals = json!({
+        "groups": groups.len(),
+        "members": groups.iter().map(|it| it.members).sum::<usize>(),
+        "lag": groups.iter().filter_map(|it| it.lag).fold(0, i64::saturating_add),
+    });
+    groups.retain(|it| listing.matches(&it.group) || it.topics.iter().any(|topic| listing.matches(topic)));
+    listing.sort(&mut groups, |it, column| match column {
+        "members" => Some(it.members as f64),
+        "lag" => it.lag.map(|lag| lag as f64),
+        _ => None,
+    });
+    let mut page = listing.page(groups, |group| {
+        let samples = state.lags.history.get(&group.group).into_iter().flatten();
+        let (mut row, trend) = (json!(group), samples.rev().take(TREND_SAMPLES).map(|it| it.lag));
+        row["trend"] = trend.collect::<Vec<_>>().into_iter().rev().collect();
+        row
+    });
+    page["totals"] = totals;
+    Ok(page)
+}
+
+async fn find(hub: &Hub, id: &str) -> Result<GroupLag, Error> {
+    hub.ensure_view().await;
+    if !hub.lock().lags.groups.contains_key(id) {
+        hub.refresh_offsets(POLL_TIMEOUT).await;
+    }
+    hub.lock().lags.groups.get(id).cloned().ok_or_else(|| Error::NotFound(format!("group {id:?}")))
+}
+
+/// Whatever a dead coordinator cannot supply is null.
+pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<Value, Error> {
+    let group = find(hub, id).await?;
+    let of_coordinator = async {
+        let mut connection = connect(hub, group.coordinator).await.ok()?;
+        let params = [("id", id.to_owned())];
+        let status = connection.query::<CoordinatorDiagnostics>("group", &params);
+        let (diagnostics, _) = within(group.coordinator, QUERY_TIMEOUT, status).await.ok()?;
+        let description = timeout(QUERY_TIMEOUT, hub.admin().ok()?.describe_group(id)).await;
+        Some((diagnostics.status.group?, description.ok().and_then(Result::ok)))
+    };
+    let params = [("group", id.to_owned())];
+    let (of_coordinator, diagnosis) = tokio::join!(of_coordinator, query_cluster::<Value>(hub, "explain", &params));
+    let (status, description) = of_coordinator.unzip();
+    let description = description.flatten();
+
+    let state = hub.lock();
+    let mut rows = partitions(&state, &group, description.as_ref());
+    let mut obstacles = BTreeMap::<_, (usize, &str, i32)>::new();
+    let mut lags = BTreeMap::<&str, (usize, i64)>::new();
+    for row in &rows {
+        if let Some(obstacle) = row.obstacle {
+            obstacles.entry(obstacle).or_insert((0, row.topic, row.partition)).0 += 1;
+        }
+        if let Some(member) = row.member {
+            let (count, lag) = lags.entry(member).or_default();
+            (*count, *lag) = (*count + 1, lag.saturating_add(row.lag.unwrap_or(0)));
+        }
+    }
+    let members = status.iter().flat_map(|it| &it.members).take(MAX_MEMBERS).map(|member| {
+        let (mut row, (count, lag)) = (json!(member), lags.get(&*member.member_id).copied().unwrap_or_default());
+        (row["partitions"], row["lag"]) = (json!(count), json!(lag));
+        row
+    });
+    let obstacles = obstacles.into_iter().map(|(code, (count, topic, partition))| {
+        json!({"code": code, "count": count, "topic": topic, "partition": partition})
+    });
+    let mut details = json!({
+        "group": group,
+        "coordinator": group.coordinator,
+        "protocol": status.as_ref().map(|it| it.group_type),
+        "epoch": status.as_ref().map(|it| it.epoch),
+        "assignor": description.as_ref().map(|it| &it.assignor),
+        "members": members.collect::<Vec<_>>(),
+        "rebalances": status.as_ref().map_or(&[][..], |it| &it.rebalances),
+        "diagnosis": diagnosis.ok(),
+        "obstacles": obstacles.collect::<Vec<_>>(),
+        "history": state.lags.history.get(id).into_iter().flatten().collect::<Vec<_>>(),
+    });
+    listing.sort(&mut rows, |it, column| it.lag.filter(|_| column == "lag").map(|lag| lag as f64));
+    details["partitions"] = listing.page(rows, |row| json!(row));
+    Ok(details)
+}
+
+/// The partitions that have a committed offset or an owner.
+fn partitions<'a>(state: &'a State, group: &GroupLag, description: Option<&'a GroupDescription>) -> Vec<Partition<'a>> {
+    let mut rows = BTreeMap::<(&str, i32), Partition>::new();
+    let reported = state.observed.nodes.get(&group.coordinator).into_iter().flat_map(|it| &it.groups);
+    for (topic, partitions, offsets) in reported.filter(|it| it.id == group.group).flat_map(|it| &it.offsets) {
+        for (index, offset) in partitions.iter().zip(offsets) {
+            rows.entry((topic, *index)).or_default().committed = Some(*offset).filter(|it| *it >= 0);
+        }
+    }
+    for member in description.into_iter().flat_map(|it| &it.members) {
+        for (topic, index) in &member.assignment {
+            rows.entry((topic, *index)).or_default().member = Some(&member.id);
+        }
+    }
+    let is_assigned = description.is_some_and(|it| it.state == "Stable");
+    let complete = |((topic, partition), row): ((&'a str, i32), Partition<'a>)| {
+        let key = partition_key(topic, partition);
+        let led = led(&state.observed, &state.view, &key);
+        let leaderless = state.view.partitions.get(&key).is_some_and(|it| !it.state.leader.is_some_and(|id| state.view.responds(id)));
+        let lag = led.zip(row.committed).map(|(led, at)| led.high_watermark.saturating_sub(at).max(0));
+        let obstacle = match led.zip(row.committed) {
+            _ if leaderless => Some(Obstacle::NoLeader),
+            Some((led, at)) if at < led.log_start => Some(Obstacle::Deleted),
+            // A marker may lie between the group's last record and the open transaction.
+            Some((led, at)) if led.unstable_from.is_some_and(|from| (from - 1..=from).contains(&at)) => {
+                Some(Obstacle::OpenTransaction)
+            }
+            _ => (is_assigned && row.member.is_none() && lag > Some(0)).then_some(Obstacle::Unassigned),
+        };
+        Partition { topic, partition, high_watermark: led.map(|it| it.high_watermark), lag, obstacle, ..row }
+    };
+    rows.into_iter().map(complete).collect()
+}
+
+pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Error> {
+    find(hub, id).await?;
+    let admin = hub.admin()?;
+    match reset {
+        Reset::Preview { topic, partition, to } => {
+            let to = match to {
+                Target::Earliest => ResetTo::Earliest,
+                Target::Latest => ResetTo::BeforeEnd(0),
+                Target::Offset(offset) => ResetTo::Offset(Offset(offset)),
+                Target::Shift(by) => ResetTo::Shift(by),
+                Target::TimeMs(time) => ResetTo::Time(WallMs(time)),
+            };
+            let count = topics::partitions(&hub.lock(), &topic)?.len() as i32;
+            let indexes = partition.map_or(0..=count - 1, |index| index..=index);
+            let targets = indexes.map(|index| ((topic.clone(), index), to)).collect();
+            let (plan, current) = tokio::try_join!(admin.plan_offset_reset(id, &targets), admin.group_offsets(id))?;
+            let rows = plan.iter().map(|(key, new)| {
+                let from = current.get(key).map(|it| it.offset.0);
+                json!({"partition": key.1, "from": from, "to": new.offset.0})
+            });
+            Ok(json!({"rows": rows.collect::<Vec<_>>()}))
+        }
+        Reset::Apply { topic, offsets } => {
+            let offsets = offsets.into_iter().map(|(index, at)| ((topic.clone(), index), Offset(at).into()));
+            admin.alter_group_offsets(id, &offsets.collect()).await.map_err(|error| match error.code() {
+                Some(ErrorCode::UnknownMemberId) => {
+                    Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
+                }
+                _ => error.into(),
+            })?;
+            // The jump is no consumption, and would distort the rates.
+            hub.lock().lags.history.remove(id);
+            hub.refresh_offsets(POLL_TIMEOUT).await;
+            Ok(json!({}))
+        }
+    }
+}

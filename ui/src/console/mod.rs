@@ -1,0 +1,90 @@
+//! Reads and changes topics, records, groups and clients for the pages beside the replication view.
+//!
+//! Nothing that passes through here enters the recording.
+
+pub(crate) mod clients;
+pub(crate) mod groups;
+pub(crate) mod produce;
+pub(crate) mod records;
+pub(crate) mod topics;
+
+use std::time::Duration;
+
+use minikafka_command::{Brokers, QueryConnection};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+pub use clients::OWN_CLIENTS;
+
+use crate::error::Error;
+use crate::hub::Hub;
+
+const PAGE_ROWS: usize = 50;
+/// How long a page waits for a broker that responded a moment ago.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Which rows of a list to return.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Listing {
+    search: String,
+    /// A column, after `-` for descending order.
+    sort: String,
+    page: usize,
+    /// Whether to include internal topics, or minikafka's own clients.
+    internal: bool,
+    /// Only the groups that read this topic.
+    topic: Option<String>,
+}
+
+impl Listing {
+    fn matches(&self, text: &str) -> bool {
+        self.search.is_empty() || text.to_lowercase().contains(&self.search.trim().to_lowercase())
+    }
+
+    /// Sorts by the number that `key` returns for the column. Ties keep their order, which is by name.
+    fn sort<T>(&self, rows: &mut [T], key: impl Fn(&T, &str) -> Option<f64>) {
+        let column = self.sort.trim_start_matches('-');
+        let sign = if column == self.sort { 1.0 } else { -1.0 };
+        if column == "name" && sign < 0.0 {
+            rows.reverse();
+        }
+        let key = |row: &T| sign * key(row, column).unwrap_or(-1.0);
+        rows.sort_by(|a, b| key(a).total_cmp(&key(b)));
+    }
+
+    /// Returns one page of rows. A page beyond the end becomes the last one.
+    fn page<T>(&self, rows: Vec<T>, show: impl FnMut(T) -> Value) -> Value {
+        let (total, pages) = (rows.len(), rows.len().div_ceil(PAGE_ROWS).max(1));
+        let page = self.page.min(pages - 1);
+        let rows: Vec<_> = rows.into_iter().skip(page * PAGE_ROWS).take(PAGE_ROWS).map(show).collect();
+        json!({"rows": rows, "total": total, "page": page, "pages": pages})
+    }
+}
+
+/// Returns a query's result for the whole cluster, from the first running broker that responds.
+async fn query_cluster<T: DeserializeOwned>(
+    hub: &Hub,
+    route: &str,
+    params: &[(&str, String)],
+) -> Result<T, Error> {
+    let brokers = Brokers::new(&hub.running_brokers()?, hub.connector()?);
+    brokers.query_async(route, params).await.map_err(|failure| Error::Query(failure.to_string()))
+}
+
+async fn connect(hub: &Hub, broker: i32) -> Result<QueryConnection, Error> {
+    let address = hub.lock().address(broker).and_then(|it| it.parse().ok());
+    let address = address.ok_or_else(|| Error::Node(broker, "it does not respond".to_owned()))?;
+    within(broker, QUERY_TIMEOUT, QueryConnection::open(&hub.connector()?, &address)).await
+}
+
+async fn within<T>(
+    broker: i32,
+    limit: Duration,
+    query: impl Future<Output = std::io::Result<T>>,
+) -> Result<T, Error> {
+    let result = timeout(limit, query).await.map_err(|_| format!("no response within {limit:?}"));
+    result.and_then(|it| it.map_err(|error| error.to_string())).map_err(|reason| Error::Node(broker, reason))
+}

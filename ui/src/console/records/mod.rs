@@ -1,0 +1,306 @@
+//! Scans the logs of a topic for records, and merges the partitions by timestamp.
+//!
+//! A scan yields JSON lines: records, progress, and an end with the offsets that remain.
+
+mod internal;
+mod page;
+mod partition;
+
+use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use minikafka_client::OffsetSpec;
+use minikafka_command::QueryConnection;
+use minikafka_model::WallMs;
+use minikafka_watch::{LogPage, LogRange};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+pub(super) use internal::TRANSACTION_TOPIC;
+use page::Selection;
+use partition::PartitionScan;
+
+use super::{QUERY_TIMEOUT, connect, topics, within};
+use crate::error::Error;
+use crate::hub::Hub;
+
+const MAX_BYTES: u64 = 2 << 30;
+const MAX_TIME: Duration = Duration::from_secs(20);
+const MAX_RECORDS: usize = 500;
+const MAX_FILTER_BYTES: usize = 4096;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// A page may be one batch of the largest size.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The bytes of a key or value in a list, and the most that can be requested of one record.
+const PREVIEW_BYTES: usize = 256;
+const MAX_FIELD_BYTES: usize = 32 << 20;
+const MAX_PROBLEMS: usize = 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Request {
+    topic: String,
+    partition: Option<i32>,
+    /// Whether to begin with the oldest record instead of the newest.
+    #[serde(default)]
+    oldest_first: bool,
+    /// Omits what is below this offset, or before this time.
+    offset: Option<i64>,
+    time_ms: Option<i64>,
+    /// Omits what is below each partition's offset. It follows the `ends` of an earlier scan.
+    #[serde(default)]
+    since: BTreeMap<i32, i64>,
+    /// Scans only these offsets: the `remaining` of an earlier scan.
+    ranges: Option<BTreeMap<i32, (i64, i64)>>,
+    /// Text that the key, the value or a header's `name=value` must contain.
+    #[serde(default)]
+    key: String,
+    #[serde(default)]
+    value: String,
+    #[serde(default)]
+    header: String,
+    limit: Option<usize>,
+    /// How much of each key and value to return.
+    field_bytes: Option<usize>,
+}
+
+impl Request {
+    fn validate(&self) -> Result<(), Error> {
+        let field_bytes = self.field_bytes.unwrap_or(PREVIEW_BYTES);
+        let problem = if self.limit.is_some_and(|limit| !(1..=MAX_RECORDS).contains(&limit)) {
+            format!("limit must be 1 to {MAX_RECORDS}")
+        } else if [&self.key, &self.value, &self.header].iter().any(|it| it.len() > MAX_FILTER_BYTES) {
+            format!("a filter may have at most {MAX_FILTER_BYTES} bytes")
+        } else if field_bytes > MAX_FIELD_BYTES {
+            format!("field_bytes may be at most {MAX_FIELD_BYTES}")
+        } else if field_bytes > PREVIEW_BYTES && (self.limit != Some(1) || self.partition.is_none()) {
+            format!("field_bytes above {PREVIEW_BYTES} needs a partition and a limit of 1")
+        } else if self.offset.is_some_and(i64::is_negative) || self.time_ms.is_some_and(i64::is_negative) {
+            "offset and time_ms cannot be negative".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Error::Invalid(problem))
+    }
+}
+
+pub(crate) struct Scan {
+    selection: Arc<Selection>,
+    connections: BTreeMap<i32, QueryConnection>,
+    partitions: Vec<PartitionScan>,
+    /// The indexes of the unfinished partitions. The next record is in the first, or further back in its log.
+    queue: BinaryHeap<(i64, usize)>,
+    /// Why partitions were left out or not read to their end.
+    problems: BTreeMap<i32, String>,
+    ends: BTreeMap<i32, i64>,
+    total: i64,
+    wanted: usize,
+    bytes: u64,
+    started: Instant,
+    reported: Instant,
+    ended: bool,
+}
+
+impl Scan {
+    pub(crate) async fn start(hub: &Hub, request: Request) -> Result<Scan, Error> {
+        request.validate()?;
+        let started = Instant::now();
+        topics::find(hub, &request.topic).await;
+        let leaders = leaders(hub, &request)?;
+        let (connections, mut logs, mut problems) = locate(hub, &request.topic, &leaders).await;
+        let ends = logs.iter().map(|(_, log)| (log.partition, log.end)).collect();
+        if let Some(time) = request.time_ms.filter(|_| request.ranges.is_none()) {
+            skip_to_time(hub, &request.topic, time, &mut logs, &mut problems).await?;
+        }
+        for (_, log) in &mut logs {
+            let ranges = request.ranges.as_ref();
+            let range = ranges.map(|all| all.get(&log.partition).copied().unwrap_or((0, 0)));
+            let starts = [request.offset, request.since.get(&log.partition).copied(), range.map(|it| it.0)];
+            log.start = starts.into_iter().flatten().fold(log.start, i64::max);
+            log.end = range.map_or(log.end, |(_, end)| end.min(log.end));
+        }
+        logs.retain(|(_, log)| log.start < log.end);
+        let wanted = request.limit.unwrap_or(50);
+        let buffered = (2 * wanted / logs.len().max(1)).clamp(1, wanted);
+        let scan = |(leader, log)| PartitionScan::new(leader, log, request.oldest_first, buffered);
+        let partitions: Vec<_> = logs.into_iter().map(scan).collect();
+        Ok(Scan {
+            queue: (0..partitions.len()).map(|index| (i64::MAX, index)).collect(),
+            total: partitions.iter().map(PartitionScan::unread).fold(0, i64::saturating_add),
+            selection: Arc::new(Selection::new(&request)),
+            connections,
+            partitions,
+            problems,
+            ends,
+            wanted,
+            bytes: 0,
+            started,
+            reported: started,
+            ended: false,
+        })
+    }
+
+    /// Scans until there is something to report. Returns `None` after the end.
+    pub(crate) async fn next_line(&mut self) -> Option<String> {
+        while !self.ended {
+            let Some(&(_, index)) = self.queue.peek() else { return Some(self.end("complete")) };
+            if self.wanted == 0 {
+                return Some(self.end("limit"));
+            }
+            let record = self.partitions[index].take();
+            if record.is_none() {
+                if self.bytes >= MAX_BYTES {
+                    return Some(self.end("bytes"));
+                } else if self.started.elapsed() >= MAX_TIME {
+                    return Some(self.end("time"));
+                } else if self.reported.elapsed() >= PROGRESS_INTERVAL {
+                    self.reported = Instant::now();
+                    return Some(format!("{}\n", self.progress("progress")));
+                }
+                self.read_page(index).await;
+            }
+            self.queue.pop();
+            let partition = &self.partitions[index];
+            if !self.problems.contains_key(&partition.index) {
+                self.queue.extend(partition.priority().map(|priority| (priority, index)));
+            }
+            if record.is_some() {
+                self.wanted -= 1;
+                return record;
+            }
+        }
+        None
+    }
+
+    async fn read_page(&mut self, index: usize) {
+        let partition = &mut self.partitions[index];
+        let (leader, read) = (partition.leader, partition.next_read());
+        let params = [
+            ("topic", self.selection.topic.clone()),
+            ("partition", partition.index.to_string()),
+            ("offset", read.offsets.start.to_string()),
+            ("max_bytes", read.max_bytes.to_string()),
+        ];
+        let result = async {
+            let lost = || Error::Node(leader, "it stopped responding".to_owned());
+            let mut connection = self.connections.remove(&leader).ok_or_else(lost)?;
+            let response = within(leader, PAGE_TIMEOUT, async { Ok(connection.query::<LogPage>("log", &params).await) });
+            let response = response.await?;
+            // After an I/O error, the next query fails as quickly.
+            self.connections.insert(leader, connection);
+            let (log, batches) = response.map_err(|error| Error::Node(leader, error.to_string()))?;
+            let selection = Arc::clone(&self.selection);
+            let select = tokio::task::spawn_blocking(move || selection.select(&read, &log, batches));
+            select.await.map_err(|error| error.to_string()).and_then(|it| it).map_err(Error::Query)
+        };
+        match result.await {
+            Ok(page) => {
+                self.bytes += page.bytes as u64;
+                partition.advance(page);
+            }
+            Err(error) => drop(self.problems.insert(partition.index, error.to_string())),
+        }
+    }
+
+    fn progress(&self, kind: &str) -> Value {
+        let unread = self.partitions.iter().map(PartitionScan::unread).fold(0, i64::saturating_add);
+        json!({
+            "type": kind,
+            "scanned": self.total - unread,
+            "total": self.total,
+            "bytes": self.bytes,
+            "ms": self.started.elapsed().as_millis() as u64,
+            "max_bytes": MAX_BYTES,
+            "max_ms": MAX_TIME.as_millis() as u64,
+        })
+    }
+
+    fn end(&mut self, reason: &str) -> String {
+        self.ended = true;
+        let remaining = self.partitions.iter().filter_map(|it| Some((it.index, it.remaining()?)));
+        let mut line = self.progress("end");
+        line["reason"] = json!(reason);
+        line["remaining"] = json!(remaining.collect::<BTreeMap<_, _>>());
+        line["ends"] = json!(self.ends);
+        line["unavailable"] = json!(self.problems.len());
+        line["problems"] = json!(self.problems.iter().take(MAX_PROBLEMS).collect::<Vec<_>>());
+        format!("{line}\n")
+    }
+}
+
+/// The leader of each requested partition.
+fn leaders(hub: &Hub, request: &Request) -> Result<BTreeMap<i32, Option<i32>>, Error> {
+    let state = hub.lock();
+    let all = topics::partitions(&state, &request.topic)?.into_iter().map(|(_, it)| &it.state);
+    let chosen = all.filter(|it| request.partition.is_none_or(|index| index == it.partition));
+    let leaders: BTreeMap<_, _> = chosen.map(|it| (it.partition, it.leader)).collect();
+    match request.partition {
+        Some(index) if leaders.is_empty() => Err(Error::NotFound(format!("partition {}-{index}", request.topic))),
+        _ => Ok(leaders),
+    }
+}
+
+/// Connects to the leaders. Returns the logs that they hold, and why the other partitions cannot be read.
+async fn locate(
+    hub: &Hub,
+    topic: &str,
+    leaders: &BTreeMap<i32, Option<i32>>,
+) -> (BTreeMap<i32, QueryConnection>, Vec<(i32, LogRange)>, BTreeMap<i32, String>) {
+    let brokers: std::collections::BTreeSet<i32> = leaders.values().flatten().copied().collect();
+    let query = async |broker: i32| {
+        let mut connection = connect(hub, broker).await?;
+        let params = [("topic", topic.to_owned())];
+        let (logs, _) = within(broker, QUERY_TIMEOUT, connection.query::<Vec<LogRange>>("offsets", &params)).await?;
+        Ok::<_, Error>((connection, logs))
+    };
+    let responses = join_all(brokers.iter().copied().map(query)).await;
+    let (mut connections, mut found, mut errors) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    for (broker, response) in brokers.into_iter().zip(responses) {
+        match response {
+            Ok((connection, logs)) => {
+                connections.insert(broker, connection);
+                // A deposed leader may not know it yet, so the leader in the metadata has the last word.
+                for log in logs {
+                    match leaders.get(&log.partition) {
+                        Some(leader) if *leader == Some(broker) => drop(found.insert(log.partition, (broker, log))),
+                        Some(_) => drop(found.entry(log.partition).or_insert((broker, log))),
+                        None => {}
+                    }
+                }
+            }
+            Err(error) => drop(errors.insert(broker, error.to_string())),
+        }
+    }
+    let problem = |leader: &Option<i32>| match leader {
+        None => "it has no leader".to_owned(),
+        Some(id) => errors.get(id).cloned().unwrap_or_else(|| format!("broker {id} does not serve it")),
+    };
+    let missing = leaders.iter().filter(|(index, _)| !found.contains_key(index));
+    let problems = missing.map(|(index, leader)| (*index, problem(leader))).collect();
+    (connections, found.into_values().collect(), problems)
+}
+
+async fn skip_to_time(
+    hub: &Hub,
+    topic: &str,
+    time: i64,
+    logs: &mut [(i32, LogRange)],
+    problems: &mut BTreeMap<i32, String>,
+) -> Result<(), Error> {
+    let lookups: Vec<_> =
+        logs.iter().map(|(_, log)| (topic.to_owned(), log.partition, OffsetSpec::Time(WallMs(time)))).collect();
+    let found: BTreeMap<_, _> = hub.admin()?.list_offsets(&lookups).await.into_iter().collect();
+    for (_, log) in logs {
+        log.start = match found.get(&(topic.to_owned(), log.partition)) {
+            Some(Ok(found)) => found.offset.map_or(log.end, |offset| offset.0),
+            failed => {
+                let error = failed.and_then(|it| it.as_ref().err()).map(ToString::to_string);
+                problems.insert(log.partition, error.unwrap_or_default());
+                log.end
+            }
+        };
+    }
+    Ok(())
+}

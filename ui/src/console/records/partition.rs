@@ -1,0 +1,200 @@
+//! The position of a scan in one partition.
+//!
+//! Logs can only be read forwards. To go back, a scan reads a window of offsets below its position and keeps the
+//! last matches. Windows and pages start small, so that a list costs little, and grow while a filter finds little.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use minikafka_watch::LogRange;
+
+const FIRST_PAGE_BYTES: usize = 16 << 10;
+const MAX_PAGE_BYTES: usize = 1 << 20;
+/// A window stops growing at this size, which bounds what a scan discards when it ends.
+const WINDOW_BYTES: usize = 4 << 20;
+
+/// The next page to fetch and to select from.
+pub(super) struct Read {
+    pub(super) partition: i32,
+    pub(super) offsets: Range<i64>,
+    pub(super) max_bytes: usize,
+    pub(super) oldest_first: bool,
+    /// The number of matches to keep: the first or the last.
+    pub(super) matches: usize,
+}
+
+pub(super) struct Match {
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) line: String,
+}
+
+#[derive(Default)]
+pub(super) struct Page {
+    /// In the order of the log.
+    pub(super) matches: VecDeque<Match>,
+    /// The offset up to which the page was examined.
+    pub(super) next: i64,
+    /// The timestamps of the first and the last record examined.
+    pub(super) timestamps: Option<(i64, i64)>,
+    pub(super) bytes: usize,
+}
+
+pub(super) struct PartitionScan {
+    pub(super) index: i32,
+    pub(super) leader: i32,
+    oldest_first: bool,
+    unread: Range<i64>,
+    /// The matches that have not been taken, the next first.
+    matches: VecDeque<Match>,
+    max_matches: usize,
+    /// The timestamp at the border of `unread`.
+    timestamp: Option<i64>,
+    page_bytes: usize,
+    window_offsets: i64,
+    /// What has been read of the current window.
+    window: Option<Page>,
+}
+
+impl PartitionScan {
+    pub(super) fn new(leader: i32, log: LogRange, oldest_first: bool, max_matches: usize) -> Self {
+        Self {
+            index: log.partition,
+            leader,
+            oldest_first,
+            unread: log.start..log.end,
+            matches: VecDeque::new(),
+            max_matches,
+            timestamp: None,
+            page_bytes: FIRST_PAGE_BYTES,
+            window_offsets: max_matches as i64,
+            window: None,
+        }
+    }
+
+    pub(super) fn unread(&self) -> i64 {
+        self.unread.end - self.unread.start
+    }
+
+    /// The offsets whose matches have not been taken.
+    pub(super) fn remaining(&self) -> Option<(i64, i64)> {
+        let Range { start, end } = self.unread;
+        match self.matches.front() {
+            Some(next) if self.oldest_first => Some((next.offset, end)),
+            Some(next) => Some((start, next.offset + 1)),
+            None => (start < end).then_some((start, end)),
+        }
+    }
+
+    /// The partition with the highest priority continues. `None` at the end.
+    pub(super) fn priority(&self) -> Option<i64> {
+        self.remaining()?;
+        let timestamp = self.matches.front().map(|it| it.timestamp).or(self.timestamp);
+        Some(timestamp.map_or(i64::MAX, |it| if self.oldest_first { it.saturating_neg() } else { it }))
+    }
+
+    pub(super) fn take(&mut self) -> Option<String> {
+        self.matches.pop_front().map(|it| it.line)
+    }
+
+    fn window_start(&self) -> i64 {
+        self.unread.end.saturating_sub(self.window_offsets).max(self.unread.start)
+    }
+
+    pub(super) fn next_read(&self) -> Read {
+        let start = match &self.window {
+            _ if self.oldest_first => self.unread.start,
+            Some(window) => window.next,
+            None => self.window_start(),
+        };
+        Read {
+            partition: self.index,
+            offsets: start..self.unread.end,
+            max_bytes: self.page_bytes,
+            oldest_first: self.oldest_first,
+            matches: self.max_matches,
+        }
+    }
+
+    pub(super) fn advance(&mut self, page: Page) {
+        let is_sparse = page.matches.len() < self.max_matches;
+        if (is_sparse || !self.oldest_first) && page.next < self.unread.end {
+            self.page_bytes = MAX_PAGE_BYTES.min(4 * self.page_bytes);
+        }
+        if self.oldest_first {
+            self.timestamp = page.timestamps.map(|(_, last)| last).or(self.timestamp);
+            (self.unread.start, self.matches) = (page.next, page.matches);
+            return;
+        }
+        let mut window = self.window.take().unwrap_or_default();
+        window.matches.extend(page.matches);
+        window.matches.drain(..window.matches.len().saturating_sub(self.max_matches));
+        (window.next, window.timestamps) = (page.next, window.timestamps.or(page.timestamps));
+        window.bytes += page.bytes;
+        if window.next < self.unread.end {
+            self.window = Some(window);
+            return;
+        }
+        match window.matches.front().filter(|_| window.matches.len() == self.max_matches) {
+            // Earlier matches of this window were dropped.
+            Some(oldest) => (self.unread.end, self.timestamp) = (oldest.offset, Some(oldest.timestamp)),
+            None => {
+                self.unread.end = self.window_start();
+                self.timestamp = window.timestamps.map(|(first, _)| first).or(self.timestamp);
+                if window.bytes < WINDOW_BYTES {
+                    self.window_offsets = self.window_offsets.saturating_mul(4);
+                }
+            }
+        }
+        if window.bytes > 4 * WINDOW_BYTES {
+            self.window_offsets = (self.window_offsets / 4).max(1);
+        }
+        self.matches = window.matches.into_iter().rev().collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Scans a log in which every `step`th offset matches, with `per_page` offsets in a page.
+    fn scan(range: (i64, i64), oldest_first: bool, (step, per_page): (i64, i64)) -> (Vec<i64>, Option<(i64, i64)>) {
+        let log = LogRange { partition: 0, start: range.0, end: range.1 };
+        let (mut scan, mut found) = (PartitionScan::new(1, log, oldest_first, 3), Vec::new());
+        while found.len() < 7 && scan.priority().is_some() {
+            if let Some(line) = scan.take() {
+                found.push(line.parse().unwrap());
+                continue;
+            }
+            let Range { start, end } = scan.next_read().offsets;
+            let mut page = Page { next: end.min(start + per_page), ..Page::default() };
+            for offset in (start..page.next).filter(|offset| offset % step == 0) {
+                page.matches.push_back(Match { offset, timestamp: offset, line: offset.to_string() });
+                if oldest_first && page.matches.len() == 3 {
+                    page.next = offset + 1;
+                    break;
+                }
+            }
+            scan.advance(page);
+        }
+        (found, scan.remaining())
+    }
+
+    #[test]
+    fn continued_scans_return_every_match_once_and_in_order() {
+        for shape @ (step, _) in [(1, 1), (1, 100), (2, 5), (17, 3), (17, 1000), (600, 50), (5000, 7)] {
+            for oldest_first in [true, false] {
+                let (mut all, mut range) = (Vec::new(), Some((5, 1000)));
+                while let Some(offsets) = range {
+                    let (found, remaining) = scan(offsets, oldest_first, shape);
+                    all.extend(found);
+                    range = remaining;
+                }
+                if !oldest_first {
+                    all.reverse();
+                }
+                assert_eq!(all, (5..1000).filter(|it| it % step == 0).collect::<Vec<_>>(), "{shape:?}");
+            }
+        }
+    }
+}

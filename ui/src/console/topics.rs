@@ -1,0 +1,196 @@
+//! Lists, describes, creates, alters and deletes topics.
+
+use std::collections::BTreeMap;
+
+use minikafka_client::{ConfigChange, ConfigResource, ConfigSource, MorePartitions, NewTopic};
+use minikafka_lab::view::{PartitionRow, Severity};
+use minikafka_model::group::OFFSETS_TOPIC;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::Listing;
+use crate::agent::POLL_TIMEOUT;
+use crate::error::Error;
+use crate::hub::{Hub, State};
+use crate::lab::all_accepted;
+
+#[derive(Default, Serialize)]
+struct Topic<'a> {
+    name: &'a str,
+    partitions: usize,
+    replication_factor: usize,
+    /// The status of the worst partition, and how many have it.
+    status: Option<Severity>,
+    affected: usize,
+    /// The number of offsets in the leaders' logs, which includes markers and what compaction has removed.
+    offsets: i64,
+    /// The size of the leaders' logs.
+    bytes: u64,
+    /// The partitions that `offsets` and `bytes` omit, because no leader has reported them.
+    unreported: usize,
+    records_per_s: f64,
+}
+
+impl<'a> Topic<'a> {
+    fn add(&mut self, state: &State, key: &str, row: &'a PartitionRow) {
+        self.name = &row.state.topic;
+        self.partitions += 1;
+        self.replication_factor = self.replication_factor.max(row.state.replicas.len());
+        if self.status.is_none_or(|worst| row.status < worst) {
+            (self.status, self.affected) = (Some(row.status), 0);
+        }
+        self.affected += usize::from(self.status == Some(row.status));
+        let leader = row.state.leader.and_then(|id| state.observed.nodes.get(&id));
+        let Some((leader, led)) = leader.and_then(|it| Some((it, it.led.get(key)?))) else {
+            self.unreported += 1;
+            return;
+        };
+        self.offsets = self.offsets.saturating_add(led.log_end - led.log_start);
+        self.bytes += led.bytes;
+        if row.status != Severity::LeaderSilent {
+            self.records_per_s += leader.records_per_s.get(key).unwrap_or(&0.0);
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Creation {
+    name: String,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    #[serde(default)]
+    configs: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Alteration {
+    partitions: Option<i32>,
+    /// Null removes the topic's own value.
+    #[serde(default)]
+    configs: BTreeMap<String, Option<String>>,
+}
+
+fn is_internal(topic: &str) -> bool {
+    topic.starts_with("__")
+}
+
+/// The keys and rows of a topic's partitions, in order.
+pub(super) fn partitions<'a>(state: &'a State, topic: &str) -> Result<Vec<(&'a str, &'a PartitionRow)>, Error> {
+    // Keys are `topic:index`, and `;` follows `:`.
+    let rows = state.view.partitions.range(format!("{topic}:")..format!("{topic};"));
+    let mut rows: Vec<_> = rows.filter(|(_, it)| it.state.topic == topic).map(|(key, it)| (&**key, it)).collect();
+    rows.sort_by_key(|(_, it)| it.state.partition);
+    if rows.is_empty() { Err(Error::NotFound(format!("topic {topic:?}"))) } else { Ok(rows) }
+}
+
+/// Makes sure that the view has a topic if the cluster does, even if it was created a moment ago.
+pub(super) async fn find(hub: &Hub, topic: &str) {
+    hub.ensure_view().await;
+    if partitions(&hub.lock(), topic).is_err() {
+        hub.refresh(POLL_TIMEOUT).await;
+    }
+}
+
+pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
+    hub.ensure_view().await;
+    let state = hub.lock();
+    let mut topics = BTreeMap::<&str, Topic>::new();
+    for (key, row) in &state.view.partitions {
+        topics.entry(&row.state.topic).or_default().add(&state, key, row);
+    }
+    let internal = topics.keys().filter(|name| is_internal(name)).count();
+    let mut topics: Vec<_> = topics.into_values().filter(|it| listing.internal || !is_internal(it.name)).collect();
+    let totals = json!({
+        "topics": topics.len(),
+        "internal": internal,
+        "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
+        "bytes": topics.iter().map(|it| it.bytes).sum::<u64>(),
+        "records_per_s": topics.iter().map(|it| it.records_per_s).sum::<f64>(),
+        "unhealthy": topics.iter().filter(|it| it.status != Some(Severity::Healthy)).count(),
+    });
+    topics.retain(|it| listing.matches(it.name));
+    listing.sort(&mut topics, |it, column| match column {
+        "partitions" => Some(it.partitions as f64),
+        "offsets" => Some(it.offsets as f64),
+        "bytes" => Some(it.bytes as f64),
+        "rate" => Some(it.records_per_s),
+        "status" => it.status.map(|status| f64::from(Severity::Healthy as u8 - status as u8)),
+        _ => None,
+    });
+    let mut page = listing.page(topics, |topic| json!(topic));
+    page["totals"] = totals;
+    Ok(page)
+}
+
+pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result<Value, Error> {
+    find(hub, name).await;
+    let (state, mut topic) = (hub.lock(), Topic::default());
+    let rows = partitions(&state, name)?;
+    rows.iter().for_each(|(key, row)| topic.add(&state, key, row));
+    let mut page = listing.page(rows, |(key, row)| {
+        let (mut row, led) = (json!(row), crate::lag::led(&state.observed, &state.view, key));
+        (row["log_start"], row["bytes"]) = (json!(led.map(|it| it.log_start)), json!(led.map(|it| it.bytes)));
+        row
+    });
+    page["topic"] = json!(topic);
+    Ok(page)
+}
+
+pub(crate) async fn configs(hub: &Hub, name: &str) -> Result<Value, Error> {
+    hub.ensure_view().await;
+    let entries = hub.admin()?.describe_configs(&ConfigResource::Topic(name.to_owned()), None).await?;
+    let rows = entries.into_iter().map(|entry| {
+        let source = match entry.source {
+            ConfigSource::Topic => "topic",
+            ConfigSource::DynamicBroker => "dynamic_broker",
+            ConfigSource::DynamicDefaultBroker => "dynamic_default_broker",
+            ConfigSource::StaticBroker => "static_broker",
+            _ => "default",
+        };
+        json!({"name": entry.name, "value": entry.value, "source": source, "read_only": entry.read_only})
+    });
+    Ok(json!({"rows": rows.collect::<Vec<_>>()}))
+}
+
+pub(crate) async fn create(hub: &Hub, creation: Creation) -> Result<(), Error> {
+    hub.ensure_view().await;
+    let mut topic = NewTopic::new(creation.name);
+    if let Some(count) = creation.partitions {
+        topic = topic.partitions(count);
+    }
+    if let Some(factor) = creation.replication_factor {
+        topic = topic.replication_factor(factor);
+    }
+    let topic = creation.configs.into_iter().fold(topic, |topic, (key, value)| topic.config(key, value));
+    all_accepted(hub.admin()?.create_topics(&[topic], false).await?)?;
+    hub.refresh_offsets(POLL_TIMEOUT).await;
+    Ok(())
+}
+
+pub(crate) async fn alter(hub: &Hub, name: &str, alteration: Alteration) -> Result<(), Error> {
+    hub.ensure_view().await;
+    let (admin, resource) = (hub.admin()?, ConfigResource::Topic(name.to_owned()));
+    let change = |(key, value): (_, Option<_>)| (key, value.map_or(ConfigChange::Unset, ConfigChange::Set));
+    let changes: Vec<_> = alteration.configs.into_iter().map(change).collect();
+    if !changes.is_empty() {
+        admin.alter_configs(&resource, &changes, false).await?;
+    }
+    if let Some(total) = alteration.partitions {
+        let more = MorePartitions { topic: name.to_owned(), total, assignment: None };
+        all_accepted(admin.create_partitions(&[more], false).await?)?;
+    }
+    hub.refresh_offsets(POLL_TIMEOUT).await;
+    Ok(())
+}
+
+pub(crate) async fn delete(hub: &Hub, name: &str) -> Result<(), Error> {
+    if [OFFSETS_TOPIC, super::records::TRANSACTION_TOPIC].contains(&name) {
+        return Err(Error::Conflict(format!("{name} holds the state of all coordinators, so it stays")));
+    }
+    hub.ensure_view().await;
+    all_accepted(hub.admin()?.delete_topics(&[name.to_owned()]).await?)?;
+    hub.refresh(POLL_TIMEOUT).await;
+    Ok(())
+}

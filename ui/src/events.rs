@@ -1,0 +1,77 @@
+//! Moves the nodes' events to the recording, and folds those that differ only in their partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_watch::partition_key;
+use serde_json::{Map, Value};
+
+use crate::hub::State;
+
+const MAX_EVENTS: u64 = 300;
+/// Of the similar events in one report, this many stay separate. So do those of watched partitions.
+const MAX_SIMILAR: usize = 3;
+
+type Event = Map<String, Value>;
+
+pub(crate) fn record(state: &mut State, node: i32, events: Vec<Event>) {
+    if events.is_empty() {
+        return;
+    }
+    let watched = state.view.details.keys().cloned().collect();
+    for mut event in fold(events, &watched) {
+        event.insert("node".to_owned(), node.into());
+        state.last_event += 1;
+        state.recording.set("events", &state.last_event, &event);
+        state.recording.set("events", &state.last_event.saturating_sub(MAX_EVENTS), &());
+    }
+}
+
+/// An event that stands for several gets their number as `folded`.
+fn fold(events: Vec<Event>, watched: &BTreeSet<String>) -> Vec<Event> {
+    let (mut kept, mut similar) = (Vec::<Event>::new(), BTreeMap::<String, (usize, usize)>::new());
+    for event in events {
+        let topic = event.get("topic").and_then(Value::as_str);
+        // A single failure causes hundreds of events on the partitions of the internal topics.
+        if topic.is_some_and(|topic| topic.starts_with("__")) {
+            continue;
+        }
+        let partition = event.get("partition").and_then(Value::as_i64);
+        let key = topic.zip(partition).map(|(topic, index)| partition_key(topic, index as i32));
+        if key.is_some_and(|key| !watched.contains(&key)) {
+            let (count, last) = similar.entry(likeness(&event)).or_default();
+            *count += 1;
+            if *count > MAX_SIMILAR {
+                kept[*last].insert("folded".to_owned(), (*count - MAX_SIMILAR + 1).into());
+                continue;
+            }
+            *last = kept.len();
+        }
+        kept.push(event);
+    }
+    kept
+}
+
+/// The fields that decide how the page titles an event.
+fn likeness(event: &Event) -> String {
+    let values = ["kind", "reason", "unclean"].map(|name| event.get(name));
+    format!("{values:?} {:?} {}", event.get("to").map(Value::is_null), event.contains_key("partition_epoch"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn similar_events_fold_but_watched_and_different_ones_stay() {
+        let election = |partition: i32, to: Option<i32>| {
+            let event = json!({"kind": "election", "topic": "t", "partition": partition, "to": to});
+            serde_json::from_value(event).unwrap()
+        };
+        let events = (0..100).map(|index| election(index, (index != 70).then_some(1))).collect();
+        let folded = fold(events, &["t:50".to_owned()].into());
+        let shown: Vec<_> = folded.iter().map(|it| json!([it["partition"], it.get("folded")])).collect();
+        assert_eq!(json!(shown), json!([[0, null], [1, null], [2, 96], [50, null], [70, null]]));
+    }
+}

@@ -1,0 +1,117 @@
+//! The routes of the pages for topics, records, groups and clients.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, FromRequestParts, Query, State};
+use axum::http::header;
+use axum::http::request::Parts;
+use axum::response::IntoResponse;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures::stream;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::sync::Semaphore;
+
+use super::{Done, Response, parse};
+use crate::console::{Listing, clients, groups, produce, records, topics};
+use crate::error::Error;
+use crate::hub::Hub;
+
+/// The one POST that changes nothing. Filters may quote records, so they stay out of addresses and logs.
+pub(super) const RECORDS_PATH: &str = "/v1/records";
+/// Enough for a record of 10 MiB in base64, and for the position in each partition of a large topic.
+const MAX_BODY_BYTES: usize = 16 << 20;
+const MAX_SCANS: usize = 4;
+
+type Shared = State<Arc<Hub>>;
+
+/// Like [`Query`], with the server's format for errors.
+struct Params<T>(T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Params<T> {
+    type Rejection = Error;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Error> {
+        Query::try_from_uri(&parts.uri).map(|it| Params(it.0)).map_err(|it| Error::Invalid(it.body_text()))
+    }
+}
+
+/// Names are parameters, because browsers rewrite paths that contain one such as `..`.
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+pub(super) fn routes(hub: Arc<Hub>) -> Router {
+    let scans = Arc::new(Semaphore::new(MAX_SCANS));
+    Router::new()
+        .route("/v1/topics", get(list_topics).post(create_topic))
+        .route("/v1/topic", get(describe_topic).patch(alter_topic).delete(delete_topic))
+        .route("/v1/topic/configs", get(topic_configs))
+        .route("/v1/topic/records", post(produce))
+        .route(RECORDS_PATH, post(move |hub, body| scan(hub, scans, body)))
+        .route("/v1/groups", get(list_groups))
+        .route("/v1/group", get(describe_group))
+        .route("/v1/group/offsets", post(reset_offsets))
+        .route("/v1/clients", get(list_clients))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .with_state(hub)
+}
+
+async fn list_topics(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {
+    topics::list(&hub, &listing).await.map(Json)
+}
+
+async fn describe_topic(hub: Shared, Params(it): Params<Named>, Params(page): Params<Listing>) -> Response<Value> {
+    topics::describe(&hub, &it.name, &page).await.map(Json)
+}
+
+async fn topic_configs(hub: Shared, Params(it): Params<Named>) -> Response<Value> {
+    topics::configs(&hub, &it.name).await.map(Json)
+}
+
+async fn create_topic(hub: Shared, body: String) -> Response {
+    topics::create(&hub, parse(&body)?).await.map(|()| Json(Done {}))
+}
+
+async fn alter_topic(hub: Shared, Params(it): Params<Named>, body: String) -> Response {
+    topics::alter(&hub, &it.name, parse(&body)?).await.map(|()| Json(Done {}))
+}
+
+async fn delete_topic(hub: Shared, Params(it): Params<Named>) -> Response {
+    topics::delete(&hub, &it.name).await.map(|()| Json(Done {}))
+}
+
+async fn produce(hub: Shared, Params(it): Params<Named>, body: String) -> Response<Value> {
+    produce::send(&hub, &it.name, parse(&body)?).await.map(Json)
+}
+
+async fn scan(State(hub): Shared, scans: Arc<Semaphore>, body: String) -> Result<impl IntoResponse, Error> {
+    let permit = scans.try_acquire_owned().map_err(|_| Error::TooManyScans(MAX_SCANS))?;
+    let scan = records::Scan::start(&hub, parse(&body)?).await?;
+    // The scan advances only while the response is read, so closing the connection cancels it.
+    let lines = stream::unfold((scan, permit), |(mut scan, permit)| async move {
+        Some((Ok::<_, Infallible>(scan.next_line().await?), (scan, permit)))
+    });
+    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)))
+}
+
+async fn list_groups(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {
+    groups::list(&hub, &listing).await.map(Json)
+}
+
+async fn describe_group(hub: Shared, Params(it): Params<Named>, Params(page): Params<Listing>) -> Response<Value> {
+    groups::describe(&hub, &it.name, &page).await.map(Json)
+}
+
+async fn reset_offsets(hub: Shared, Params(it): Params<Named>, body: String) -> Response<Value> {
+    groups::reset(&hub, &it.name, parse(&body)?).await.map(Json)
+}
+
+async fn list_clients(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {
+    clients::list(&hub, &listing).await.map(Json)
+}

@@ -1,0 +1,168 @@
+//! Computes the lag of all consumer groups from the offsets that coordinators and leaders report.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use minikafka_lab::{Observed, View};
+use minikafka_model::group::{GroupSummary, OFFSETS_TOPIC, coordinator_partition};
+use minikafka_watch::{Led, partition_key};
+use serde::Serialize;
+
+use crate::recording::Recording;
+
+/// The recording has the groups with the most lag, and their partitions with the most lag.
+const RECORDED_GROUPS: usize = 100;
+const RECORDED_PARTITIONS: usize = 20;
+const SAMPLE_MS: u64 = 2000;
+const MAX_SAMPLES: usize = 300;
+const MAX_SAMPLED_GROUPS: usize = 5000;
+
+/// The state of a group whose coordinator does not respond.
+const UNKNOWN: &str = "Unknown";
+
+#[derive(Clone, PartialEq, Serialize)]
+pub(crate) struct GroupLag {
+    pub(crate) group: String,
+    pub(crate) state: String,
+    pub(crate) members: usize,
+    pub(crate) lag: Option<i64>,
+    pub(crate) topics: Vec<String>,
+    #[serde(skip)]
+    pub(crate) coordinator: i32,
+    /// The sum of the committed offsets.
+    #[serde(skip)]
+    committed: i64,
+}
+
+#[derive(Clone, PartialEq, Serialize)]
+pub(crate) struct PartitionLag {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) committed: Option<i64>,
+    pub(crate) lag: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, Serialize)]
+struct Recorded {
+    #[serde(flatten)]
+    group: GroupLag,
+    partitions: Vec<PartitionLag>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(crate) struct Sample {
+    time_ms: u64,
+    pub(crate) lag: i64,
+    committed: i64,
+}
+
+#[derive(Default)]
+pub(crate) struct Lags {
+    pub(crate) groups: BTreeMap<String, GroupLag>,
+    pub(crate) history: HashMap<String, VecDeque<Sample>>,
+    /// The number of committed offsets.
+    pub(crate) offsets: usize,
+    recorded: BTreeMap<String, Recorded>,
+}
+
+/// What the leader last reported about a partition.
+pub(crate) fn led<'a>(observed: &'a Observed, view: &View, key: &str) -> Option<&'a Led> {
+    observed.nodes.get(&view.partitions.get(key)?.state.leader?)?.led.get(key)
+}
+
+/// The high watermarks by topic and partition.
+fn high_watermarks<'a>(observed: &Observed, view: &'a View) -> HashMap<&'a str, Vec<Option<i64>>> {
+    let mut all = HashMap::<_, Vec<_>>::new();
+    for (key, row) in &view.partitions {
+        let (offsets, index) = (all.entry(&*row.state.topic).or_default(), row.state.partition as usize);
+        offsets.resize(offsets.len().max(index + 1), None);
+        let leader = row.state.leader.and_then(|id| observed.nodes.get(&id));
+        offsets[index] = leader.and_then(|it| it.led.get(key)).map(|it| it.high_watermark);
+    }
+    all
+}
+
+/// Lists each partition with its committed offset and lag.
+fn partitions<'a>(
+    group: &'a GroupSummary,
+    ends: &'a HashMap<&str, Vec<Option<i64>>>,
+) -> impl Iterator<Item = (&'a str, i32, i64, Option<i64>)> {
+    group.offsets.iter().flat_map(|(topic, partitions, offsets)| {
+        let ends = ends.get(&**topic);
+        partitions.iter().zip(offsets).map(move |(&index, &committed)| {
+            let end = ends.and_then(|ends| *ends.get(index as usize)?).filter(|_| committed >= 0);
+            // The commit may have been reported a moment after the high watermark.
+            (&**topic, index, committed, end.map(|end| end.saturating_sub(committed).max(0)))
+        })
+    })
+}
+
+impl Lags {
+    pub(crate) fn update(&mut self, now: u64, observed: &Observed, view: &View, recording: &mut Recording) {
+        let ends = high_watermarks(observed, view);
+        let shards = ends.get(OFFSETS_TOPIC).map_or(0, Vec::len);
+        let mut summaries = BTreeMap::new();
+        (self.offsets, self.groups) = (0, BTreeMap::new());
+        for (&broker, node) in observed.nodes.iter().filter(|_| shards > 0) {
+            for group in &node.groups {
+                let shard = partition_key(OFFSETS_TOPIC, coordinator_partition(&group.id, shards).0);
+                let leader = view.partitions.get(&shard).and_then(|it| it.state.leader);
+                let is_current = leader == Some(broker);
+                // A former coordinator's report stands in until the new one has loaded the group.
+                let is_replaced = leader.is_some_and(|id| {
+                    observed.nodes.get(&id).is_some_and(|it| it.led.contains_key(&shard) && view.responds(id))
+                });
+                if !is_current && (is_replaced || self.groups.contains_key(&group.id)) {
+                    continue;
+                }
+                let (mut lag, mut committed) = (None, 0_i64);
+                for (_, _, offset, behind) in partitions(group, &ends) {
+                    lag = lag.into_iter().chain(behind).reduce(i64::saturating_add);
+                    committed = committed.saturating_add(offset);
+                    self.offsets += 1;
+                }
+                let is_known = is_current && view.responds(broker);
+                let row = GroupLag {
+                    group: group.id.clone(),
+                    state: if is_known { group.state.to_string() } else { UNKNOWN.to_owned() },
+                    members: group.members,
+                    lag,
+                    topics: group.offsets.iter().map(|(topic, ..)| topic.clone()).collect(),
+                    coordinator: broker,
+                    committed,
+                };
+                self.groups.insert(group.id.clone(), row);
+                summaries.insert(&group.id, group);
+            }
+        }
+        self.sample(now);
+
+        let mut worst: Vec<_> = self.groups.values().collect();
+        worst.sort_by_key(|it| std::cmp::Reverse(it.lag));
+        let recorded = worst.into_iter().take(RECORDED_GROUPS).map(|group| {
+            let mut all: Vec<_> = partitions(summaries[&group.group], &ends).collect();
+            all.sort_by_key(|(.., lag)| std::cmp::Reverse(*lag));
+            let rows = all.into_iter().take(RECORDED_PARTITIONS).map(|(topic, partition, committed, lag)| {
+                PartitionLag { topic: topic.to_owned(), partition, committed: Some(committed), lag }
+            });
+            (group.group.clone(), Recorded { group: group.clone(), partitions: rows.collect() })
+        });
+        let recorded = recorded.collect();
+        recording.diff("groups", &self.recorded, &recorded);
+        self.recorded = recorded;
+    }
+
+    fn sample(&mut self, now: u64) {
+        self.history.retain(|id, _| self.groups.contains_key(id));
+        for group in self.groups.values().filter(|it| it.state != UNKNOWN).take(MAX_SAMPLED_GROUPS) {
+            let Some(lag) = group.lag else { continue };
+            let samples = self.history.entry(group.group.clone()).or_default();
+            if samples.back().is_some_and(|last| last.time_ms / SAMPLE_MS == now / SAMPLE_MS) {
+                samples.pop_back();
+            }
+            if samples.len() == MAX_SAMPLES {
+                samples.pop_front();
+            }
+            samples.push_back(Sample { time_ms: now, lag, committed: group.committed });
+        }
+    }
+}
