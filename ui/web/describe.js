@@ -2,6 +2,7 @@
 
 /** @import { ActionRequest, ClusterEvent, ClusterNode, State } from "./schema.js" */
 import { hasMessage, printable, t, term } from "./i18n.js";
+import { visiblePartitions } from "./store.js";
 
 /** @typedef {"ok" | "warn" | "bad" | "info" | "idle"} Tone */
 
@@ -72,10 +73,17 @@ export function actionTitle(state, request) {
 }
 
 /** @param {State} state */
-export function healthSentence({ meta: { health, cluster } }) {
+export function healthSentence(state) {
+  const { health, cluster } = state.meta;
   if (!health) return t("health.connecting");
-  const status = health.status === "healthy" && !health.partitions ? "empty" : health.status;
-  return term("health", status, { ...cluster?.quorum, ...health });
+  const visible = visiblePartitions(state);
+  const status = health.status === "healthy" && !visible.length ? "empty" : health.status;
+  const count = visible.filter((it) => it.status === status).length;
+  const sentence = term("health", status, { ...cluster?.quorum, ...health, count: count || health.count });
+  // Groups and transactions depend on the internal topics, so their trouble is never hidden.
+  return count || !health.count || statusTone(health.status) === "ok"
+    ? sentence
+    : t("health.internal", { sentence });
 }
 
 /**

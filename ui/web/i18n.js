@@ -80,3 +80,18 @@ export const byteRate = (bytes) =>
 
 /** @param {number} time */
 export const clock = (time) => new Date(time).toTimeString().slice(0, 8);
+
+/** @param {number} time A record's timestamp may be anything. */
+export function dateTime(time) {
+  const date = new Date(time);
+  if (time < 0 || Number.isNaN(date.getTime())) return String(time);
+  const local = new Date(time - date.getTimezoneOffset() * 60_000);
+  return Number.isNaN(local.getTime()) ? String(time) : local.toISOString().replace("T", " ").slice(0, -1);
+}
+
+/** @param {number | null | undefined} bytes */
+export function size(bytes) {
+  if (bytes == null) return "–";
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
+  return `${count(bytes / 1000 ** power)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+}

@@ -1,6 +1,7 @@
 // Keyboard shortcuts. Each one duplicates a control that Tab also reaches.
 
 import { goLive, seek, togglePlayback } from "./playback.js";
+import { route } from "./route.js";
 import { settings } from "./settings.js";
 import { recording, shownPartitions, shownState, ui, update } from "./store.js";
 
@@ -20,13 +21,21 @@ function openActions() {
 const skip = (ms) => seek((ui.cursor ?? recording().end) + ms);
 
 /** @type {Record<string, (() => void) | undefined>} */
-const SHORTCUTS = {
+const REPLICATION_SHORTCUTS = {
   b: openActions,
   s: () => update({ dialog: "scenarios" }),
   " ": togglePlayback,
   "[": () => skip(-1000),
   "]": () => skip(1000),
   l: goLive,
+};
+
+/** @type {Record<string, (() => void) | undefined>} */
+const SHORTCUTS = {
+  1: () => (location.hash = "#/"),
+  2: () => (location.hash = "#/topics"),
+  3: () => (location.hash = "#/groups"),
+  4: () => (location.hash = "#/clients"),
   "/": () => document.getElementById("search")?.focus(),
   "?": () => update({ dialog: "help" }),
 };
@@ -38,16 +47,17 @@ const ARROWS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
 export function onKey(event) {
   const { target, key } = event;
   if (event.ctrlKey || event.metaKey || event.altKey || ui.dialog || !(target instanceof Element)) return;
-  if (target.matches("input:not([type=range]), select")) return;
+  if (target.matches("input:not([type=range]), select, textarea")) return;
   if (key === " " && target.matches("button, summary")) return;
   const direction = ARROWS[key];
+  const shortcut = SHORTCUTS[key] ?? (route().page ? null : REPLICATION_SHORTCUTS[key]);
   if (direction && target instanceof HTMLButtonElement) {
     const region = target.closest("section, header, footer");
     const buttons = [...(region?.querySelectorAll("button") ?? [])].filter((it) => !it.disabled);
     buttons.at((buttons.indexOf(target) + direction) % buttons.length)?.focus();
     event.preventDefault();
-  } else if (settings.shortcuts === "on" && SHORTCUTS[key]) {
-    SHORTCUTS[key]();
+  } else if (settings.shortcuts === "on" && shortcut) {
+    shortcut();
     event.preventDefault();
   }
 }

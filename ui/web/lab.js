@@ -1,42 +1,8 @@
 // Requests to the lab: actions, predictions, the producer and scenarios.
 
 /** @import { ActionRequest, ClusterNode, State } from "./schema.js" */
-import { t } from "./i18n.js";
-import { authorization, ui, update } from "./store.js";
-
-const TIMEOUT_MS = 60_000;
-
-/**
- * Returns the response body, or shows the error and returns null.
- * @param {string} method
- * @param {string} path
- * @param {object} body
- */
-async function request(method, path, body) {
-  try {
-    const response = await fetch(`v1/lab/${path}`, {
-      method,
-      headers: { "Content-Type": "application/json", "X-Minikafka-Key": ui.key ?? "", ...authorization() },
-      body: JSON.stringify(body),
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
-    const result = await response.json();
-    if (response.ok) return result;
-    if (result.code === "bad_key") update({ key: null, dialog: null, error: t("error.key") });
-    else update({ error: t("error.rejected", { problem: result.error }) });
-  } catch {
-    update({ error: t("error.network") });
-  }
-  return null;
-}
-
-/** @param {string} method @param {string} path @param {object} body */
-async function change(method, path, body = {}) {
-  update({ busy: true, error: null });
-  const result = await request(method, path, body);
-  update({ busy: false });
-  return result;
-}
+import { change, request } from "./api.js";
+import { ui, update } from "./store.js";
 
 /**
  * Lists what can be done to a node in its present state.
@@ -68,14 +34,14 @@ export function actionsFor(state, target) {
  */
 export async function previewAction(draft) {
   update({ dialog: "action", draft, preview: null, guess: null, error: null });
-  const result = await request("POST", "predictions", draft);
+  const result = await request("POST", "lab/predictions", draft);
   if (ui.draft === draft) update({ preview: result?.predictions ?? "failed" });
 }
 
 /** @param {ActionRequest} action @param {string | null} guess The write outcome that the user expects. */
 export async function runAction(action, guess = null) {
   const healsAll = action.action === "heal" && action.node == null;
-  const result = await (healsAll ? change("POST", "heal") : change("POST", "actions", action));
+  const result = await (healsAll ? change("POST", "lab/heal") : change("POST", "lab/actions", action));
   if (result)
     update({ dialog: null, submittedGuess: guess ? { time: result.time_ms, outcome: guess } : null });
 }
@@ -98,17 +64,17 @@ export function producerSettings(state) {
 
 /** Starts the producer, or applies the edited settings to the running one. */
 export async function startProducer() {
-  const result = await change("PUT", "producer", producerSettings(ui.live.latest));
+  const result = await change("PUT", "lab/producer", producerSettings(ui.live.latest));
   if (result) update({ producerDraft: {}, selected: null });
 }
 
-export const stopProducer = () => change("DELETE", "producer");
+export const stopProducer = () => change("DELETE", "lab/producer");
 
 /** @param {string} name */
 export async function startScenario(name) {
-  const result = await change("POST", `scenarios/${name}`);
+  const result = await change("POST", `lab/scenarios/${name}`);
   if (result)
     update({ dialog: null, selected: null, producerDraft: {}, heldTrace: null, dismissedScenario: "" });
 }
 
-export const cancelScenario = () => change("DELETE", "scenarios");
+export const cancelScenario = () => change("DELETE", "lab/scenarios");

@@ -1,10 +1,12 @@
 // The entry point: connects browser events to the store, and the store to the views.
 
 import { startAnnouncer } from "./announcer.js";
+import { releaseUnused } from "./api.js";
 import { byId, render } from "./dom.js";
 import { language } from "./i18n.js";
 import { onKey } from "./keyboard.js";
 import { openFile, openReplay } from "./playback.js";
+import { releaseUnusedScan } from "./scan.js";
 import { settings, takeKey } from "./settings.js";
 import { changes, shownState, ui, update } from "./store.js";
 import { connect } from "./stream.js";
@@ -29,6 +31,8 @@ function draw() {
   if (!ui.dialog && dialog.open) dialog.close();
   render(dialog, ui.dialog ? [dialogView(state, ui.dialog)] : []);
   if (ui.dialog && !dialog.open) dialog.showModal();
+  releaseUnused();
+  releaseUnusedScan();
 }
 
 changes.addEventListener("change", draw);
@@ -43,13 +47,17 @@ picker.addEventListener("change", () => {
 document.addEventListener("dragover", (event) => event.preventDefault());
 document.addEventListener("drop", (event) => {
   if (!event.dataTransfer?.files[0]) return;
+  location.hash = "";
   event.preventDefault();
   openFile(event.dataTransfer.files[0]);
 });
 document.addEventListener("keydown", onKey);
 document.addEventListener("visibilitychange", connect);
 window.addEventListener("resize", () => update());
-window.addEventListener("hashchange", () => update({ key: takeKey(), error: null }));
+window.addEventListener("hashchange", () => {
+  update({ key: takeKey(), error: null, dialog: null });
+  scrollTo(0, 0);
+});
 
 draw();
 connect();

@@ -53,6 +53,8 @@ export const META = {
   cluster: object({
     id: optional(string),
     lab: boolean,
+    secure: optional(boolean),
+    bootstrap: optional(list(list(string))),
     launcher: string,
     timers: object({ session_ms: number, lag_ms: number }),
     quorum: object({
@@ -209,7 +211,7 @@ export const TABLES = {
       object({ topic: string, partition: number, committed: optional(number), lag: optional(number) }),
     ),
   }),
-  events: object({ node: number, time_ms: time, kind: string, text: string }),
+  events: object({ node: number, time_ms: time, kind: string, text: string, folded: optional(number) }),
   writes: object({
     id: number,
     sent_at_ms: time,

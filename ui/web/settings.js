@@ -25,6 +25,12 @@ export function saveSetting(name, value) {
   stored("localStorage", name, value);
 }
 
+/**
+ * Stores a key that the user has typed, alone or in the address that contains it.
+ * @param {string} text
+ */
+export const saveKey = (text) => stored("sessionStorage", "key", /([\w-]*)\s*$/.exec(text)?.[1]);
+
 /** Moves the key from the address to the tab's storage, so that it is not projected or bookmarked. */
 export function takeKey() {
   const key = /^#key=([\w-]+)/.exec(location.hash)?.[1];

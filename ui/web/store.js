@@ -1,11 +1,13 @@
 // The state of the page. Every change goes through `update`, which schedules one redraw.
 
-/** @import { ActionRequest, Prediction, Scenario, State, Trace } from "./schema.js" */
+/** @import { ActionRequest, Partition, Prediction, Scenario, State, Trace } from "./schema.js" */
 import { Recording } from "./recording.js";
 import { saveSetting, takeKey } from "./settings.js";
 
 export const ui = {
   key: takeKey(),
+  /** Whether the server of a secured cluster has rejected the key, or its absence. */
+  needsKey: false,
   /** @type {"connecting" | "live" | "lost"} */
   connection: "connecting",
   /** @type {string | null} Why the connection is lost, if that is known. */
@@ -24,9 +26,14 @@ export const ui = {
   pinned: [],
   search: "",
   problemsOnly: false,
+  /** Whether lists and counts include the internal topics. */
+  internal: false,
+  partitionPage: 0,
   allEvents: false,
-  /** @type {"action" | "scenarios" | "explain" | "help" | null} */
+  /** @type {"action" | "scenarios" | "explain" | "help" | "form" | null} */
   dialog: null,
+  /** @type {import("./views/console/form.js").Form | null} */
+  form: null,
   /** The partition of the explain dialog. */
   explained: "",
   /** @type {ActionRequest} The choice in the action dialog. */
@@ -83,14 +90,40 @@ export const outdated = () => ui.cursor === null && ui.connection === "lost";
 /** @param {{topic: string, partition: number}} it */
 export const keyOf = (it) => `${it.topic}:${it.partition}`;
 
+/** @param {{topic: string}} it */
+export const isInternal = (it) => it.topic.startsWith("__");
+
+/** @type {WeakMap<State["partitions"], Partition[]>} */
+const sorted = new WeakMap();
+
+/**
+ * Returns the partitions by name, without the internal ones unless the user wants them.
+ * @param {State} state
+ */
+export function visiblePartitions({ partitions }) {
+  /** @type {(a: Partition, b: Partition) => number} */
+  const byName = (a, b) =>
+    a.topic === b.topic
+      ? a.partition - b.partition
+      : +isInternal(a) - +isInternal(b) || (a.topic < b.topic ? -1 : 1);
+  const all = sorted.get(partitions) ?? [...partitions.values()].sort(byName);
+  sorted.set(partitions, all);
+  return ui.internal ? all : all.slice(0, all.findLastIndex((it) => !isInternal(it)) + 1);
+}
+
 /**
  * Returns the keys of the partitions to draw in detail, the selected one first.
  * @param {State} state
  */
 export function shownPartitions(state) {
   const { producer } = state.meta;
-  const [first] = state.partitions.keys();
-  const candidates = [ui.selected, producer && keyOf(producer), ...[...state.details.keys()].sort(), first];
+  const first = visiblePartitions(state).at(0) ?? state.partitions.values().next().value;
+  const candidates = [
+    ui.selected,
+    producer && keyOf(producer),
+    ...[...state.details.keys()].sort(),
+    first && keyOf(first),
+  ];
   const selected = candidates.find((key) => key && state.partitions.has(key)) ?? "";
   return [...new Set([selected, ...ui.pinned])].filter((key) => state.partitions.has(key));
 }

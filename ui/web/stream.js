@@ -1,5 +1,6 @@
 // The connection to the server's record stream.
 
+import { lines } from "./api.js";
 import { t } from "./i18n.js";
 import { Recording } from "./recording.js";
 import { parse, snapshotOf } from "./records.js";
@@ -39,16 +40,13 @@ export function connect() {
  */
 async function read(url, signal) {
   const response = await fetch(url, { signal, headers: authorization(), cache: "no-store" });
-  if (!response.ok || !response.body) {
+  update({ needsKey: response.status === 401 });
+  if (!response.ok) {
     const body = await response.json().catch(() => null);
     return t("error.rejected", { problem: body?.error ?? response.status });
   }
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let partial = "";
-  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = (partial + chunk.value).split("\n");
-    partial = lines.pop() ?? "";
-    for (const line of lines) {
+  for await (const chunk of lines(response)) {
+    for (const line of chunk) {
       if (line.startsWith("data: ") && !signal.aborted) receive(line.slice("data: ".length));
     }
   }

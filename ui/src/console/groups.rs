@@ -209,11 +209,11 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
         }
         Reset::Apply { topic, offsets } => {
             let offsets = offsets.into_iter().map(|(index, at)| ((topic.clone(), index), Offset(at).into()));
-            admin.alter_group_offsets(id, &offsets.collect()).await.map_err(|error| match error.code() {
-                Some(ErrorCode::UnknownMemberId) => {
+            admin.alter_group_offsets(id, &offsets.collect()).await.map_err(|error| match error {
+                minikafka_client::Error::Broker { error, .. } if error.code == ErrorCode::UnknownMemberId => {
                     Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
                 }
-                _ => error.into(),
+                other => other.into(),
             })?;
             // The jump is no consumption, and would distort the rates.
             hub.lock().lags.history.remove(id);

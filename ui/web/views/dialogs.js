@@ -6,9 +6,10 @@ import { h } from "../dom.js";
 import { printable, t, term } from "../i18n.js";
 import { settings } from "../settings.js";
 import { prefer, ui, update } from "../store.js";
+import { formView } from "./console/form.js";
 import { actionDialog } from "./predictions.js";
 import { scenariosDialog } from "./scenarios.js";
-import { badge, checkbox, empty, errorView, iconButton, nodeText } from "./widgets.js";
+import { badge, checkbox, definitions, empty, errorView, iconButton, nodeText } from "./widgets.js";
 
 const KEYS = {
   break: "B",
@@ -16,18 +17,21 @@ const KEYS = {
   pause: "Space",
   skip: "[ ]",
   live: "L",
+  pages: "1 2 3 4",
   search: "/",
   arrows: "← →",
   help: "?",
 };
 
-/** @param {import("../dom.js").Child[][]} pairs */
-const definitions = (pairs) =>
-  h(
-    "dl.definitions",
-    {},
-    pairs.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]),
-  );
+/** @param {State} state @param {string} command */
+function withBootstrap(state, command) {
+  const servers = state.meta.cluster?.bootstrap?.[0]?.[1];
+  const connects =
+    /^minikafka (?!lab |up |log )/.test(command) && !/ -b | --bootstrap-server | --at /.test(command);
+  return servers && connects
+    ? command.replace(/( +#.*)?$/, (comment) => ` -b ${servers}${comment}`)
+    : command;
+}
 
 /** @param {State} state */
 function explainDialog(state) {
@@ -50,7 +54,7 @@ function explainDialog(state) {
       definitions(verdict.clients.map((pair) => pair.map(nodeText))),
     ],
     verdict.commands.length > 0 && h("h3", {}, t("explain.commands")),
-    verdict.commands.map((command) => h("code", {}, nodeText(command))),
+    verdict.commands.map((command) => h("code", {}, nodeText(withBootstrap(state, command)))),
   );
 }
 
@@ -81,6 +85,7 @@ export function dialogView(state, name) {
     action: { title: nodeName(state, ui.draft.node ?? 0), body: actionDialog },
     scenarios: { title: t("scenarios"), body: scenariosDialog },
     explain: { title: t("explain.title", { name: ui.explained.replace(":", "-") }), body: explainDialog },
+    form: { title: ui.form?.title, body: () => ui.form && formView(ui.form) },
     help: { title: t("help"), body: helpDialog },
   }[name];
   const close = iconButton("close", t("close"), () => update({ dialog: null, error: null }));

@@ -2,16 +2,26 @@
 
 /** @import { State } from "../schema.js" */
 /** @import { Tone } from "../describe.js" */
-import { healthSentence, nodeName, partitionName, STATUSES, statusTone } from "../describe.js";
+import {
+  eventTitle,
+  healthSentence,
+  keyEvent,
+  nodeName,
+  partitionName,
+  STATUSES,
+  statusTone,
+} from "../describe.js";
 import { h } from "../dom.js";
 import { clock, duration, seconds, t, term } from "../i18n.js";
-import { keyOf, outdated, shownPartitions, ui, update } from "../store.js";
+import { keyOf, outdated, shownPartitions, ui, update, visiblePartitions } from "../store.js";
 import { button, icon } from "./widgets.js";
 
 /** @typedef {{tone: Tone, title: string, detail: string}} Headline */
 
 /** A write that has been pending for longer than this counts as waiting. */
 const WAITING_MS = 700;
+/** How long an unclean election stays a headline. */
+const LOSS_MS = 300_000;
 
 /** @param {State} state @returns {Headline} */
 function clusterHeadline(state) {
@@ -89,8 +99,6 @@ function writesHeadline(state) {
       title: t("writes.wait", { time: seconds(waited) }),
       detail: because(verdict?.cause),
     };
-  if (last && producer?.lost)
-    return { tone: "warn", title: t("writes.ok"), detail: t("producer.lost", producer) };
   if (last)
     return { tone: "ok", title: t("writes.ok"), detail: `${target} · ${duration(last.took_ms ?? 0)}` };
 
@@ -101,8 +109,29 @@ function writesHeadline(state) {
   return { tone: "bad", title: t("writes.would_fail"), detail };
 }
 
-function showAffected() {
-  update({ problemsOnly: true, search: "" });
+/**
+ * Reports acknowledged records that are gone: those of the lab's producer, or else any after an unclean election.
+ * @param {State} state
+ * @returns {Headline | null}
+ */
+function lossHeadline(state) {
+  const { producer } = state.meta;
+  if (producer?.lost) {
+    const detail = t("loss.offsets", {
+      name: partitionName(producer),
+      offsets: producer.lost_offsets.slice(0, 10),
+    });
+    return { tone: "bad", title: t("producer.lost", producer), detail };
+  }
+  const recent = [...state.events.values()].filter((it) => state.time - it.time_ms < LOSS_MS);
+  const election = recent.findLast((it) => keyEvent(it)?.code === "unclean");
+  return election ? { tone: "bad", title: t("loss.possible"), detail: eventTitle(election) } : null;
+}
+
+/** @param {State} state */
+function showAffected(state) {
+  const internal = ui.internal || visiblePartitions(state).every((it) => it.status === "healthy");
+  update({ problemsOnly: true, search: "", partitionPage: 0, internal });
   document.getElementById("partitions")?.scrollIntoView({ block: "center" });
   document.getElementById("search")?.focus();
 }
@@ -120,6 +149,8 @@ function headline(id, { tone, title, detail }, link) {
 /** @param {State} state */
 export function healthView(state) {
   const health = outdated() ? null : state.meta.health;
+  const loss = health && lossHeadline(state);
+  const why = h("a", { href: "#/clients" }, t("writes.why"));
   const affected = health && health.status !== "healthy" && health.count > 0 && health.partitions > 1;
   return h(
     "section.headlines",
@@ -127,8 +158,9 @@ export function healthView(state) {
     headline(
       "health",
       clusterHeadline(state),
-      affected && button(t("health.show"), showAffected, { class: "link" }),
+      affected && button(t("health.show"), () => showAffected(state), { class: "link" }),
     ),
-    health && headline("writes", writesHeadline(state)),
+    health && headline("writes", writesHeadline(state), health.failed_writes?.length ? why : null),
+    loss && headline("loss", loss),
   );
 }

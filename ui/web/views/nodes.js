@@ -5,6 +5,7 @@ import { nodeName, staleness } from "../describe.js";
 import { h } from "../dom.js";
 import { interval, printable, seconds, t, term } from "../i18n.js";
 import { actionsFor, previewAction } from "../lab.js";
+import { visiblePartitions } from "../store.js";
 import { badge, icon, labButton } from "./widgets.js";
 
 /** @param {ClusterNode} node */
@@ -51,7 +52,11 @@ function brokerCard(state, node) {
             {},
             notes.map((note) => h("span", {}, note)),
           )
-        : h("p.muted", {}, t("node.leads", node)),
+        : h(
+            "p.muted",
+            {},
+            t("node.leads", { leads: visiblePartitions(state).filter((it) => it.leader === node.id).length }),
+          ),
       labButton([icon(repairs ? "play" : "bolt"), label], open, props),
     ),
   );

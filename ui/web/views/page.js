@@ -6,8 +6,15 @@ import { clock, language, seconds, t, term } from "../i18n.js";
 import { runAction, startScenario } from "../lab.js";
 import { goLive } from "../playback.js";
 import { GAP_MS } from "../recording.js";
+import { route } from "../route.js";
 import { settings } from "../settings.js";
 import { labLock, outdated, prefer, ui, update } from "../store.js";
+import { bootstrapView, keyForm } from "./access.js";
+import { clientsPage } from "./console/clients.js";
+import { groupPage } from "./console/group.js";
+import { groupsPage } from "./console/groups.js";
+import { topicPage } from "./console/topic.js";
+import { topicsPage } from "./console/topics.js";
 import { eventsView } from "./events.js";
 import { healthView } from "./health.js";
 import { nodesView } from "./nodes.js";
@@ -20,7 +27,7 @@ import { scenarioView, welcomeView } from "./scenarios.js";
 import { timelineView } from "./timeline.js";
 import { traceView } from "./trace.js";
 import { fetchersView, groupsView } from "./traffic.js";
-import { button, errorView, icon, iconButton, labButton, withCode } from "./widgets.js";
+import { button, empty, errorView, icon, iconButton, labButton, withCode } from "./widgets.js";
 
 function labTools() {
   /** @param {string} error @param {string} scenario */
@@ -60,6 +67,17 @@ function preferences() {
   );
 }
 
+function navigation() {
+  const links = ["", "topics", "groups", "clients"].map((page) =>
+    h(
+      "a",
+      { href: `#/${page}`, "aria-current": route().page === page && "page" },
+      term("page", page || "replication"),
+    ),
+  );
+  return h("nav.tabs", { "aria-label": t("pages") }, links);
+}
+
 /** @param {State} state */
 function topBar(state) {
   const mode = ui.cursor === null ? ui.connection : "replay";
@@ -68,13 +86,14 @@ function topBar(state) {
     "header",
     {},
     h("h1", {}, h("img", { src: "icon.svg", alt: "" }), "minikafka"),
+    navigation(),
     h("span.badge", { id: "connection", class: tone }, h("span.dot"), term("connection", mode)),
     h(
       "span.print-only",
       {},
       t("printed", { id: state.meta.cluster?.id, time: new Date(state.time).toISOString() }),
     ),
-    labTools(),
+    !route().page && !ui.needsKey && labTools(),
     preferences(),
   );
 }
@@ -97,7 +116,7 @@ function notice(state) {
 
 /** @param {State} state */
 function dashboard(state) {
-  const traffic = h("div.pair", {}, fetchersView(state), groupsView(state));
+  const traffic = fetchersView(state);
   const { scenario } = state.meta;
   const trafficFirst = scenario?.name === "fetcher-threads" && scenario.status === "running";
   return h(
@@ -110,8 +129,9 @@ function dashboard(state) {
       trafficFirst && traffic,
       replicasView(state),
       producerView(state),
+      state.groups.size > 0 && groupsView(state),
       partitionsView(state),
-      !trafficFirst && traffic,
+      !trafficFirst && h("div.pair", {}, traffic, !state.groups.size && groupsView(state)),
     ),
     h(
       "div.column",
@@ -126,20 +146,27 @@ function dashboard(state) {
   );
 }
 
+function consolePage() {
+  const { page, name } = route();
+  if (page === "topics") return name ? topicPage(name) : topicsPage();
+  if (page === "groups") return name === undefined ? groupsPage() : groupPage(name);
+  return page === "clients" ? clientsPage() : empty(t("page.unknown"));
+}
+
+/** @param {State} state */
+function content(state) {
+  if (ui.needsKey && ui.cursor === null) return [keyForm("secured")];
+  if (route().page) return [h("div.console", { key: route().path }, consolePage()), notice(state)];
+  return [notice(state), bootstrapView(state), healthView(state), state.meta.cluster && dashboard(state)];
+}
+
 /** @param {State} state */
 export function pageView(state) {
   return h(
     "div.page",
     { class: ui.busy && "busy" },
     topBar(state),
-    h(
-      "main",
-      {},
-      notice(state),
-      healthView(state),
-      state.meta.cluster && dashboard(state),
-      !ui.dialog && errorView(),
-    ),
-    timelineView(state),
+    h("main", { key: route().page }, content(state), !ui.dialog && errorView()),
+    !route().page && timelineView(state),
   );
 }

@@ -4,10 +4,14 @@
 import { partitionName, staleness } from "../describe.js";
 import { h } from "../dom.js";
 import { byteRate, count, printable, t, term } from "../i18n.js";
+import { href } from "../route.js";
 import { empty, meter, panel, scrollable, table } from "./widgets.js";
 
 const MAX_ROWS = 100;
+const MAX_GROUPS = 10;
 const MAX_GROUP_PARTITIONS = 20;
+/** The least lag that fills a bar. */
+const FULL_BAR = 1000;
 
 /** @param {number} total @param {number} limit */
 const omitted = (total, limit) => total > limit && h("p.small.muted", {}, t("top", { limit, total }));
@@ -39,8 +43,8 @@ export function fetchersView(state) {
 export function groupsView(state) {
   /** @type {(a: {lag?: number | null}, b: {lag?: number | null}) => number} */
   const byLag = (a, b) => (b.lag ?? 0) - (a.lag ?? 0);
-  const groups = [...state.groups.values()].sort(byLag).slice(0, MAX_ROWS);
-  const most = groups[0]?.lag ?? 0;
+  const groups = [...state.groups.values()].sort(byLag).slice(0, MAX_GROUPS);
+  const most = Math.max(FULL_BAR, groups[0]?.lag ?? 0);
   const rows = groups
     .sort((a, b) => (a.group < b.group ? -1 : 1))
     .map((group) => {
@@ -54,7 +58,7 @@ export function groupsView(state) {
           { key: group.group },
           h("summary", {}, h("bdi", {}, printable(group.group))),
           lines,
-          omitted(group.partitions.length, MAX_GROUP_PARTITIONS),
+          h("a.small", { href: href(["groups", group.group]) }, t("groups.open")),
         ),
         term("group", group.state),
         count(group.members),
@@ -65,7 +69,12 @@ export function groupsView(state) {
   return panel(
     "groups",
     t("groups"),
-    omitted(state.groups.size, MAX_ROWS),
+    state.groups.size > 0 &&
+      h(
+        "a.small",
+        { href: "#/groups" },
+        t(state.groups.size > MAX_GROUPS ? "groups.most_lag" : "groups.all"),
+      ),
     rows.length ? scrollable(t("groups"), table(columns, rows)) : empty(t("groups.none")),
   );
 }

@@ -1,9 +1,9 @@
 // Small elements that the views share.
 
-/** @import { Child, Props } from "../dom.js" */
+/** @import { Child, Props, VNode } from "../dom.js" */
 /** @import { Tone } from "../describe.js" */
 import { h } from "../dom.js";
-import { printable, t, term } from "../i18n.js";
+import { count, printable, t, term } from "../i18n.js";
 import { labLock, ui, update } from "../store.js";
 
 const CIRCLE = "M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18z";
@@ -27,6 +27,13 @@ const ICONS = {
   screen: "M3 4h18v12H3zM12 16v4M8 20h8",
   list: "M9 6h11M9 12h11M9 18h11M4 6h.1M4 12h.1M4 18h.1",
   pin: "M8 3h8M9 3v7l-3 5h12l-3-5V3M12 15v6",
+  lock: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",
+  copy: "M9 9h11v11H9zM5 15H4V4h11v1",
+  add: "M12 5v14M5 12h14",
+  search: "M11 4a7 7 0 1 0 0 14a7 7 0 0 0 0-14zM16 16l5 5",
+  left: "M15 5l-7 7l7 7",
+  right: "M9 5l7 7l-7 7",
+  down: "M5 9l7 7l7-7",
   close: "M6 6l12 12M18 6L6 18",
 };
 
@@ -92,9 +99,14 @@ export function panel(id, title, tools, ...body) {
 export const scrollable = (label, content) =>
   h("div.scroll", { tabindex: 0, role: "group", "aria-label": label }, content);
 
-/** @param {string[]} columns Names in the `column` message group. @param {(Child | Child[])[][]} rows */
+/**
+ * @param {(string | VNode)[]} columns Names in the `column` message group, or complete headers.
+ * @param {(Child | Child[])[][]} rows
+ */
 export function table(columns, rows) {
-  const head = columns.map((name) => h("th", { scope: "col" }, term("column", name)));
+  const head = columns.map((it) =>
+    typeof it === "string" ? h("th", { scope: "col" }, term("column", it)) : it,
+  );
   const body = rows.map((row) =>
     h(
       "tr",
@@ -104,6 +116,44 @@ export function table(columns, rows) {
   );
   return h("table.data", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, body));
 }
+
+/** @param {{page: number, pages: number, total: number}} list @param {(page: number) => void} turn */
+export function pager({ page, pages, total }, turn) {
+  return (
+    pages > 1 &&
+    h(
+      "div.pager",
+      {},
+      h("span.muted", {}, t("pager", { page: page + 1, pages, total: count(total) })),
+      iconButton("left", t("pager.previous"), () => turn(page - 1), { class: "", disabled: page === 0 }),
+      iconButton("right", t("pager.next"), () => turn(page + 1), { class: "", disabled: page + 1 === pages }),
+    )
+  );
+}
+
+/** @param {string} label @param {string} value @param {(value: string) => void} set */
+export const searchBox = (label, value, set) =>
+  h("input", {
+    id: "search",
+    type: "search",
+    placeholder: label,
+    "aria-label": label,
+    value,
+    oninput: onValue(set),
+  });
+
+/** @param {string} text The clipboard is unavailable over HTTP beyond loopback. */
+export const copyButton = (text) =>
+  navigator.clipboard &&
+  iconButton("copy", t("copy"), () => navigator.clipboard.writeText(text).catch(() => {}));
+
+/** @param {Child[][]} pairs */
+export const definitions = (pairs) =>
+  h(
+    "dl.definitions",
+    {},
+    pairs.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]),
+  );
 
 /** @param {string} text */
 export const empty = (text) => h("p.empty", {}, withCode(text));

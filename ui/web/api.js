@@ -1,0 +1,126 @@
+// Requests to the server, and the data that the current page keeps fresh.
+
+import { t } from "./i18n.js";
+import { authorization, ui, update } from "./store.js";
+
+const TIMEOUT_MS = 60_000;
+const REFRESH_MS = 2000;
+
+export class RequestError extends Error {
+  /** @param {string} message @param {string} code The server's code, or `network`. */
+  constructor(message, code) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/**
+ * Returns a successful response, or throws a {@link RequestError}.
+ * @param {string} method
+ * @param {string} path Below `/v1/`.
+ * @param {object} [body]
+ * @param {AbortSignal} [signal]
+ */
+export async function send(method, path, body, signal = AbortSignal.timeout(TIMEOUT_MS)) {
+  const headers = { "Content-Type": "application/json", "X-Minikafka-Key": ui.key ?? "", ...authorization() };
+  const response = await fetch(`v1/${path}`, { method, headers, body: JSON.stringify(body), signal }).catch(
+    () => {
+      throw new RequestError(t("error.network"), "network");
+    },
+  );
+  if (response.ok) return response;
+  const result = await response.json().catch(() => null);
+  throw new RequestError(result?.error ?? `HTTP ${response.status}`, result?.code ?? "");
+}
+
+/**
+ * Yields the complete lines of each chunk of a response.
+ * @param {Response} response
+ */
+export async function* lines(response) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  let partial = "";
+  for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) {
+    const parts = chunk.value.split("\n");
+    parts[0] = partial + parts[0];
+    partial = parts.pop() ?? "";
+    yield parts;
+  }
+}
+
+/**
+ * Returns the response body, or shows the error and returns null.
+ * @param {string} method
+ * @param {string} path
+ * @param {object} body
+ */
+export async function request(method, path, body) {
+  try {
+    return await (await send(method, path, body)).json();
+  } catch (error) {
+    const code = error instanceof RequestError ? error.code : "network";
+    if (code === "bad_key") update({ key: null, dialog: null, error: t("error.key") });
+    else if (code === "network") update({ error: t("error.network") });
+    else update({ error: t("error.rejected", { problem: /** @type {Error} */ (error).message }) });
+    return null;
+  }
+}
+
+/**
+ * Like {@link request}, and marks the page as busy meanwhile.
+ * @param {string} method
+ * @param {string} path
+ * @param {object} body
+ */
+export async function change(method, path, body = {}) {
+  update({ busy: true, error: null });
+  const result = await request(method, path, body);
+  if (result) for (const entry of resources.values()) entry.path = "";
+  update({ busy: false });
+  return result;
+}
+
+/** @typedef {{data: any, error: RequestError | null}} Loaded The last data stays after an error. */
+
+/** @type {Map<string, Loaded & {path: string, used: boolean, due: number, pending: boolean}>} */
+const resources = new Map();
+
+/**
+ * Returns what a GET last returned, and repeats it for as long as each redraw calls this.
+ * @param {string} subject The data is kept while only the rest of the path changes.
+ * @param {string} rest
+ * @returns {Loaded}
+ */
+export function load(subject, rest = "") {
+  const path = subject + (subject.includes("?") ? rest.replace("?", "&") : rest);
+  const entry = resources.get(subject) ?? {
+    data: null,
+    error: null,
+    path: "",
+    used: true,
+    due: 0,
+    pending: false,
+  };
+  resources.set(subject, entry);
+  entry.used = true;
+  if (!entry.pending && (entry.path !== path || (Date.now() >= entry.due && !document.hidden))) {
+    Object.assign(entry, { path, pending: true });
+    send("GET", path)
+      .then(async (response) => ({ data: await response.json(), error: null }))
+      .catch((error) => ({ error, ...(error.code === "not_found" && { data: null }) }))
+      .then((result) => {
+        Object.assign(entry, result, { pending: false, due: Date.now() + REFRESH_MS });
+        setTimeout(() => update(), REFRESH_MS + 10);
+        update();
+      });
+  }
+  return entry;
+}
+
+/** Forgets the data that the last redraw did not use. */
+export function releaseUnused() {
+  for (const [subject, entry] of resources) {
+    if (!entry.used) resources.delete(subject);
+    entry.used = false;
+  }
+}

@@ -1,0 +1,93 @@
+// Shows the bytes of keys, values and headers as text, JSON or hex, and parses what users type.
+
+import { printable } from "./i18n.js";
+
+/** @typedef {{size: number, base64: string}} Field The first bytes of a key or value, and its full size. */
+
+const MAX_INDENT = 24;
+const JSON_TOKEN = /"(?:[^"\\]|\\.)*"\s*:?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s{}[\],]+/g;
+
+/** @param {Field} field */
+export function bytesOf({ base64 }) {
+  const binary = atob(base64);
+  const bytes = new Uint8Array(binary.length);
+  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
+  return bytes;
+}
+
+/**
+ * Returns null if the field is not text. A character that the size limit cuts in two is left out.
+ * @param {Field} field
+ */
+export function textOf(field) {
+  const bytes = bytesOf(field);
+  if (bytes.some((byte) => byte < 9)) return null;
+  try {
+    const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+    return decoder.decode(bytes, { stream: bytes.length < field.size });
+  } catch {
+    return null;
+  }
+}
+
+/** @param {Field} field */
+export function lossyText(field) {
+  const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(field));
+  return text.replace(/[^\n\t]+/g, (line) => printable(line, Infinity));
+}
+
+/** @param {Uint8Array} bytes */
+export const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+
+/** @param {Field} field */
+export function hexDump(field) {
+  const bytes = bytesOf(field);
+  const line = (/** @type {unknown} */ _, /** @type {number} */ index) => {
+    const row = bytes.subarray(16 * index, 16 * index + 16);
+    const ascii = String.fromCharCode(...row.map((byte) => (byte >= 32 && byte < 127 ? byte : 46)));
+    return `${(16 * index).toString(16).padStart(6, "0")}  ${hex(row).padEnd(47)}  ${ascii}`;
+  };
+  return Array.from({ length: Math.ceil(bytes.length / 16) }, line).join("\n");
+}
+
+/**
+ * Indents JSON without parsing its values, so that large numbers and repeated names stay as they are.
+ * @param {string | null} text
+ * @returns {{kind: string, text: string}[] | null} The tokens, or null unless it is an object or an array.
+ */
+export function indentJson(text) {
+  if (!text || !/^\s*[{[]/.test(text)) return null;
+  try {
+    JSON.parse(text);
+  } catch {
+    return null;
+  }
+  let depth = 0;
+  const newline = () => `\n${"  ".repeat(Math.min(depth, MAX_INDENT))}`;
+  return Array.from(text.matchAll(JSON_TOKEN), ([token]) => {
+    if (token === "{" || token === "[") return (depth++, { kind: "", text: token + newline() });
+    if (token === "}" || token === "]") return (depth--, { kind: "", text: newline() + token });
+    if (token === ",") return { kind: "", text: `,${newline()}` };
+    const shown = printable(token.replace(/\s*:$/, ": ").replace(/"\s+$/, '"'), Infinity);
+    if (token[0] === '"') return { kind: token.endsWith(":") ? "name" : "string", text: shown };
+    return /^[{[]/.test(token)
+      ? { kind: "", text: token.replace(/\s/g, "") }
+      : { kind: "literal", text: shown };
+  });
+}
+
+/**
+ * Encodes typed input for the server. Returns undefined if hex is malformed.
+ * @param {string} text
+ * @param {string} format `text`, `hex` or `null`.
+ */
+export function toBase64(text, format = "text") {
+  if (format === "null") return null;
+  const digits = text.replace(/\s/g, "");
+  if (format === "hex" && (digits.length % 2 || /[^0-9a-f]/i.test(digits))) return undefined;
+  const bytes =
+    format === "hex"
+      ? (digits.match(/../g) ?? []).map((it) => parseInt(it, 16))
+      : new TextEncoder().encode(text);
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}

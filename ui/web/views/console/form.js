@@ -1,0 +1,89 @@
+// The dialog in which users enter and confirm a change.
+
+/** @import { Child, Props } from "../../dom.js" */
+import { h } from "../../dom.js";
+import { t } from "../../i18n.js";
+import { ui, update } from "../../store.js";
+import { button, onValue } from "../widgets.js";
+
+/**
+ * @typedef {Record<string, string>} Values
+ * @typedef {object} Form
+ * @property {string} title
+ * @property {Values} values
+ * @property {(values: Values) => Child[]} fields
+ * @property {(values: Values) => {label: string, disabled?: boolean, destructive?: boolean}} action
+ * @property {(values: Values) => Promise<unknown>} submit The dialog closes if the result is truthy.
+ */
+
+/** @param {Form} form */
+export const openForm = (form) => update({ dialog: "form", form, error: null });
+
+/** @param {string} name */
+const bound = (name) => ({
+  name,
+  value: ui.form?.values[name] ?? "",
+  oninput: onValue((value) => {
+    if (ui.form) ui.form.values[name] = value;
+    update();
+  }),
+});
+
+/** @param {string} label @param {Child[]} content */
+export const labelled = (label, ...content) => h("label.field", {}, h("span", {}, label), content);
+
+/** @param {string} label @param {string} name @param {Props} [props] */
+export const input = (label, name, props) =>
+  labelled(label, h("input", { ...bound(name), autocomplete: "off", spellcheck: "false", ...props }));
+
+/** @param {string} label @param {string} name @param {Props} [props] */
+export const textArea = (label, name, props) =>
+  labelled(label, h("textarea", { ...bound(name), rows: 3, spellcheck: "false", ...props }));
+
+/** @param {string[][]} choices Values with their labels. */
+export const options = (choices) => choices.map(([value, text]) => h("option", { value }, text));
+
+/** @param {string} label @param {string} name @param {string[][]} choices */
+export const select = (label, name, choices) => labelled(label, h("select", bound(name), options(choices)));
+
+/** @param {Child[]} fields */
+export const row = (...fields) => h("div.fields", {}, fields);
+
+/** @param {string | undefined} text */
+export const optionalNumber = (text) => (text ? Number(text) : undefined);
+
+/**
+ * Parses lines of `name=value`, or shows which line is malformed and returns null.
+ * @param {string} text
+ */
+export function pairs(text = "") {
+  const lines = text.split("\n").filter((line) => line.trim());
+  const bad = lines.find((line) => !line.includes("="));
+  if (bad !== undefined) return (update({ error: t("form.pair", { line: bad }) }), null);
+  return lines.map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]);
+}
+
+/** @param {Form} form */
+export function formView(form) {
+  const { label, disabled, destructive } = form.action(form.values);
+  /** @param {SubmitEvent} event */
+  const onsubmit = async (event) => {
+    event.preventDefault();
+    if (!ui.busy && (await form.submit(form.values)) && ui.form === form) update({ dialog: null });
+  };
+  return h(
+    "form.form",
+    { onsubmit },
+    h("div.panel-body", {}, form.fields(form.values)),
+    h(
+      "div.dialog-foot",
+      {},
+      button(t("scenario.cancel"), () => update({ dialog: null, error: null })),
+      h(
+        "button.primary",
+        { class: destructive && "destructive", disabled: Boolean(disabled || ui.busy) },
+        label,
+      ),
+    ),
+  );
+}

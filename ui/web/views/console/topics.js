@@ -1,0 +1,140 @@
+// The list of topics, and the form that creates one.
+
+/** @import { List } from "./parts.js" */
+import { change, load } from "../../api.js";
+import { statusTone } from "../../describe.js";
+import { h } from "../../dom.js";
+import { count, size, t, term } from "../../i18n.js";
+import { href, query, route } from "../../route.js";
+import { ui, update } from "../../store.js";
+import { badge, checkbox, empty, icon, labButton, table } from "../widgets.js";
+import { input, openForm, optionalNumber, pairs, row, textArea } from "./form.js";
+import { figures, listPager, listSearch, pageTitle, sortable, topicLink, whenLoaded, wide } from "./parts.js";
+
+/**
+ * @typedef {object} Topic
+ * @property {string} name
+ * @property {number} partitions
+ * @property {number} replication_factor
+ * @property {string} status
+ * @property {number} affected
+ * @property {number} offsets
+ * @property {number} bytes
+ * @property {number} unreported
+ * @property {number} records_per_s
+ */
+
+function createTopic() {
+  openForm({
+    title: t("topics.create"),
+    values: {},
+    fields: () => [
+      input(t("column.name"), "name", { required: true, maxlength: 249, autofocus: true }),
+      row(
+        input(t("column.partitions"), "partitions", {
+          type: "number",
+          min: 1,
+          placeholder: t("form.default"),
+        }),
+        input(t("column.replication_factor"), "factor", {
+          type: "number",
+          min: 1,
+          max: 32767,
+          placeholder: t("form.default"),
+        }),
+      ),
+      textArea(t("topics.configs"), "configs", {
+        placeholder: "min.insync.replicas=2\ncleanup.policy=compact",
+      }),
+    ],
+    action: () => ({ label: t("form.create") }),
+    async submit(values) {
+      const configs = pairs(values.configs)?.map((pair) => pair.map((it) => it.trim()));
+      const name = values.name.trim();
+      const sizes = {
+        partitions: optionalNumber(values.partitions),
+        replication_factor: optionalNumber(values.factor),
+      };
+      const created =
+        configs && (await change("POST", "topics", { name, ...sizes, configs: Object.fromEntries(configs) }));
+      if (created) location.hash = href(["topics", name]);
+      return created;
+    },
+  });
+}
+
+/** @param {Topic} topic */
+export function healthBadge({ status, affected, partitions }) {
+  const share = status === "healthy" || partitions === 1 ? "" : ` ${affected}/${partitions}`;
+  return badge(statusTone(status), term("status", status) + share);
+}
+
+/**
+ * Marks a sum that lacks the partitions without a leader.
+ * @param {Topic} topic
+ * @param {string} text
+ */
+export function atLeast({ unreported, partitions }, text) {
+  if (unreported === partitions) return "–";
+  return unreported ? `≥ ${text}` : text;
+}
+
+/** @param {List<Topic> & {totals: Record<string, number>}} list */
+function listView(list) {
+  const { totals } = list;
+  const rows = list.rows.map((it) => [
+    topicLink(it.name),
+    healthBadge(it),
+    count(it.partitions),
+    it.replication_factor,
+    atLeast(it, count(it.offsets)),
+    atLeast(it, size(it.bytes)),
+    it.records_per_s ? count(it.records_per_s) : h("span.muted", {}, 0),
+  ]);
+  const by = (/** @type {string} */ column, key = column) => sortable(column, key, "name");
+  const columns = [
+    by("name"),
+    by("status"),
+    by("partitions"),
+    "replicas",
+    by("offsets"),
+    by("bytes"),
+    by("rate"),
+  ];
+  const internal = `${t("topics.internal")} (${totals.internal})`;
+  return [
+    figures([
+      ["topics", count(totals.topics)],
+      ["partitions", count(totals.partitions)],
+      ["bytes", size(totals.bytes)],
+      ["rate", count(totals.records_per_s)],
+      ["unhealthy", h("span", { class: totals.unhealthy > 0 && "toned bad" }, count(totals.unhealthy))],
+    ]),
+    h(
+      "section.panel",
+      { id: "topics", "aria-label": t("page.topics") },
+      h(
+        "div.panel-head",
+        {},
+        listSearch(t("topics.search")),
+        checkbox(internal, ui.internal, (on) => update({ internal: on })),
+      ),
+      rows.length
+        ? wide(t("page.topics"), table(columns, rows))
+        : empty(t(totals.topics ? "no_match" : "topics.none")),
+      listPager(list),
+    ),
+  ];
+}
+
+export function topicsPage() {
+  const { search, sort, page } = route().params;
+  return [
+    pageTitle(
+      "topics",
+      null,
+      labButton([icon("add"), t("topics.create")], createTopic, { class: "primary" }),
+    ),
+    whenLoaded(load("topics", query({ search, sort, page, internal: ui.internal })), listView),
+  ];
+}
