@@ -95,7 +95,7 @@ def read_all(bootstrap, topic, partition=0, start=0, isolation="read_committed",
     """Every record below the high watermark, read with confluent-kafka from `start`: [(offset, value)]. What was written without acks=all may be
     visible a moment later: then `count` says how many records to wait for."""
     consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False,
-                                         "isolation.level": isolation, "enable.partition.eof": True})
+                                         "isolation.level": isolation, "enable.partition.eof": True, "fetch.wait.max.ms": 10})
     try:
         consumer.assign([confluent_kafka.TopicPartition(topic, partition, start)])
         records, end = [], time.monotonic() + within

@@ -160,7 +160,7 @@ def test_stray_and_old_settings_are_noted(s):
         "topic watch hidden",
         "offsets hidden",
         "consume hidden --exit-eof",
-        "bench consume --topic hidden",
+        "bench consume --topic hidden --num-records 1",
         "group reset g --topic hidden --to earliest",
         "kafka-consumer-groups.sh --reset-offsets --group g --topic hidden:0 --to-earliest --dry-run",
         "kafka-reassign-partitions.sh --generate --broker-list 1 --topics-to-move-json-file DIR/topics.json",

@@ -218,7 +218,9 @@ impl Hub {
 
     /// Keeps polling, and waits for the nodes only if the view is outdated because polling had stopped.
     pub(crate) async fn ensure_view(&self) {
-        if self.is_polling() && self.now() < self.lock().published_at + 2 * MAX_UPDATE_INTERVAL.as_millis() as u64 {
+        if self.is_polling()
+            && self.now() < self.lock().published_at + 2 * MAX_UPDATE_INTERVAL.as_millis() as u64
+        {
             self.demand();
         } else {
             self.refresh(FIRST_VIEW_WAIT).await;

@@ -29,6 +29,9 @@ pub(super) async fn watch(args: &TopicWatch) -> Outcome {
                 }
                 (known, unreachable) = (current, false);
             }
+            Err(error @ minikafka_client::Error::Broker { .. }) if known.is_empty() => {
+                return Err(error.into());
+            }
             Err(error) if unreachable => tracing::debug!("{error}"),
             Err(error) => {
                 errln!("{} no response: {error}", clock());

@@ -215,8 +215,16 @@ async fn the_quorum_is_described_and_foreign_callers_are_rejected() {
     bring_up(&quorum, 7).await;
     let end = quorum.agreed().await;
     let mut client = quorum.client(active).await;
-    let metadata = client.administer(order(wire::DescribeQuorum {}, 5000)).await.expect("answers");
-    let metadata = response::<wire::DescribeQuorum>(metadata);
+    // The leader learns a follower's log end from its next fetch.
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
+    let metadata = loop {
+        let metadata = client.administer(order(wire::DescribeQuorum {}, 5000)).await.expect("answers");
+        let metadata = response::<wire::DescribeQuorum>(metadata);
+        if metadata.voters.iter().all(|it| it.log_end_offset == end) || tokio::time::Instant::now() > deadline
+        {
+            break metadata;
+        }
+    };
     assert_eq!((metadata.leader, metadata.high_watermark), (active, end));
     assert_eq!(metadata.voters.len(), 3);
     assert!(

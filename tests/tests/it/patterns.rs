@@ -23,10 +23,16 @@ fn both_dialects_agree_with_their_engines() {
     let mut differences = Vec::new();
     for row in rows {
         let java = JavaPattern::new(row[0]).ok().map(|it| move |name: &str| it.matches(name).unwrap());
+        // The documented differences: the size limit, and a class that begins with `&&`, which Java leaves unspecified.
+        let is_exempt = (java.is_none() && row[0].contains("{1001}"))
+            || ["[&&", "[^&&"].iter().any(|it| row[0].contains(it));
         let re2 = compile_regex(row[0]).ok().map(|it| move |name: &str| it.is_match(name.as_bytes()));
         let ours = [("Java", result(&names, java)), ("RE2", result(&names[..TOPIC_NAMES], re2))];
-        for ((dialect, ours), theirs) in
-            ours.iter().zip(&row[1..]).filter(|((_, ours), theirs)| ours != *theirs)
+        for ((dialect, ours), theirs) in ours
+            .iter()
+            .zip(&row[1..])
+            .filter(|((_, ours), theirs)| ours != *theirs)
+            .filter(|((dialect, _), _)| !(is_exempt && *dialect == "Java"))
         {
             differences.push(format!("{dialect} {}  expected {theirs}, found {ours}", row[0]));
         }

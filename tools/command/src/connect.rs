@@ -57,7 +57,12 @@ pub(crate) fn builder(
     if flags.bootstrap != BOOTSTRAP {
         arguments.insert(0, ("bootstrap.servers", &flags.bootstrap));
     }
-    file.retain(|(_, key, _)| kind.uses(key) && arguments.iter().all(|(name, _)| name != key));
+    // A key that this client does not use is still checked for its spelling.
+    let is_misspelled =
+        |key: &str| matches!(Client::builder().set(key, ""), Err(ConfigError::UnknownKey { .. }));
+    file.retain(|(_, key, _)| {
+        (kind.uses(key) || is_misspelled(key)) && arguments.iter().all(|(name, _)| name != key)
+    });
     let given =
         file.iter().map(|(_, key, value)| (key.as_str(), value.as_str())).chain(arguments.iter().copied());
     let time = |key: &str| {

@@ -224,7 +224,9 @@ impl QueryConnection {
             .await
             .map_err(|_| io::Error::other("it closed the connection, and may require authentication"))?;
         if length > MAX_RESPONSE_BYTES {
-            return Err(io::Error::other("it is not a plaintext Kafka listener; for TLS, pass --command-config"));
+            return Err(io::Error::other(
+                "it is not a plaintext Kafka listener; for TLS, pass --command-config",
+            ));
         }
         let mut body = Vec::with_capacity(length.min(2 << 20) as usize);
         stream.take(length.into()).read_to_end(&mut body).await?;

@@ -67,7 +67,8 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
     hub.ensure_view().await;
     let state = hub.lock();
     let all = state.lags.groups.values();
-    let mut groups: Vec<_> = all.filter(|it| listing.topic.iter().all(|topic| it.topics.contains(topic))).collect();
+    let mut groups: Vec<_> =
+        all.filter(|it| listing.topic.iter().all(|topic| it.topics.contains(topic))).collect();
     let totals = json!({
         "groups": groups.len(),
         "members": groups.iter().map(|it| it.members).sum::<usize>(),
@@ -109,7 +110,8 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
         Some((diagnostics.status.group?, description.ok().and_then(Result::ok)))
     };
     let params = [("group", id.to_owned())];
-    let (of_coordinator, diagnosis) = tokio::join!(of_coordinator, query_cluster::<Value>(hub, "explain", &params));
+    let (of_coordinator, diagnosis) =
+        tokio::join!(of_coordinator, query_cluster::<Value>(hub, "explain", &params));
     let (status, description) = of_coordinator.unzip();
     let description = description.flatten();
 
@@ -127,7 +129,8 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
         }
     }
     let members = status.iter().flat_map(|it| &it.members).take(MAX_MEMBERS).map(|member| {
-        let (mut row, (count, lag)) = (json!(member), lags.get(&*member.member_id).copied().unwrap_or_default());
+        let (mut row, (count, lag)) =
+            (json!(member), lags.get(&*member.member_id).copied().unwrap_or_default());
         (row["partitions"], row["lag"]) = (json!(count), json!(lag));
         row
     });
@@ -152,10 +155,15 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
 }
 
 /// The partitions that have a committed offset or an owner.
-fn partitions<'a>(state: &'a State, group: &GroupLag, description: Option<&'a GroupDescription>) -> Vec<Partition<'a>> {
+fn partitions<'a>(
+    state: &'a State,
+    group: &GroupLag,
+    description: Option<&'a GroupDescription>,
+) -> Vec<Partition<'a>> {
     let mut rows = BTreeMap::<(&str, i32), Partition>::new();
     let reported = state.observed.nodes.get(&group.coordinator).into_iter().flat_map(|it| &it.groups);
-    for (topic, partitions, offsets) in reported.filter(|it| it.id == group.group).flat_map(|it| &it.offsets) {
+    for (topic, partitions, offsets) in reported.filter(|it| it.id == group.group).flat_map(|it| &it.offsets)
+    {
         for (index, offset) in partitions.iter().zip(offsets) {
             rows.entry((topic, *index)).or_default().committed = Some(*offset).filter(|it| *it >= 0);
         }
@@ -169,7 +177,11 @@ fn partitions<'a>(state: &'a State, group: &GroupLag, description: Option<&'a Gr
     let complete = |((topic, partition), row): ((&'a str, i32), Partition<'a>)| {
         let key = partition_key(topic, partition);
         let led = led(&state.observed, &state.view, &key);
-        let leaderless = state.view.partitions.get(&key).is_some_and(|it| !it.state.leader.is_some_and(|id| state.view.responds(id)));
+        let leaderless = state
+            .view
+            .partitions
+            .get(&key)
+            .is_some_and(|it| !it.state.leader.is_some_and(|id| state.view.responds(id)));
         let lag = led.zip(row.committed).map(|(led, at)| led.high_watermark.saturating_sub(at).max(0));
         let obstacle = match led.zip(row.committed) {
             _ if leaderless => Some(Obstacle::NoLeader),
@@ -200,7 +212,8 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
             let count = topics::partitions(&hub.lock(), &topic)?.len() as i32;
             let indexes = partition.map_or(0..=count - 1, |index| index..=index);
             let targets = indexes.map(|index| ((topic.clone(), index), to)).collect();
-            let (plan, current) = tokio::try_join!(admin.plan_offset_reset(id, &targets), admin.group_offsets(id))?;
+            let (plan, current) =
+                tokio::try_join!(admin.plan_offset_reset(id, &targets), admin.group_offsets(id))?;
             let rows = plan.iter().map(|(key, new)| {
                 let from = current.get(key).map(|it| it.offset.0);
                 json!({"partition": key.1, "from": from, "to": new.offset.0})

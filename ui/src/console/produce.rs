@@ -33,7 +33,8 @@ pub(crate) struct NewRecord {
 }
 
 fn decode(field: &str, base64: &str) -> Result<Bytes, Error> {
-    let bytes = STANDARD.decode(base64).map_err(|error| Error::Invalid(format!("{field} is not base64: {error}")));
+    let bytes =
+        STANDARD.decode(base64).map_err(|error| Error::Invalid(format!("{field} is not base64: {error}")));
     bytes.map(Bytes::from)
 }
 
@@ -52,13 +53,17 @@ pub(crate) async fn send(hub: &Hub, topic: &str, new: NewRecord) -> Result<Value
     for (name, value) in new.headers {
         record = record.header(name, decode("a header's value", &value)?);
     }
-    let client = SETTINGS.into_iter().try_fold(hub.client()?, |it, (key, value)| it.set(key, value))?.build()?;
+    let client =
+        SETTINGS.into_iter().try_fold(hub.client()?, |it, (key, value)| it.set(key, value))?.build()?;
     let producer = client.producer();
-    let not_written = |error: &dyn std::fmt::Display| Error::Query(format!("the record was not written: {error}"));
+    let not_written =
+        |error: &dyn std::fmt::Display| Error::Query(format!("the record was not written: {error}"));
     let stored = producer.send(record).await.map_err(|error| not_written(&error))?.await;
     let stored = stored.map_err(|error| match error.persisted() {
         Persisted::No => not_written(&error),
-        Persisted::Maybe => Error::Query(format!("the record may be in the log, but was not acknowledged: {error}")),
+        Persisted::Maybe => {
+            Error::Query(format!("the record may be in the log, but was not acknowledged: {error}"))
+        }
     })?;
     Ok(json!({"partition": stored.partition.0, "offset": stored.offset.map(|it| it.0)}))
 }

@@ -77,10 +77,14 @@ fn is_internal(topic: &str) -> bool {
 }
 
 /// The keys and rows of a topic's partitions, in order.
-pub(super) fn partitions<'a>(state: &'a State, topic: &str) -> Result<Vec<(&'a str, &'a PartitionRow)>, Error> {
+pub(super) fn partitions<'a>(
+    state: &'a State,
+    topic: &str,
+) -> Result<Vec<(&'a str, &'a PartitionRow)>, Error> {
     // Keys are `topic:index`, and `;` follows `:`.
     let rows = state.view.partitions.range(format!("{topic}:")..format!("{topic};"));
-    let mut rows: Vec<_> = rows.filter(|(_, it)| it.state.topic == topic).map(|(key, it)| (&**key, it)).collect();
+    let mut rows: Vec<_> =
+        rows.filter(|(_, it)| it.state.topic == topic).map(|(key, it)| (&**key, it)).collect();
     rows.sort_by_key(|(_, it)| it.state.partition);
     if rows.is_empty() { Err(Error::NotFound(format!("topic {topic:?}"))) } else { Ok(rows) }
 }
@@ -101,7 +105,8 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
         topics.entry(&row.state.topic).or_default().add(&state, key, row);
     }
     let internal = topics.keys().filter(|name| is_internal(name)).count();
-    let mut topics: Vec<_> = topics.into_values().filter(|it| listing.internal || !is_internal(it.name)).collect();
+    let mut topics: Vec<_> =
+        topics.into_values().filter(|it| listing.internal || !is_internal(it.name)).collect();
     let totals = json!({
         "topics": topics.len(),
         "internal": internal,

@@ -66,7 +66,11 @@ async fn list_topics(hub: Shared, Params(listing): Params<Listing>) -> Response<
     topics::list(&hub, &listing).await.map(Json)
 }
 
-async fn describe_topic(hub: Shared, Params(it): Params<Named>, Params(page): Params<Listing>) -> Response<Value> {
+async fn describe_topic(
+    hub: Shared,
+    Params(it): Params<Named>,
+    Params(page): Params<Listing>,
+) -> Response<Value> {
     topics::describe(&hub, &it.name, &page).await.map(Json)
 }
 
@@ -104,7 +108,11 @@ async fn list_groups(hub: Shared, Params(listing): Params<Listing>) -> Response<
     groups::list(&hub, &listing).await.map(Json)
 }
 
-async fn describe_group(hub: Shared, Params(it): Params<Named>, Params(page): Params<Listing>) -> Response<Value> {
+async fn describe_group(
+    hub: Shared,
+    Params(it): Params<Named>,
+    Params(page): Params<Listing>,
+) -> Response<Value> {
     groups::describe(&hub, &it.name, &page).await.map(Json)
 }
 

@@ -50,7 +50,9 @@ impl Guard {
             return Err(Error::NoLab);
         }
         let sent = get(LAB_KEY_HEADER).unwrap_or_default().as_bytes();
-        if (is_change || self.access.records_need_key) && !self.key.as_ref().is_some_and(|key| key.matches(sent)) {
+        if (is_change || self.access.records_need_key)
+            && !self.key.as_ref().is_some_and(|key| key.matches(sent))
+        {
             return Err(Error::BadKey);
         }
         if get("content-type").and_then(|it| it.split(';').next()) != Some("application/json") {

@@ -61,14 +61,17 @@ impl Authorize for diagnostics::DiagnosticRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
         let mut topics = self.params.iter().filter(|it| it.name == "topic" && self.route == "log");
         let mut readable = || topics.try_for_each(|topic| access.topic(Read, &topic.value));
-        Verdict::require(access.cluster(Describe).and_then(|()| readable()), |response: &mut Self::Response, code| {
-            let text = if code == ErrorCode::TopicAuthorizationFailed.code() {
-                "TOPIC_AUTHORIZATION_FAILED: records need Read on the topic"
-            } else {
-                "CLUSTER_AUTHORIZATION_FAILED: explain and trace need Describe on the cluster"
-            };
-            response.invalid = diagnostics::TaggedBytes(text.into());
-        })
+        Verdict::require(
+            access.cluster(Describe).and_then(|()| readable()),
+            |response: &mut Self::Response, code| {
+                let text = if code == ErrorCode::TopicAuthorizationFailed.code() {
+                    "TOPIC_AUTHORIZATION_FAILED: records need Read on the topic"
+                } else {
+                    "CLUSTER_AUTHORIZATION_FAILED: explain and trace need Describe on the cluster"
+                };
+                response.invalid = diagnostics::TaggedBytes(text.into());
+            },
+        )
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) fn read(broker: &Explainer, params: &Params) -> Result<(LogPage, Byte
     let read = reader.read(from, limit).map_err(|error| error.to_string())?;
     page.next = read.end.filter(|end| *end < upto).map(|end| end.0);
     let aborted = reader.aborted_transactions(&read).ok();
-    page.aborted =
-        aborted.map(|all| all.iter().map(|it| (it.producer.0, it.first_offset.0, it.last_offset.0)).collect());
+    page.aborted = aborted
+        .map(|all| all.iter().map(|it| (it.producer.0, it.first_offset.0, it.last_offset.0)).collect());
     Ok((page, read.records))
 }

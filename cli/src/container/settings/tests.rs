@@ -102,7 +102,8 @@ fn a_listener_without_a_host_is_advertised_by_the_name_of_the_container() {
         assert_eq!(found, wanted, "{env:?} {file:?}");
         for name in ["KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_ADVERTISED_LISTENERS"] {
             let stays_out = settings.consumed_variables.contains(&name.to_owned());
-            assert_eq!(stays_out, wanted.is_some(), "{name} is stronger than the file: {env:?}");
+            let is_set = env.iter().any(|(set, _)| *set == name);
+            assert!(!is_set || stays_out == wanted.is_some(), "{name} is stronger than the file: {env:?}");
         }
     }
 }

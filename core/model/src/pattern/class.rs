@@ -130,9 +130,12 @@ impl Scanner {
         let is_capitalized = name.starts_with(|c: char| c.is_ascii_uppercase());
         let posix = JAVA_CLASSES.iter().find(|(known, _)| *known == name);
         let class = match (self.dialect, posix) {
+            (Dialect::Java, _) if self.flags.ignore_case && ["Lu", "Ll", "Lt"].contains(&&*name) => {
+                "LC".to_owned()
+            }
             _ if is_capitalized && name.len() <= 2 => format!("gc={name}"),
             (Dialect::Re2, _) if name == "Any" => name,
-            (Dialect::Re2, _) if is_capitalized => format!("sc={name}"),
+            (Dialect::Re2, _) if is_capitalized && !name.starts_with("Is") => format!("sc={name}"),
             (Dialect::Java, Some((_, unicode))) if self.flags.unicode_classes => (*unicode).to_owned(),
             (Dialect::Java, Some(_)) => format!("[[:{}:]]", name.to_ascii_lowercase()),
             (Dialect::Java, None) => match name.as_str() {

@@ -117,7 +117,11 @@ impl Translator {
                     }
                     self.repeat(min, max, repeated && !self.scanner.is_java())?;
                 }
-                None => self.push_literal(c),
+                None => {
+                    self.push_literal(c);
+                    // RE2/J counts even a literal brace as a quantifier.
+                    self.repeated = true;
+                }
             },
             '^' => self.push(r"\A", false),
             '$' => self.push(r"\z", false),

@@ -74,7 +74,10 @@ fn read_struct(from: &mut Reader, layout: &Table) -> Option<Value> {
     let (version, mut object) = (from.version(), Map::new());
     let fields = || layout.fields.iter().filter(|it| it.versions.contains(version));
     for field in fields().filter(|it| it.tag.is_none()) {
-        object.insert(field.rust_name.to_owned(), read_value(from, field.kind, field.nullable.contains(version))?);
+        object.insert(
+            field.rust_name.to_owned(),
+            read_value(from, field.kind, field.nullable.contains(version))?,
+        );
     }
     for _ in 0..if from.flexible() { from.uvarint().ok()? } else { 0 } {
         let (tag, size) = (from.uvarint().ok()?, from.uvarint().ok()?);
@@ -104,8 +107,13 @@ fn read_value(from: &mut Reader, kind: Type, nullable: bool) -> Option<Value> {
         Type::Struct(_) if nullable && from.int8().ok()? < 0 => Value::Null,
         Type::Struct(layout) => read_struct(from, layout)?,
         Type::Array(item) => {
-            let count = if from.flexible() { i64::from(from.uvarint().ok()?) - 1 } else { from.int32().ok()?.into() };
-            if count < 0 { Value::Null } else { (0..count).map(|_| read_value(from, *item, false)).collect::<Option<_>>()? }
+            let count =
+                if from.flexible() { i64::from(from.uvarint().ok()?) - 1 } else { from.int32().ok()?.into() };
+            if count < 0 {
+                Value::Null
+            } else {
+                (0..count).map(|_| read_value(from, *item, false)).collect::<Option<_>>()?
+            }
         }
     })
 }

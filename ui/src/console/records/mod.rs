@@ -186,7 +186,8 @@ impl Scan {
         let result = async {
             let lost = || Error::Node(leader, "it stopped responding".to_owned());
             let mut connection = self.connections.remove(&leader).ok_or_else(lost)?;
-            let response = within(leader, PAGE_TIMEOUT, async { Ok(connection.query::<LogPage>("log", &params).await) });
+            let response =
+                within(leader, PAGE_TIMEOUT, async { Ok(connection.query::<LogPage>("log", &params).await) });
             let response = response.await?;
             // After an I/O error, the next query fails as quickly.
             self.connections.insert(leader, connection);
@@ -237,7 +238,9 @@ fn leaders(hub: &Hub, request: &Request) -> Result<BTreeMap<i32, Option<i32>>, E
     let chosen = all.filter(|it| request.partition.is_none_or(|index| index == it.partition));
     let leaders: BTreeMap<_, _> = chosen.map(|it| (it.partition, it.leader)).collect();
     match request.partition {
-        Some(index) if leaders.is_empty() => Err(Error::NotFound(format!("partition {}-{index}", request.topic))),
+        Some(index) if leaders.is_empty() => {
+            Err(Error::NotFound(format!("partition {}-{index}", request.topic)))
+        }
         _ => Ok(leaders),
     }
 }
@@ -252,7 +255,8 @@ async fn locate(
     let query = async |broker: i32| {
         let mut connection = connect(hub, broker).await?;
         let params = [("topic", topic.to_owned())];
-        let (logs, _) = within(broker, QUERY_TIMEOUT, connection.query::<Vec<LogRange>>("offsets", &params)).await?;
+        let (logs, _) =
+            within(broker, QUERY_TIMEOUT, connection.query::<Vec<LogRange>>("offsets", &params)).await?;
         Ok::<_, Error>((connection, logs))
     };
     let responses = join_all(brokers.iter().copied().map(query)).await;
@@ -264,7 +268,9 @@ async fn locate(
                 // A deposed leader may not know it yet, so the leader in the metadata has the last word.
                 for log in logs {
                     match leaders.get(&log.partition) {
-                        Some(leader) if *leader == Some(broker) => drop(found.insert(log.partition, (broker, log))),
+                        Some(leader) if *leader == Some(broker) => {
+                            drop(found.insert(log.partition, (broker, log)))
+                        }
                         Some(_) => drop(found.entry(log.partition).or_insert((broker, log))),
                         None => {}
                     }
@@ -289,8 +295,10 @@ async fn skip_to_time(
     logs: &mut [(i32, LogRange)],
     problems: &mut BTreeMap<i32, String>,
 ) -> Result<(), Error> {
-    let lookups: Vec<_> =
-        logs.iter().map(|(_, log)| (topic.to_owned(), log.partition, OffsetSpec::Time(WallMs(time)))).collect();
+    let lookups: Vec<_> = logs
+        .iter()
+        .map(|(_, log)| (topic.to_owned(), log.partition, OffsetSpec::Time(WallMs(time))))
+        .collect();
     let found: BTreeMap<_, _> = hub.admin()?.list_offsets(&lookups).await.into_iter().collect();
     for (_, log) in logs {
         log.start = match found.get(&(topic.to_owned(), log.partition)) {

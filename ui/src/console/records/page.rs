@@ -81,7 +81,8 @@ impl Selection {
                 if !read.offsets.contains(&record.offset.0) {
                     continue;
                 }
-                let decoded = is_internal && !header.is_control() && internal::decode(&self.topic, &mut record);
+                let decoded =
+                    is_internal && !header.is_control() && internal::decode(&self.topic, &mut record);
                 if !self.matches(&record) {
                     continue;
                 }
@@ -112,8 +113,10 @@ impl Selection {
         let shown = if self.field_bytes > PREVIEW_BYTES { MAX_HEADERS } else { PREVIEW_HEADERS };
         let headers = record.headers.iter().take(shown);
         let offset = record.offset.0;
-        let sequence = i32::try_from(offset - batch.base_offset.0).ok().filter(|_| batch.base_sequence.0 >= 0);
-        let replicas = log.replicas.iter().map(|(id, end)| json!({"broker": id, "holds": end.map(|end| offset < end)}));
+        let sequence =
+            i32::try_from(offset - batch.base_offset.0).ok().filter(|_| batch.base_sequence.0 >= 0);
+        let replicas =
+            log.replicas.iter().map(|(id, end)| json!({"broker": id, "holds": end.map(|end| offset < end)}));
         let marker = batch.is_control().then(|| Marker::from_record(batch, record)).flatten();
         json!({
             "type": "record",

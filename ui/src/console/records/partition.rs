@@ -158,7 +158,11 @@ mod tests {
     use super::*;
 
     /// Scans a log in which every `step`th offset matches, with `per_page` offsets in a page.
-    fn scan(range: (i64, i64), oldest_first: bool, (step, per_page): (i64, i64)) -> (Vec<i64>, Option<(i64, i64)>) {
+    fn scan(
+        range: (i64, i64),
+        oldest_first: bool,
+        (step, per_page): (i64, i64),
+    ) -> (Vec<i64>, Option<(i64, i64)>) {
         let log = LogRange { partition: 0, start: range.0, end: range.1 };
         let (mut scan, mut found) = (PartitionScan::new(1, log, oldest_first, 3), Vec::new());
         while found.len() < 7 && scan.priority().is_some() {
