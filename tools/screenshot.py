@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Takes the README's screenshot: a real cluster that has changed leader and has a stalled follower."""
+"""Takes the screenshots of the docs: some records, and a real cluster that has changed leader and has a stalled follower."""
 
 import argparse
 import contextlib
@@ -57,6 +57,19 @@ def stage(page: Page) -> None:
     )
 
 
+def stage_records(page: Page, binary: str) -> None:
+    bootstrap = page.inner_text("#bootstrap code")
+    items = ("tea", "rice", "soap", "lamp", "rope")
+    orders = [{"id": 1000 + n, "item": items[n % 5], "quantity": n % 4 + 1, "paid": n % 3 > 0} for n in range(40)]
+    lines = "".join(f"customer-{n * 7 % 23}\t{json.dumps(order)}\n" for n, order in enumerate(orders))
+    for command in (["topic", "create", "sales", "--partitions", "3"], ["produce", "sales", "--key-separator", "\t"]):
+        subprocess.run([binary, *command, "-b", bootstrap], input=lines, text=True, check=True)
+    page.evaluate("void (location.hash = '/topics/sales')")
+    page.locator(".record button").nth(2).click()
+    expect(page.locator("pre.json")).to_be_visible()
+    expect(page.locator(".figures")).to_contain_text("40")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Other flags are passed to minikafka up.")
     parser.add_argument("--binary", default=str(ROOT / "target/release/minikafka"))
@@ -74,6 +87,9 @@ def main() -> None:
             viewport={"width": 1440, "height": 860}, device_scale_factor=1.5, color_scheme="dark", locale="en"
         )
         page.goto(address)
+        stage_records(page, arguments.binary)
+        page.screenshot(path=arguments.output.replace(".png", "-records.png"))
+        page.get_by_role("link", name="Replication").click()
         stage(page)
         page.screenshot(path=arguments.output)
     print(arguments.output)

@@ -195,6 +195,28 @@ def test_a_regex_follows_the_subscribers_acls(node, admin):
         assert again.retry("ConsumerGroupDescribe", 1, GroupIds=["a"]) == group, "loading caused a rebalance"
 
 
+def test_the_query_for_records_needs_read_on_the_topic(admin, alice):
+    def text(value):
+        return codec.uvarint(len(value) + 1) + value.encode()
+
+    def query(*topics):
+        params = [*(("topic", it) for it in topics), ("partition", "0"), ("offset", "0"), ("max_bytes", "9")]
+        listed = codec.uvarint(len(params) + 1) + b"".join(text(k) + text(v) + b"\0" for k, v in params)
+        tags = enumerate([text("log"), listed], 19787)
+        body = text("test") + text("1") + b"\2"
+        body += b"".join(codec.uvarint(tag) + codec.uvarint(len(it)) + it for tag, it in tags)
+        alice.socket.sendall(codec.frame(codec.header(18, 3, 1) + body))
+        return alice.stream.read(int.from_bytes(alice.stream.read(4)))
+
+    create(admin, "open", "closed")
+    grant(admin, acl("alice", "Read Topic", name="open"))
+    assert b"CLUSTER_AUTHORIZATION_FAILED" in query("open")
+    grant(admin, acl("alice", "Describe Cluster"))
+    assert b"high_watermark" in query("open")
+    for topics in (["closed"], ["open", "closed"], ["closed", "open"]):
+        assert b"TOPIC_AUTHORIZATION_FAILED" in query(*topics)
+
+
 def test_explain_needs_describe_on_the_cluster(node, admin):
     denied = run(node, "explain", "--cluster", user="alice")
     assert denied.returncode and "--operation Describe --cluster`" in denied.stderr, denied

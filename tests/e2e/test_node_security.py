@@ -283,8 +283,19 @@ def test_the_lab_and_fast_failover_work(c):
 def test_the_page_shows_the_cluster_only_with_the_key(c):
     with web.chromium() as browser, web.visit(browser, f"http://{c.ui}/", tolerate="401") as page:
         expect(page.locator("#health")).to_contain_text("key is missing")
-        page.goto(c.ui_url)
-        expect(page.locator("#app")).to_contain_text("orders")
+        for typed in ("0123", c.ui_url):
+            page.get_by_label("Key or address").fill(typed)
+            page.keyboard.press("Enter")
+            expect(page.locator("main")).to_contain_text("rejected" if typed == "0123" else "orders")
+        expect(page.locator("#bootstrap")).to_contain_text("Secured")
+        run("produce", "orders", *c.admin, text="for the key's holder\n")
+        page.goto(f"http://{c.ui}/#/topics/orders")
+        expect(page.locator("#records")).to_contain_text("for the key's holder")
+        page.keyboard.press("4")
+        page.get_by_label("own clients").check()
+        expect(page.locator("#clients")).to_contain_text("minikafka-cli")
+    for method, path in [("POST", "records"), ("GET", "topics"), ("GET", "groups"), ("GET", "clients")]:
+        assert request(c.ui, method, f"/v1/{path}").status == 401
 
 
 def test_unauthenticated_connections_are_limited_in_number_and_time(c):

@@ -179,6 +179,7 @@ def test_an_unclean_election_shows_the_lost_records(page, c):
     page.click("[data-scenario=unclean-election]")
     expect(page.locator("#events")).to_contain_text("Unclean election")
     expect(page.locator("#scenario [data-status]")).to_have_attribute("data-status", "passed")
+    expect(page.locator("#loss strong")).to_contain_text("lost")
     first, last = map(int, re.search(r"Offsets (\d+)–(\d+)", page.inner_text("#lost")).groups())
     stored = dict(clients.read_all(c.bootstrap, shown_topic(page), count=last + 1))
     first_id = int(stored[0].split()[1])

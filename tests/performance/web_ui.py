@@ -9,54 +9,80 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.request import urlopen
 
-from playwright.sync_api import sync_playwright
+from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka.admin import AdminClient
+from playwright.sync_api import Browser, sync_playwright
 
 BINARY = os.environ.get("MINIKAFKA_BIN", str(Path(__file__).parents[2] / "target/release/minikafka"))
 # Longer than the server keeps polling after its last viewer.
 IDLE_SECONDS = 4
+# Each page with an element of its content.
+PAGES = {
+    "": ".lane",
+    "topics": "#topics td",
+    "topics/orders": ".record",
+    "topics/orders/configs": "#configs td",
+    "groups": "#group-list td",
+    "groups/group-0": "#assignments td",
+    "clients?internal=1": ".client",
+}
 
 
 def minikafka(*words: str) -> str:
     return subprocess.run([BINARY, *words], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def first_picture_ms(url: str) -> float:
-    """The median time from navigation to the first replica on screen, with an idle server and no cache."""
-    times: list[float] = []
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
-        for _ in range(3):
-            with browser.new_context() as context:
-                page = context.new_page()
-                time.sleep(IDLE_SECONDS)
-                page.goto(url, wait_until="commit")
-                drawn = page.wait_for_function("() => document.querySelector('.lane') && performance.now()")
-                times.append(drawn.json_value())
-    return statistics.median(times)
+def populate(bootstrap: str, topics: int, groups: int, records: int) -> None:
+    """Creates topics of 100 partitions, groups with offsets in one of them each, and the topic `orders`."""
+    for index in range(topics):
+        sizes = ["--partitions", "100", "--replication-factor", "1"]
+        minikafka("topic", "create", f"topic-{index}", *sizes, "-b", bootstrap)
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    for index in range(groups):
+        offsets = [TopicPartition(f"topic-{index % topics}", partition, 0) for partition in range(100)]
+        request = ConsumerGroupTopicPartitions(f"group-{index}", offsets)
+        admin.alter_consumer_group_offsets([request])[f"group-{index}"].result()
+    flags = ["--num-records", str(records), "--record-size", "100", "--replication-factor", "1", "--keep"]
+    minikafka("bench", "produce", "orders", *flags, "-b", bootstrap)
+
+
+def content_ms(browser: Browser, url: str, selector: str) -> list[int]:
+    """Three times from navigation to content on screen, each with an idle server and no cache."""
+    times = []
+    for _ in range(3):
+        with browser.new_context() as context:
+            page = context.new_page()
+            time.sleep(IDLE_SECONDS)
+            page.goto(url, wait_until="commit")
+            drawn = page.wait_for_function("it => document.querySelector(it) && performance.now()", arg=selector)
+            times.append(round(drawn.json_value()))
+    return sorted(times)
 
 
 @contextlib.contextmanager
-def viewer(url: str) -> Iterator[None]:
-    done = threading.Event()
-    with urlopen(f"{url}v1/live") as stream:
+def viewer(browser: Browser, url: str) -> Iterator[None]:
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.goto(url)
+        page.wait_for_selector(".lane")
+        yield
 
-        def read() -> None:
-            while not done.is_set():
-                stream.readline()
 
-        reader = threading.Thread(target=read)
-        reader.start()
-        try:
-            yield
-        finally:
-            done.set()
-            reader.join()
+def busy_percent(seconds: int) -> float:
+    """The share of all cores that this machine uses in the next seconds."""
+
+    def idle() -> float:
+        return float(Path("/proc/uptime").read_text().split()[1])
+
+    time.sleep(IDLE_SECONDS)
+    before = idle()
+    time.sleep(seconds)
+    return 100 - 100 * (idle() - before) / seconds / (os.cpu_count() or 1)
 
 
 def throughput(bootstrap: str, seconds: int) -> float:
@@ -80,6 +106,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pairs", type=int, default=5, help="runs with and without a viewer")
     parser.add_argument("--seconds", type=int, default=4)
+    parser.add_argument("--topics", type=int, default=100, help="of 100 partitions each")
+    parser.add_argument("--groups", type=int, default=1000)
+    parser.add_argument("--records", type=int, default=10_000_000)
     parser.add_argument("--base-port", default="8092")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as data, contextlib.ExitStack() as cleanup:
@@ -88,25 +117,25 @@ def main() -> int:
         ready = json.loads(minikafka("up", "--detach", "--json", *flags).splitlines()[-1])
         cleanup.callback(minikafka, "down", "--data-dir", data)
         url, bootstrap = ready["ui"], ready["bootstrap"]
-        minikafka(
-            "topic", "create", "orders", "--partitions", "3", "--replication-factor", "3", "-b", bootstrap
-        )
-        picture = first_picture_ms(url)
-        losses = []
-        for pair in range(args.pairs):
-            rates = {}
-            for watched in (False, True) if pair % 2 else (True, False):
-                with viewer(url) if watched else contextlib.nullcontext():
-                    rates[watched] = throughput(bootstrap, args.seconds)
-            losses.append(round(100 * (1 - rates[True] / rates[False]), 1))
+        populate(bootstrap, args.topics, args.groups, args.records)
+        with sync_playwright() as playwright:
+            browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+            times = {page: content_ms(browser, f"{url}#/{page}", it) for page, it in PAGES.items()}
+            cpu = -busy_percent(15)
+            with viewer(browser, url):
+                cpu += busy_percent(15)
+            losses = []
+            for pair in range(args.pairs):
+                rates = {}
+                for watched in (False, True) if pair % 2 else (True, False):
+                    with viewer(browser, url) if watched else contextlib.nullcontext():
+                        rates[watched] = throughput(bootstrap, args.seconds)
+                losses.append(round(100 * (1 - rates[True] / rates[False]), 1))
         polls = idle_polls([process["http"] for process in ready["processes"]])
     loss = statistics.median(losses)
-    print(
-        json.dumps(
-            {"first_picture_ms": round(picture), "loss_percent": loss, "pairs": losses, "idle_polls": polls}
-        )
-    )
-    return 0 if picture <= 1000 and loss <= 3 and polls == 0 else 1
+    result = {"content_ms": times, "cpu_percent": round(cpu, 1), "loss_percent": loss, "pairs": losses}
+    print(json.dumps(result | {"idle_polls": polls}))
+    return 0 if max(map(statistics.median, times.values())) <= 1000 and loss <= 3 and polls == 0 else 1
 
 
 if __name__ == "__main__":

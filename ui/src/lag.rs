@@ -9,9 +9,8 @@ use serde::Serialize;
 
 use crate::recording::Recording;
 
-/// The recording has the groups with the most lag, and their partitions with the most lag.
+/// The recording has the groups with the most lag.
 const RECORDED_GROUPS: usize = 100;
-const RECORDED_PARTITIONS: usize = 20;
 const SAMPLE_MS: u64 = 2000;
 const MAX_SAMPLES: usize = 300;
 const MAX_SAMPLED_GROUPS: usize = 5000;
@@ -139,9 +138,7 @@ impl Lags {
         let mut worst: Vec<_> = self.groups.values().collect();
         worst.sort_by_key(|it| std::cmp::Reverse(it.lag));
         let recorded = worst.into_iter().take(RECORDED_GROUPS).map(|group| {
-            let mut all: Vec<_> = partitions(summaries[&group.group], &ends).collect();
-            all.sort_by_key(|(.., lag)| std::cmp::Reverse(*lag));
-            let rows = all.into_iter().take(RECORDED_PARTITIONS).map(|(topic, partition, committed, lag)| {
+            let rows = partitions(summaries[&group.group], &ends).map(|(topic, partition, committed, lag)| {
                 PartitionLag { topic: topic.to_owned(), partition, committed: Some(committed), lag }
             });
             (group.group.clone(), Recorded { group: group.clone(), partitions: rows.collect() })

@@ -269,9 +269,9 @@ async fn locate(
                 for log in logs {
                     match leaders.get(&log.partition) {
                         Some(leader) if *leader == Some(broker) => {
-                            drop(found.insert(log.partition, (broker, log)))
+                            _ = found.insert(log.partition, (broker, log))
                         }
-                        Some(_) => drop(found.entry(log.partition).or_insert((broker, log))),
+                        Some(_) => _ = found.entry(log.partition).or_insert((broker, log)),
                         None => {}
                     }
                 }

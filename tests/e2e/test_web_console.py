@@ -1,0 +1,441 @@
+"""The web UI's pages for topics, records, groups and clients, on real clusters."""
+
+import base64
+import contextlib
+import json
+import random
+import re
+import subprocess
+import threading
+
+import clients
+import pytest
+import web
+from cluster import BINARY, LAB, Cluster, eventually
+from confluent_kafka import Consumer, Producer, TopicPartition
+from lab_client import Lab, request
+from playwright.sync_api import expect
+from web import button
+
+TIMERS = LAB | {
+    "broker.session.timeout.ms": 4000,
+    "replica.lag.time.max.ms": 300_000,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "group.initial.rebalance.delay.ms": 0,
+}
+REJECTED = "Failed to load resource"
+MARKUP = "<img src=x onerror=alert(1)>\u202e"
+SHOWN_MARKUP = r"<img src=x onerror=alert(1)>\u202e"
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with web.chromium() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def c(browser):
+    with Cluster("--lab", "--controllers", "1", timers=TIMERS) as running:
+        yield running
+
+
+@pytest.fixture
+def lab(c):
+    yield Lab.of(c)
+    Lab.of(c).call("POST", "/v1/lab/heal", {"wait": True})
+
+
+@pytest.fixture
+def page(browser, lab):
+    with web.visit(browser, lab.url, tolerate=REJECTED) as opened:
+        yield opened
+        expect(opened.locator("main img[src=x]")).to_have_count(0)
+
+
+def go(page, route):
+    page.evaluate("route => void (location.hash = route)", route)
+
+
+def write(c, topic, records, **settings):
+    producer = Producer({"bootstrap.servers": c.bootstrap, "sticky.partitioning.linger.ms": 0, **settings})
+    for record in records:
+        producer.produce(topic, **record)
+    assert producer.flush(60) == 0
+
+
+def commit(c, group, topic, offset):
+    with contextlib.closing(Consumer({"bootstrap.servers": c.bootstrap, "group.id": group})) as consumer:
+        if offset is not None:
+            consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+        return consumer.committed([TopicPartition(topic, 0)], 30)[0].offset
+
+
+def scan(lab, **body):
+    """Returns the records and the last line of a scan."""
+    with lab.open("POST", "/v1/records", body) as response:
+        assert response.status == 200, response.read()
+        lines = [json.loads(line) for line in response]
+    return [it for it in lines if it["type"] == "record"], lines[-1]
+
+
+def row(page, partition, offset):
+    return page.locator(f'[data-record="{partition}:{offset}"]')
+
+
+def column(page, number):
+    return page.locator(f"tr.record td:nth-child({number})")
+
+
+def test_a_topic_is_created_altered_written_to_and_deleted(page, c, topic):
+    page.keyboard.press("2")
+    button(page, "Create topic").click()
+    dialog = page.locator("dialog")
+    dialog.get_by_label("Name").fill(MARKUP)
+    button(dialog, "Create").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("INVALID_TOPIC_EXCEPTION")
+    dialog.get_by_label("Name").fill(topic)
+    dialog.get_by_label("Partitions").fill("2")
+    dialog.get_by_label("Configs").fill("retention.ms=86400000")
+    web.assert_accessible(page)
+    button(dialog, "Create").click()
+    expect(page.locator("#records")).to_contain_text("There are no records")
+
+    button(page, "Produce record").click()
+    dialog.locator("[name=key]").fill("k")
+    dialog.locator("[name=partition]").fill("1")
+    dialog.locator("[name=value]").fill("00 f")
+    dialog.get_by_label("Value format").select_option("hex")
+    button(dialog, "Produce").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("two digits")
+    dialog.locator("[name=value]").fill("00 ff")
+    button(dialog, "Produce").click()
+    expect(row(page, 1, 0)).to_contain_text("00 ff")
+    assert clients.read_all(c.bootstrap, topic, 1, count=1) == [(0, b"\0\xff")]
+
+    page.get_by_role("link", name="Configs").click()
+    retention = page.locator("#configs tr", has=page.get_by_text("retention.ms", exact=True))
+    expect(retention).to_contain_text("86400000 1 dThis topic")
+    button(page, "Edit retention.ms").click()
+    expect(dialog).to_contain_text(f"Set retention.ms of {topic}")
+    dialog.get_by_label("Value").fill("120000")
+    page.keyboard.press("Enter")
+    expect(retention).to_contain_text("120000")
+    web.assert_accessible(page)
+    button(page, "Reset retention.ms").click()
+    button(dialog, "Reset").click()
+    expect(retention).to_contain_text("604800000 7 dDefault")
+
+    page.get_by_role("link", name="Partitions").click()
+    button(page, "Add partitions").click()
+    button(dialog, "Add partitions").click()
+    expect(page.locator("#topic-partitions tbody tr")).to_have_count(3)
+
+    button(page, "Delete topic").click()
+    expect(dialog).to_contain_text(f"This deletes {topic} with its 3 partitions")
+    expect(button(dialog, "Delete topic")).to_be_disabled()
+    dialog.get_by_role("textbox").fill(topic)
+    button(dialog, "Delete topic").click()
+    expect(page).to_have_url(re.compile("#/topics$"))
+    page.go_back()
+    expect(page.locator("main")).to_contain_text(f'topic "{topic}" does not exist')
+
+
+def test_topics_are_searched_sorted_and_paged_without_the_internal_ones(page, c):
+    names = [f"listed-{number:02}" for number in range(52)]
+    body = {"Topics": [{"Name": it, "NumPartitions": 1, "ReplicationFactor": 1} for it in names]}
+    clients.ask(c.brokers[1], "CreateTopics", 7, body | {"timeoutMs": 30000})
+    write(c, "listed-30", [{"value": b"x" * 5000}])
+    commit(c, "listed", "listed-30", 0)
+    go(page, "/topics?search=LISTED")
+    shown = page.locator("#topics tbody td:first-child")
+    expect(shown).to_have_text(names[:50])
+    button(page, "Next page").click()
+    expect(shown).to_have_text(names[50:])
+    button(page, "Size").click()
+    expect(page.locator("#topics tbody tr").first).to_contain_text("listed-30Healthy1115.1 kB")
+    page.reload()
+    expect(shown.first).to_have_text("listed-30")
+    web.assert_accessible(page)
+    page.keyboard.press("/")
+    page.keyboard.press("Control+a")
+    page.keyboard.type("__cons")
+    expect(page.locator("#topics")).to_contain_text("Nothing matches")
+    count = page.locator(".figures dd").first
+    without = int(count.inner_text())
+    page.get_by_label("Internal topics").check()
+    expect(shown).to_have_text(["__consumer_offsets"])
+    assert int(count.inner_text()) > without
+
+
+def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
+    c.create(topic, [[1, 2, 3], [2, 3, 1]])
+    start = 1_800_000_000_000
+    filler = [{"key": f"k{n}", "value": f"v{n}", "partition": n % 2, "timestamp": start + 1000 * n} for n in range(120)]
+    special = [
+        {"key": MARKUP, "value": MARKUP, "headers": {MARKUP: MARKUP, "trace": b"abc"}},
+        {"key": b"\xff\x00", "value": bytes(range(256))},
+        {"key": "json", "value": '{"id":12345678901234567890,"a":[],"<b>":"x\\"y"}'},
+        {"key": "gone", "value": None},
+    ]
+    write(c, topic, filler + [it | {"partition": 0, "timestamp": start + 500_000} for it in special])
+    go(page, f"/topics/{topic}")
+    keys = column(page, 3)
+    expect(keys).to_have_text(["gone", "json", "hexff 00", SHOWN_MARKUP, *(f"k{n}" for n in range(119, 73, -1))])
+    for offset in range(60, 64):
+        row(page, 0, offset).locator("button").first.click()
+    expect(row(page, 0, 60).locator("[data-part=value] pre")).to_have_text(SHOWN_MARKUP)
+    expect(row(page, 0, 60).locator(".headers dd")).to_have_text([SHOWN_MARKUP, "abc"])
+    expect(row(page, 0, 61).locator("[data-part=value] pre")).to_contain_text("0000f0  f0 f1 f2")
+    value = row(page, 0, 62).locator("[data-part=value]")
+    assert value.locator("pre").inner_text() == '{\n  "id": 12345678901234567890,\n  "a": [],\n  "<b>": "x\\"y"\n}'
+    button(value, "Hex").click()
+    expect(value.locator("pre")).to_contain_text("7b 22 69 64")
+    expect(row(page, 0, 63)).to_contain_text("null (tombstone)")
+    web.assert_accessible(page)
+    page.set_viewport_size({"width": 360, "height": 740})
+    assert page.evaluate("document.documentElement.scrollWidth") <= 360
+    button(page, "Show more").click()
+    expect(keys).to_have_count(100)
+
+    for label, text, found in [("Key", "k77", "k77"), ("Value", "v119", "k119"), ("Header", "trace=ab", SHOWN_MARKUP)]:
+        page.get_by_label(f"{label} contains").fill(text)
+        page.keyboard.press("Enter")
+        expect(keys).to_have_text([found])
+        page.get_by_label(f"{label} contains").fill("")
+    go(page, f"/topics/{topic}/records?from=offset&partition=1&offset=57")
+    expect(keys).to_have_text(["k115", "k117", "k119"])
+    local = page.evaluate("ms => new Date(ms - new Date(ms).getTimezoneOffset() * 6e4).toISOString()", start + 118_000)
+    go(page, f"/topics/{topic}/records?from=time&time={local[:19]}&key=k")
+    expect(keys).to_have_text(["k118", "k119"])
+
+
+def test_a_record_of_ten_megabytes_is_previewed_and_downloaded(page, c, lab, topic):
+    c.create(topic, [[1, 2]], max_message_bytes=11_000_000)
+    value = b"SECRET-CONTENT " + base64.b64encode(random.randbytes(7_500_000))
+    write(c, topic, [{"value": "before"}, {"value": value}, {"value": "after"}], **{"message.max.bytes": 11_000_000})
+    go(page, f"/topics/{topic}")
+    expect(column(page, 4)).to_contain_text(["after", "10 MBSECRET-CONTENT", "before"])
+    row(page, 0, 1).locator("button").first.click()
+    expect(row(page, 0, 1)).to_contain_text("the first 65.5 kB of 10 MB")
+    with page.expect_download() as download:
+        button(page, "Download").click()
+    assert download.value.path().read_bytes() == value
+    with lab.open("GET", "/v1/recording") as response:
+        recording = response.read()
+    assert topic.encode() in recording
+    assert b"SECRET" not in recording and base64.b64encode(value[:12]) not in recording
+
+
+def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, lab, topic):
+    c.create(topic, [[1, 2, 3]])
+    go(page, f"/topics/{topic}/records?from=live")
+    expect(page.locator("#scan")).to_contain_text("Following")
+    producer = Producer({"bootstrap.servers": c.bootstrap, "transactional.id": topic})
+    producer.init_transactions(60)
+    for offset, end, outcome in [(0, producer.abort_transaction, "aborted"), (2, producer.commit_transaction, "committed")]:
+        producer.begin_transaction()
+        producer.produce(topic, outcome)
+        producer.flush(60)
+        expect(row(page, 0, offset)).to_contain_text("Transaction open")
+        end(60)
+        expect(row(page, 0, offset)).to_contain_text(f"Transaction {outcome}")
+    expect(column(page, 4)).to_have_text(["Commit marker", "committed", "Abort marker", "aborted"])
+    row(page, 0, 2).locator("button").first.click()
+    expect(row(page, 0, 2)).to_contain_text(re.compile(r"Leader epoch0ProducerId \d+, epoch \d+, sequence 0"))
+
+    lab.act("stop_fetching", 3)
+    # A fetch that was already waiting still returns the first of them.
+    for _ in range(2):
+        write(c, topic, [{"value": "unreplicated"}], acks=1)
+    row(page, 0, 5).locator("button").first.click()
+    expect(row(page, 0, 5)).to_contain_text("Above high watermark")
+    expect(row(page, 0, 5)).to_contain_text("On brokers 1, 2. Missing on 3.")
+    lab.act("heal", 3)
+    expect(row(page, 0, 5)).to_contain_text("On brokers 1, 2, 3.High watermarkBelow it")
+    button(page, "Stop").click()
+    expect(page.locator("#scan")).to_contain_text("Stopped")
+
+    go(page, f"/topics/__transaction_state/records?key={topic}&value=CompleteAbort")
+    expect(column(page, 3)).to_contain_text([f'"transactional_id":"{topic}"'])
+    commit(c, "decoded", topic, 3)
+    go(page, "/topics/__consumer_offsets/records?key=decoded")
+    expect(column(page, 4)).to_contain_text(['"offset":3'])
+    expect(button(page, "Delete topic")).to_have_count(0)
+
+
+@pytest.mark.parametrize("oldest_first", [True, False])
+def test_continued_scans_return_each_match_once(c, lab, topic, oldest_first):
+    c.create(topic, [[1], [2], [3]])
+    for codec in ("none", "zstd", "gzip"):
+        records = [{"key": f"{codec}-{n}", "value": "x" * (n % 7 * 300), "partition": n % 3} for n in range(3000)]
+        write(c, topic, records, **{"compression.type": codec, "batch.size": 20_000})
+    found, position = [], {}
+    while position.get("ranges") != {}:
+        records, end = scan(lab, topic=topic, oldest_first=oldest_first, key="17", limit=40, **position)
+        found += records
+        position = {"ranges": end["remaining"]}
+        assert end["problems"] == []
+    wanted = [f"{codec}-{n}" for codec in ("none", "zstd", "gzip") for n in range(3000) if "17" in str(n)]
+    assert sorted(base64.b64decode(it["key"]["base64"]).decode() for it in found) == sorted(wanted)
+    times = [it["timestamp"] for it in found]
+    assert times == sorted(times, reverse=not oldest_first)
+
+
+def test_a_scan_shows_its_progress_and_limits_and_is_cancelled(page, c, lab, topic):
+    c.create(topic, [[1]])
+    held = []
+    page.route("**/v1/records", lambda route: held.append(route))
+    go(page, f"/topics/{topic}")
+    with page.expect_event("requestfailed"):
+        button(page.locator("#scan"), "Cancel").click()
+    expect(page.locator("#scan")).to_contain_text("Stopped")
+
+    _, end = scan(lab, topic=topic)
+    paused = end | {"reason": "bytes", "scanned": 7, "total": 9, "remaining": {"0": [0, 2]}}
+    page.route("**/v1/records", lambda route: route.fulfill(body=json.dumps(paused) + "\n"))
+    button(page, "Search").click()
+    expect(page.locator("#scan")).to_contain_text("Paused at the limit of 2.1 GB0 found · 7 of 9 offsets")
+    with page.expect_request("**/v1/records") as continued:
+        button(page, "Continue the scan").click()
+    assert continued.value.post_data_json["ranges"] == {"0": [0, 2]}
+
+
+@pytest.mark.parametrize(
+    ("body", "status", "text"),
+    [
+        ({"limit": 0}, 400, "limit must be"),
+        ({"field_bytes": 1000}, 400, "needs a partition"),
+        ({"offset": -1}, 400, "negative"),
+        ({"partition": 9}, 404, "does not exist"),
+        ({"topic": "../x"}, 404, "does not exist"),
+    ],
+)
+def test_a_bad_scan_is_explained(c, lab, topic, body, status, text):
+    c.create(topic, [[1]])
+    with lab.open("POST", "/v1/records", {"topic": topic} | body) as response:
+        assert (response.status, text in json.load(response)["error"]) == (status, True)
+
+
+def test_a_group_shows_why_it_lags_and_is_reset_after_a_preview(page, c, topic):
+    c.create(topic, [[1, 2, 3]])
+    write(c, topic, [{"value": "x"}] * 20)
+    group = f"{MARKUP}/../?#"
+    commit(c, group, topic, 6)
+    go(page, f"/groups?search={topic}")
+    expect(page.locator("#group-list tbody")).to_contain_text(f"{SHOWN_MARKUP}/../?#Empty14")
+    web.assert_accessible(page)
+    page.locator("#group-list td a").first.click()
+    expect(page.locator("#why")).to_contain_text("No consumer is running")
+
+    settings = {"group.id": group, "client.id": MARKUP, "enable.auto.commit": False}
+    dialog = page.locator("dialog")
+    with contextlib.closing(Consumer({"bootstrap.servers": c.bootstrap, **settings})) as consumer:
+        consumer.subscribe([topic])
+        eventually("the consumer reads", lambda: consumer.poll(0.1) is not None, 60)
+        expect(page.locator("#members tbody")).to_contain_text(re.compile(r"u202e.*127\.0\.0\.1114"))
+        expect(page.locator("#assignments tbody")).to_contain_text(f"{topic}-014 620{SHOWN_MARKUP}")
+        expect(page.locator("#rebalances tbody")).to_contain_text(re.compile(r"A member joined.* m?s$"))
+        expect(page.locator("#why")).to_contain_text("Members are alive but make no progress")
+        expect(page.get_by_role("img", name="Lag went from 14 to 14")).to_be_visible()
+        web.assert_accessible(page)
+        button(page, "Reset offsets").click()
+        button(dialog, "Preview").click()
+        expect(page.locator("#preview")).to_contain_text("6 records will be read again and 0 skipped")
+        button(dialog, f"Reset the offsets in {topic}").click()
+        expect(dialog.get_by_role("alert")).to_contain_text("stop its consumers first")
+    dialog.get_by_label("Reset to").select_option("shift")
+    expect(page.locator("#preview")).to_have_count(0)
+    dialog.locator("[name=number]").fill("4")
+    button(dialog, "Preview").click()
+    expect(page.locator("#preview tbody")).to_have_text("0610+4")
+    assert commit(c, group, topic, None) == 6
+    button(dialog, f"Reset the offsets in {topic}").click()
+    expect(page.locator("#assignments tbody")).to_contain_text(f"{topic}-010 1020")
+    expect(page.locator("#rebalances")).to_contain_text("A member left")
+    assert commit(c, group, topic, None) == 10
+
+
+def test_clients_show_why_writes_fail_and_the_rules_that_hit_them(page, c, topic):
+    c.create(topic, [[1]])
+    page.keyboard.press("4")
+    button(page, "Add rule").click()
+    dialog = page.locator("dialog")
+    dialog.get_by_label("Topic").fill(topic)
+    dialog.locator("[name=error]").fill("INVALID_RECORD")
+    button(dialog, "Add rule").click()
+    expect(page.locator("#rules tbody")).to_contain_text(f"topic={topic}Fail · INVALID_RECORD0Active")
+    producer, done = Producer({"bootstrap.servers": c.bootstrap, "client.id": MARKUP, "acks": 1}), threading.Event()
+
+    def keep_writing():
+        while not done.wait(0.3):
+            producer.produce(topic, "x")
+            producer.flush(30)
+
+    writer = threading.Thread(target=keep_writing)
+    writer.start()
+    try:
+        expect(page.locator(".failure")).to_contain_text("Writes fail: INVALID_RECORD")
+        client = page.locator(".client", has_text=topic)
+        expect(client).to_contain_text(SHOWN_MARKUP)
+        expect(client.locator(".findings .badge")).to_contain_text(["INVALID_RECORD", "Can lose records"])
+        expect(page.locator("#rules tbody")).to_contain_text(re.compile(r"INVALID_RECORD[1-9]\d*Active"))
+        web.assert_accessible(page)
+        page.locator("#rules").get_by_role("button", name="Remove").click()
+        expect(page.locator("#rules")).to_contain_text("No rules")
+    finally:
+        done.set()
+        writer.join()
+
+
+def test_the_pages_name_a_dead_broker_and_the_first_page_folds_its_events(page, c, lab, topic):
+    many = c.create(f"{topic}-many", [[3, 1, 2], [1, 2, 3]] * 20)
+    c.create(topic, [[1], [3]])
+    write(c, topic, [{"value": f"in {index}", "partition": index} for index in (0, 1)])
+    expect(page.locator("#bootstrap code")).to_have_text(c.bootstrap)
+    page.fill("#search", topic)
+    expect(page.locator(".map a")).to_have_text([topic[:32], many[:32]])
+    expect(page.locator("#partitions .pager")).to_contain_text("Page 1 of 4")
+    lab.act("kill", 3)
+    folded = page.locator("#events li", has=page.locator("summary"))
+    expect(folded).to_contain_text([re.compile(r"2\d new leaders")])
+    expect(page.locator("#events")).to_contain_text(f"Topic {many} was created")
+
+    go(page, f"/topics?search={topic}")
+    expect(page.locator("#topics tbody tr")).to_contain_text(["No leader 1/221≥ 1", "Under-replicated 40/40"])
+    go(page, f"/topics/{topic}")
+    expect(page.locator("#records")).to_contain_text(f"1 partition was not read{topic}-1: it has no leader")
+    expect(column(page, 4)).to_have_text(["in 0"])
+    go(page, "/clients")
+    expect(page.locator("main")).to_contain_text("Broker 3 did not respond")
+
+
+def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab, topic):
+    c.create(topic, [[1]])
+    write(c, topic, [{"value": "private"}])
+    changes = [("POST", "topics"), ("PATCH", "topic"), ("DELETE", "topic"), ("POST", "topic/records"), ("POST", "group/offsets")]
+    for method, path in changes:
+        with request(lab.address, method, f"/v1/{path}?name={topic}", {}) as response:
+            assert json.load(response)["code"] == "bad_key"
+    with request(lab.address, "POST", "/v1/records", {"topic": topic}) as response:
+        assert base64.b64encode(b"private") in response.read()
+    with request(lab.address, "POST", "/v1/records", {"topic": topic}, {"Origin": "http://example.invalid"}) as response:
+        assert response.status == 403
+
+    # Another name for the server counts like an address beyond loopback.
+    command = [BINARY, "ui", "--listen", "127.0.0.1:0", "--allow-host", "console.invalid"]
+    command += [f"--node={node.id}={node.http}" for node in c.nodes]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            url = re.search(r"http://\S+", server.stdout.readline())[0]
+            with web.visit(browser, f"{url.partition('#')[0]}#/topics/{topic}", tolerate=REJECTED) as page:
+                expect(page.locator("#key")).to_contain_text("Records need the key")
+                page.get_by_label("Key or address").fill(url)
+                page.keyboard.press("Enter")
+                expect(column(page, 4)).to_have_text(["private"])
+                expect(button(page, "Produce record")).to_be_disabled()
+            with Lab(url).open("DELETE", f"/v1/topic?name={topic}") as response:
+                assert json.load(response)["code"] == "no_lab"
+        finally:
+            server.terminate()
