@@ -130,10 +130,14 @@ impl HttpServer {
     /// The address cannot be bound.
     pub async fn bind(address: &str) -> std::io::Result<HttpServer> {
         let named = |e: std::io::Error| {
-            std::io::Error::new(
-                e.kind(),
-                format!("HTTP cannot listen on {address} (minikafka.http.listen): {e}"),
-            )
+            let remedy = match e.kind() {
+                std::io::ErrorKind::AddrInUse => {
+                    "; give each node on this network its own port, in a container with KAFKA_MINIKAFKA_HTTP_LISTEN"
+                }
+                _ => "",
+            };
+            let message = format!("HTTP cannot listen on {address} (minikafka.http.listen): {e}{remedy}");
+            std::io::Error::new(e.kind(), message)
         };
         let listener = net::bind(address).and_then(BoundSocket::listen).map_err(named)?;
         Ok(HttpServer { listener, access: HttpAccess::default() })

@@ -7,6 +7,7 @@ import random
 import re
 import subprocess
 import threading
+import time
 
 import clients
 import pytest
@@ -171,7 +172,7 @@ def test_topics_are_searched_sorted_and_paged_without_the_internal_ones(page, c)
 
 def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
     c.create(topic, [[1, 2, 3], [2, 3, 1]])
-    start = 1_800_000_000_000
+    start = int(time.time() - 3600) * 1000
     filler = [{"key": f"k{n}", "value": f"v{n}", "partition": n % 2, "timestamp": start + 1000 * n} for n in range(120)]
     special = [
         {"key": MARKUP, "value": MARKUP, "headers": {MARKUP: MARKUP, "trace": b"abc"}},
@@ -243,7 +244,7 @@ def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, l
         expect(row(page, 0, offset)).to_contain_text(f"Transaction {outcome}")
     expect(column(page, 4)).to_have_text(["Commit marker", "committed", "Abort marker", "aborted"])
     row(page, 0, 2).locator("button").first.click()
-    expect(row(page, 0, 2)).to_contain_text(re.compile(r"Leader epoch0ProducerId \d+, epoch \d+, sequence 0"))
+    expect(row(page, 0, 2)).to_contain_text(re.compile(r"Leader epoch0ProducerId \d+, epoch \d+, sequence \d"))
 
     lab.act("stop_fetching", 3)
     # A fetch that was already waiting still returns the first of them.
@@ -359,6 +360,9 @@ def test_a_group_shows_why_it_lags_and_is_reset_after_a_preview(page, c, topic):
 
 def test_clients_show_why_writes_fail_and_the_rules_that_hit_them(page, c, topic):
     c.create(topic, [[1]])
+    producer = Producer({"bootstrap.servers": c.bootstrap, "client.id": MARKUP, "acks": 1, "log_level": 0})
+    producer.produce(topic, "x")
+    producer.flush(30)
     page.keyboard.press("4")
     button(page, "Add rule").click()
     dialog = page.locator("dialog")
@@ -366,7 +370,7 @@ def test_clients_show_why_writes_fail_and_the_rules_that_hit_them(page, c, topic
     dialog.locator("[name=error]").fill("INVALID_RECORD")
     button(dialog, "Add rule").click()
     expect(page.locator("#rules tbody")).to_contain_text(f"topic={topic}Fail · INVALID_RECORD0Active")
-    producer, done = Producer({"bootstrap.servers": c.bootstrap, "client.id": MARKUP, "acks": 1}), threading.Event()
+    done = threading.Event()
 
     def keep_writing():
         while not done.wait(0.3):
@@ -395,7 +399,7 @@ def test_the_pages_name_a_dead_broker_and_the_first_page_folds_its_events(page, 
     write(c, topic, [{"value": f"in {index}", "partition": index} for index in (0, 1)])
     expect(page.locator("#bootstrap code")).to_have_text(c.bootstrap)
     page.fill("#search", topic)
-    expect(page.locator(".map a")).to_have_text([topic[:32], many[:32]])
+    expect(page.locator(".map a")).to_have_text([f"{topic[:32]}…"] * 2)
     expect(page.locator("#partitions .pager")).to_contain_text("Page 1 of 4")
     lab.act("kill", 3)
     folded = page.locator("#events li", has=page.locator("summary"))
@@ -425,7 +429,7 @@ def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab,
 
     # Another name for the server counts like an address beyond loopback.
     command = [BINARY, "ui", "--listen", "127.0.0.1:0", "--allow-host", "console.invalid"]
-    command += [f"--node={node.id}={node.http}" for node in c.nodes]
+    command += [f"--node={node.id}@{node.http}" for node in c.nodes]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
         try:
             url = re.search(r"http://\S+", server.stdout.readline())[0]

@@ -138,9 +138,10 @@ impl Lags {
         let mut worst: Vec<_> = self.groups.values().collect();
         worst.sort_by_key(|it| std::cmp::Reverse(it.lag));
         let recorded = worst.into_iter().take(RECORDED_GROUPS).map(|group| {
-            let rows = partitions(summaries[&group.group], &ends).map(|(topic, partition, committed, lag)| {
-                PartitionLag { topic: topic.to_owned(), partition, committed: Some(committed), lag }
-            });
+            let rows =
+                partitions(summaries[&group.group], &ends).map(|(topic, partition, committed, lag)| {
+                    PartitionLag { topic: topic.to_owned(), partition, committed: Some(committed), lag }
+                });
             (group.group.clone(), Recorded { group: group.clone(), partitions: rows.collect() })
         });
         let recorded = recorded.collect();

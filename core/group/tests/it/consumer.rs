@@ -52,6 +52,7 @@ fn an_old_epoch_is_valid_only_for_partitions_that_the_member_has_kept() {
 #[test]
 fn slow_and_silent_members_are_removed() {
     let mut f = revoking();
+    assert_eq!(f.status().rebalances.last().unwrap().took_ms, None);
     f.advance(30);
     assert_eq!(
         (f.beat(beat("a", 2)), f.last_cause()),
@@ -62,6 +63,8 @@ fn slow_and_silent_members_are_removed() {
     assert_eq!(f.status().state, GroupState::Stable);
     f.advance(1);
     assert_eq!((f.status().state, f.last_cause()), (GroupState::Empty, RebalanceCause::SessionTimeout));
+    let durations: Vec<_> = f.status().rebalances.iter().rev().take(3).map(|it| it.took_ms).collect();
+    assert_eq!(durations, [Some(0), Some(0), Some(30_000)]);
 }
 
 #[test]

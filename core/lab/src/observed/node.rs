@@ -11,6 +11,8 @@ use crate::view::{FetcherRate, Role, State};
 /// A node whose last report is older than this is silent.
 const MAX_AGE_MS: u64 = 2000;
 
+/// The time constant of the partitions' rates.
+const RATE_MS: u64 = 4000;
 /// Offsets that were reported further apart than this give no rate.
 const MAX_RATE_MS: u64 = 30_000;
 
@@ -50,6 +52,7 @@ pub struct ObservedNode {
     pub led: BTreeMap<String, Led>,
     /// The rate of each of those that grew.
     pub records_per_s: BTreeMap<String, f64>,
+    averaged_ms: u64,
     /// The groups that it coordinates, as of its last overview.
     pub groups: Vec<GroupSummary>,
     pub(super) growing: BTreeSet<String>,
@@ -92,12 +95,13 @@ impl ObservedNode {
             && let Some(led) = broker.led.take()
         {
             let elapsed = now.saturating_sub(self.counted_at).max(1);
-            let rate = |(key, new): (&String, &Led)| {
+            let grown = |(key, new): (&String, &Led)| {
                 let records = new.log_end - self.led.get(key)?.log_end;
-                (records > 0).then(|| (key.clone(), records as f64 * 1000.0 / elapsed as f64))
+                (records > 0).then(|| (key.clone(), records))
             };
-            self.records_per_s = led.iter().filter(|_| elapsed < MAX_RATE_MS).filter_map(rate).collect();
-            self.growing = self.records_per_s.keys().filter(|_| elapsed < MAX_AGE_MS).cloned().collect();
+            let grown: BTreeMap<_, _> = led.iter().filter_map(grown).collect();
+            self.growing = grown.keys().filter(|_| elapsed < MAX_AGE_MS).cloned().collect();
+            self.average_rates(grown, elapsed);
             (self.led, self.groups) = (led, std::mem::take(&mut broker.groups));
             self.rates = broker.fetchers.iter().map(|fetcher| self.rate(now, fetcher)).collect();
             (self.counters, self.counted_at) = (broker.fetchers.clone(), now);
@@ -109,6 +113,21 @@ impl ObservedNode {
         };
         self.seen_pid = self.process.as_ref().and_then(Process::pid);
         (self.report, self.seen_at, self.error) = (report, Some(now), None);
+    }
+
+    /// Folds the records of the last `elapsed` milliseconds into moving averages.
+    fn average_rates(&mut self, grown: BTreeMap<String, i64>, elapsed: u64) {
+        if elapsed >= MAX_RATE_MS {
+            (self.records_per_s, self.averaged_ms) = Default::default();
+            return;
+        }
+        self.averaged_ms = (self.averaged_ms + elapsed).min(RATE_MS.max(elapsed));
+        let weight = elapsed as f64 / self.averaged_ms as f64;
+        self.records_per_s.values_mut().for_each(|rate| *rate *= 1.0 - weight);
+        for (key, records) in grown {
+            *self.records_per_s.entry(key).or_default() += weight * records as f64 * 1000.0 / elapsed as f64;
+        }
+        self.records_per_s.retain(|_, rate| *rate >= 0.01);
     }
 
     fn rate(&self, now: u64, new: &Fetcher) -> FetcherRate {

@@ -71,7 +71,7 @@ impl Selection {
             let unreadable = |error| format!("the batch at offset {}: {error}", header.base_offset);
             let records = Records::of(&batch).map_err(unreadable)?.with_first_headers(MAX_HEADERS);
             page.bytes += batch.len().max(records.plain().len());
-            let first = page.timestamps.map_or(header.base_timestamp, |(first, _)| first);
+            let first = page.timestamps.map_or(header.max_timestamp, |(first, _)| first);
             page.timestamps = Some((first, header.max_timestamp));
             if !is_internal && self.rules_out(records.plain()) {
                 continue;

@@ -35,7 +35,7 @@ pub(super) struct Page {
     pub(super) matches: VecDeque<Match>,
     /// The offset up to which the page was examined.
     pub(super) next: i64,
-    /// The timestamps of the first and the last record examined.
+    /// Timestamps that the records before the page do not exceed, and that those after it reach.
     pub(super) timestamps: Option<(i64, i64)>,
     pub(super) bytes: usize,
 }

@@ -125,7 +125,7 @@ function clientView(it) {
         ),
       ),
       it.warnings.map(({ code, text }) =>
-        h("p", {}, badge("warn", term("warning", code)), h("span.small", {}, " ", nodeText(text))),
+        h("p", {}, badge("warn", term("warning", code)), h("span.small", {}, " ", nodeText(`It ${text}.`))),
       ),
       !errors.length && !it.warnings.length && badge("ok", t("client.fine")),
     ),

@@ -31,7 +31,7 @@ export function someLinks(names, link, limit = 3) {
 export function pageTitle(page, subject, ...tools) {
   const parent = subject !== null && [h("a.muted", { href: `#/${page}` }, term("page", page)), icon("right")];
   const title = h("h2", {}, subject === null ? term("page", page) : name(subject));
-  return h("div.page-title", {}, h("div.crumbs", {}, parent, title), tools);
+  return h("div.page-title", {}, h("div.crumbs", {}, parent, title), h("div.spread", {}, tools));
 }
 
 /** @param {[string, Child][]} entries Names in the `column` message group, with their values. */

@@ -87,7 +87,7 @@ export function preview(field) {
     const shown = text === null ? hex(bytesOf(field)) : printable(text.replace(/\s+/g, " "), 400);
     const tags = [text === null && "hex", isCut && size(field.size)].filter(Boolean);
     return h(
-      "span.preview",
+      "span.snippet",
       {},
       tags.map((tag) => h("span.tag", {}, tag)),
       h("bdi.mono", {}, shown),
