@@ -60,9 +60,14 @@ def stage(page: Page) -> None:
 def stage_records(page: Page, binary: str) -> None:
     bootstrap = page.inner_text("#bootstrap code")
     items = ("tea", "rice", "soap", "lamp", "rope")
-    orders = [{"id": 1000 + n, "item": items[n % 5], "quantity": n % 4 + 1, "paid": n % 3 > 0} for n in range(40)]
+    orders = [
+        {"id": 1000 + n, "item": items[n % 5], "quantity": n % 4 + 1, "paid": n % 3 > 0} for n in range(40)
+    ]
     lines = "".join(f"customer-{n * 7 % 23}\t{json.dumps(order)}\n" for n, order in enumerate(orders))
-    for command in (["topic", "create", "sales", "--partitions", "3"], ["produce", "sales", "--key-separator", "\t"]):
+    for command in (
+        ["topic", "create", "sales", "--partitions", "3"],
+        ["produce", "sales", "--key-separator", "\t"],
+    ):
         subprocess.run([binary, *command, "-b", bootstrap], input=lines, text=True, check=True)
     page.evaluate("void (location.hash = '/topics/sales')")
     page.locator(".record button").nth(2).click()

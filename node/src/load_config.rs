@@ -99,6 +99,14 @@ pub fn load_config_text(
         value: value.clone(),
         source: Source::CommandLine,
     }));
+    // A variable that a placeholder reads holds a secret, and is a key only by the accident of its name.
+    let values: Vec<String> = given.iter().map(|it| it.value.clone()).collect();
+    given.retain(|it| match &it.source {
+        Source::Environment { variable } if broker_key(&it.key).is_none() => {
+            !values.iter().any(|value| value.contains(&format!(":{variable}}}")))
+        }
+        _ => true,
+    });
     let variables = BTreeMap::from_iter(environment);
     let variable = |name: &str| variables.get(name).cloned();
     let placeholders =

@@ -54,10 +54,16 @@ impl ConfigProviders {
         while let Some((before, after)) = rest.split_once("${")
             && let Some((inner, after)) = after.split_once('}')
         {
+            // A `${` in a password must not make an error quote all that follows it.
+            let is_name = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
+            if inner.contains("${") || !inner.split_once(':').is_some_and(|(name, _)| is_name(name)) {
+                resolved.push_str(&rest[..before.len() + 2]);
+                rest = &rest[before.len() + 2..];
+                continue;
+            }
             let placeholder = format!("${{{inner}}}");
-            let is_placeholder = |(name, _): &(&str, &str)| {
-                self.settings.contains_key(PROVIDERS) || USUAL_NAMES.contains(name)
-            };
+            let is_placeholder =
+                |(name, _): &(&str, &str)| !self.settings.is_empty() || USUAL_NAMES.contains(name);
             resolved.push_str(before);
             resolved.push_str(&match inner.split_once(':').filter(is_placeholder) {
                 Some((name, reference)) => self
@@ -129,5 +135,21 @@ fn allowed(path: &str, roots: Option<&str>) -> Result<PathBuf, String> {
     match roots.split(',').map(str::trim).any(|root| root.starts_with('/') && normal.starts_with(root)) {
         true => Ok(normal),
         false => Err("the provider's allowed.paths excludes the path".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_half_configured_provider_is_an_error_that_quotes_only_its_placeholder() {
+        let mut providers = ConfigProviders::default();
+        providers.set("config.providers.vault.class", "EnvVarConfigProvider");
+        let (value, variable) = (r#"a="x${y" b="literal" c="${vault:PW}""#, &|_: &str| Some("pw".to_owned()));
+        let error = providers.resolve(value, variable).unwrap_err().to_string();
+        assert!(error.starts_with("cannot resolve ${vault:PW}: add vault"), "{error}");
+        providers.set("config.providers", "vault");
+        assert_eq!(providers.resolve(value, variable).unwrap(), r#"a="x${y" b="literal" c="pw""#);
     }
 }

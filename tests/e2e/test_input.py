@@ -109,6 +109,14 @@ def test_binary_records_are_unchanged(node, topic):
     assert consume(node, topic) == records
 
 
+def test_consume_starts_where_the_client_file_says(node, topic, tmp_path):
+    run("produce", topic, "-b", node.kafka, stdin=b"first\n")
+    (tmp_path / "client").write_text("auto.offset.reset=earliest\n")
+    command = ["consume", topic, "--exit-eof", "-b", node.kafka, "--command-config", tmp_path / "client"]
+    assert run(*command).stdout == b"first\n"
+    assert run(*command, "--from", "end").stdout == b""
+
+
 def test_a_vendor_key_warns_and_a_typo_fails(node, tmp_path):
     file = tmp_path / "client.properties"
     command = ["topic", "list", "-b", node.kafka, "--command-config", file, "-o", "json"]

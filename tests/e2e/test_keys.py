@@ -249,6 +249,24 @@ def test_dynamic_settings_replace_a_listeners_stores(s):
     succeeds(s, client)
 
 
+def test_a_missing_dynamic_trust_store_does_not_fall_back_to_a_wider_one(s):
+    key, client = "listener.name.ssl.ssl.truststore.location", s.java("SSL")
+    shutil.copy(s / "stranger.crt", s / "strict.crt")
+    succeeds(s, client)
+    with logs(s, "Listener SSL loaded"):
+        assert configure(s.node, 4, "1", **{key: s / "strict.crt"})[0] == 0
+    fails(s, client)
+    os.remove(s / "strict.crt")
+    with logs(s, "trusts no certificate"):
+        s.node.stop()
+        s.node.start()
+        s.node.ready()
+    fails(s, client)
+    with logs(s, "Listener SSL loaded"):
+        assert configure(s.node, 4, "1", **{key: None})[0] == 0
+    succeeds(s, client)
+
+
 def test_a_kerberos_setting_is_stored_with_a_warning(s):
     with logs(s, "Kerberos is not implemented"):
         assert configure(s.node, 4, "1", **{"sasl.kerberos.min.time.before.relogin": "1"})[0] == 0

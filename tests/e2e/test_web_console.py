@@ -173,7 +173,10 @@ def test_topics_are_searched_sorted_and_paged_without_the_internal_ones(page, c)
 def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
     c.create(topic, [[1, 2, 3], [2, 3, 1]])
     start = int(time.time() - 3600) * 1000
-    filler = [{"key": f"k{n}", "value": f"v{n}", "partition": n % 2, "timestamp": start + 1000 * n} for n in range(120)]
+    filler = [
+        {"key": f"k{n}", "value": f"v{n}", "partition": n % 2, "timestamp": start + 1000 * n}
+        for n in range(120)
+    ]
     special = [
         {"key": MARKUP, "value": MARKUP, "headers": {MARKUP: MARKUP, "trace": b"abc"}},
         {"key": b"\xff\x00", "value": bytes(range(256))},
@@ -183,14 +186,19 @@ def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
     write(c, topic, filler + [it | {"partition": 0, "timestamp": start + 500_000} for it in special])
     go(page, f"/topics/{topic}")
     keys = column(page, 3)
-    expect(keys).to_have_text(["gone", "json", "hexff 00", SHOWN_MARKUP, *(f"k{n}" for n in range(119, 73, -1))])
+    expect(keys).to_have_text(
+        ["gone", "json", "hexff 00", SHOWN_MARKUP, *(f"k{n}" for n in range(119, 73, -1))]
+    )
     for offset in range(60, 64):
         row(page, 0, offset).locator("button").first.click()
     expect(row(page, 0, 60).locator("[data-part=value] pre")).to_have_text(SHOWN_MARKUP)
     expect(row(page, 0, 60).locator(".headers dd")).to_have_text([SHOWN_MARKUP, "abc"])
     expect(row(page, 0, 61).locator("[data-part=value] pre")).to_contain_text("0000f0  f0 f1 f2")
     value = row(page, 0, 62).locator("[data-part=value]")
-    assert value.locator("pre").inner_text() == '{\n  "id": 12345678901234567890,\n  "a": [],\n  "<b>": "x\\"y"\n}'
+    assert (
+        value.locator("pre").inner_text()
+        == '{\n  "id": 12345678901234567890,\n  "a": [],\n  "<b>": "x\\"y"\n}'
+    )
     button(value, "Hex").click()
     expect(value.locator("pre")).to_contain_text("7b 22 69 64")
     expect(row(page, 0, 63)).to_contain_text("null (tombstone)")
@@ -200,14 +208,21 @@ def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
     button(page, "Show more").click()
     expect(keys).to_have_count(100)
 
-    for label, text, found in [("Key", "k77", "k77"), ("Value", "v119", "k119"), ("Header", "trace=ab", SHOWN_MARKUP)]:
+    for label, text, found in [
+        ("Key", "k77", "k77"),
+        ("Key", '"k7"', "k7"),
+        ("Value", "v119", "k119"),
+        ("Header", "trace=ab", SHOWN_MARKUP),
+    ]:
         page.get_by_label(f"{label} contains").fill(text)
         page.keyboard.press("Enter")
         expect(keys).to_have_text([found])
         page.get_by_label(f"{label} contains").fill("")
     go(page, f"/topics/{topic}/records?from=offset&partition=1&offset=57")
     expect(keys).to_have_text(["k115", "k117", "k119"])
-    local = page.evaluate("ms => new Date(ms - new Date(ms).getTimezoneOffset() * 6e4).toISOString()", start + 118_000)
+    local = page.evaluate(
+        "ms => new Date(ms - new Date(ms).getTimezoneOffset() * 6e4).toISOString()", start + 118_000
+    )
     go(page, f"/topics/{topic}/records?from=time&time={local[:19]}&key=k")
     expect(keys).to_have_text(["k118", "k119"])
 
@@ -215,7 +230,12 @@ def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
 def test_a_record_of_ten_megabytes_is_previewed_and_downloaded(page, c, lab, topic):
     c.create(topic, [[1, 2]], max_message_bytes=11_000_000)
     value = b"SECRET-CONTENT " + base64.b64encode(random.randbytes(7_500_000))
-    write(c, topic, [{"value": "before"}, {"value": value}, {"value": "after"}], **{"message.max.bytes": 11_000_000})
+    write(
+        c,
+        topic,
+        [{"value": "before"}, {"value": value}, {"value": "after"}],
+        **{"message.max.bytes": 11_000_000},
+    )
     go(page, f"/topics/{topic}")
     expect(column(page, 4)).to_contain_text(["after", "10 MBSECRET-CONTENT", "before"])
     row(page, 0, 1).locator("button").first.click()
@@ -235,7 +255,10 @@ def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, l
     expect(page.locator("#scan")).to_contain_text("Following")
     producer = Producer({"bootstrap.servers": c.bootstrap, "transactional.id": topic})
     producer.init_transactions(60)
-    for offset, end, outcome in [(0, producer.abort_transaction, "aborted"), (2, producer.commit_transaction, "committed")]:
+    for offset, end, outcome in [
+        (0, producer.abort_transaction, "aborted"),
+        (2, producer.commit_transaction, "committed"),
+    ]:
         producer.begin_transaction()
         producer.produce(topic, outcome)
         producer.flush(60)
@@ -244,7 +267,9 @@ def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, l
         expect(row(page, 0, offset)).to_contain_text(f"Transaction {outcome}")
     expect(column(page, 4)).to_have_text(["Commit marker", "committed", "Abort marker", "aborted"])
     row(page, 0, 2).locator("button").first.click()
-    expect(row(page, 0, 2)).to_contain_text(re.compile(r"Leader epoch0ProducerId \d+, epoch \d+, sequence \d"))
+    expect(row(page, 0, 2)).to_contain_text(
+        re.compile(r"Leader epoch0ProducerId \d+, epoch \d+, sequence \d")
+    )
 
     lab.act("stop_fetching", 3)
     # A fetch that was already waiting still returns the first of them.
@@ -270,7 +295,9 @@ def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, l
 def test_continued_scans_return_each_match_once(c, lab, topic, oldest_first):
     c.create(topic, [[1], [2], [3]])
     for codec in ("none", "zstd", "gzip"):
-        records = [{"key": f"{codec}-{n}", "value": "x" * (n % 7 * 300), "partition": n % 3} for n in range(3000)]
+        records = [
+            {"key": f"{codec}-{n}", "value": "x" * (n % 7 * 300), "partition": n % 3} for n in range(3000)
+        ]
         write(c, topic, records, **{"compression.type": codec, "batch.size": 20_000})
     found, position = [], {}
     while position.get("ranges") != {}:
@@ -317,6 +344,25 @@ def test_a_bad_scan_is_explained(c, lab, topic, body, status, text):
     c.create(topic, [[1]])
     with lab.open("POST", "/v1/records", {"topic": topic} | body) as response:
         assert (response.status, text in json.load(response)["error"]) == (status, True)
+
+
+def test_old_positions_do_not_apply_to_a_topic_that_was_created_again(c, lab, topic):
+    c.create(topic, [[1]])
+    write(c, topic, [{"value": "old"}] * 10)
+    commit(c, topic, topic, 99)
+    path = f"/v1/group?name={topic}"
+    eventually("the offset is named", lambda: "beyond_end" in str(lab.call("GET", path)["obstacles"]), 60)
+    _, end = scan(lab, topic=topic, limit=1)
+    lab.call("DELETE", f"/v1/topic?name={topic}")
+    c.create(topic, [[1]])
+    commit(c, topic, topic, 0)
+    for route, body, text in [
+        ("records", {"topic": topic, "topic_id": end["topic_id"]}, "created again"),
+        (f"group/offsets?name={topic}", {"apply": {"topic": topic, "offsets": [[0, 10]]}}, "preview again"),
+    ]:
+        with lab.open("POST", f"/v1/{route}", body) as response:
+            assert (response.status, text in json.load(response)["error"]) == (409, True)
+    assert commit(c, topic, topic, None) == 0
 
 
 def test_a_group_shows_why_it_lags_and_is_reset_after_a_preview(page, c, topic):
@@ -386,6 +432,9 @@ def test_clients_show_why_writes_fail_and_the_rules_that_hit_them(page, c, topic
         expect(client.locator(".findings .badge")).to_contain_text(["INVALID_RECORD", "Can lose records"])
         expect(page.locator("#rules tbody")).to_contain_text(re.compile(r"INVALID_RECORD[1-9]\d*Active"))
         web.assert_accessible(page)
+        page.locator(".failure a").click()
+        expect(page.locator(".figures")).to_contain_text("Rejects writes")
+        page.go_back()
         page.locator("#rules").get_by_role("button", name="Remove").click()
         expect(page.locator("#rules")).to_contain_text("No rules")
     finally:
@@ -408,23 +457,35 @@ def test_the_pages_name_a_dead_broker_and_the_first_page_folds_its_events(page, 
 
     go(page, f"/topics?search={topic}")
     expect(page.locator("#topics tbody tr")).to_contain_text(["No leader 1/221≥ 1", "Under-replicated 40/40"])
+    go(page, "/clients")
+    expect(page.locator("main")).to_contain_text("Broker 3 did not respond")
     go(page, f"/topics/{topic}")
     expect(page.locator("#records")).to_contain_text(f"1 partition was not read{topic}-1: it has no leader")
     expect(column(page, 4)).to_have_text(["in 0"])
-    go(page, "/clients")
-    expect(page.locator("main")).to_contain_text("Broker 3 did not respond")
+    lab.act("start", 3)
+    lab.until("a leader", lambda tables: tables["partitions"][f"{topic}:1"]["status"] == "healthy")
+    button(page, "Continue the scan").click()
+    expect(column(page, 4)).to_have_text(["in 0", "in 1"])
 
 
 def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab, topic):
     c.create(topic, [[1]])
     write(c, topic, [{"value": "private"}])
-    changes = [("POST", "topics"), ("PATCH", "topic"), ("DELETE", "topic"), ("POST", "topic/records"), ("POST", "group/offsets")]
+    changes = [
+        ("POST", "topics"),
+        ("PATCH", "topic"),
+        ("DELETE", "topic"),
+        ("POST", "topic/records"),
+        ("POST", "group/offsets"),
+    ]
     for method, path in changes:
         with request(lab.address, method, f"/v1/{path}?name={topic}", {}) as response:
             assert json.load(response)["code"] == "bad_key"
     with request(lab.address, "POST", "/v1/records", {"topic": topic}) as response:
         assert base64.b64encode(b"private") in response.read()
-    with request(lab.address, "POST", "/v1/records", {"topic": topic}, {"Origin": "http://example.invalid"}) as response:
+    with request(
+        lab.address, "POST", "/v1/records", {"topic": topic}, {"Origin": "http://example.invalid"}
+    ) as response:
         assert response.status == 403
 
     # Another name for the server counts like an address beyond loopback.

@@ -62,4 +62,5 @@ def assert_accessible(page):
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text())
     violations = page.evaluate("axe.run({preload: false, resultTypes: ['violations']})")["violations"]
-    assert [(node["html"], node["failureSummary"]) for rule in violations for node in rule["nodes"]] == []
+    found = [(node["html"], node["failureSummary"]) for rule in violations for node in rule["nodes"]]
+    assert not found, found

@@ -59,7 +59,9 @@ def content_ms(browser: Browser, url: str, selector: str) -> list[int]:
             page = context.new_page()
             time.sleep(IDLE_SECONDS)
             page.goto(url, wait_until="commit")
-            drawn = page.wait_for_function("it => document.querySelector(it) && performance.now()", arg=selector)
+            drawn = page.wait_for_function(
+                "it => document.querySelector(it) && performance.now()", arg=selector
+            )
             times.append(round(drawn.json_value()))
     return sorted(times)
 

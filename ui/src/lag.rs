@@ -24,6 +24,8 @@ pub(crate) struct GroupLag {
     pub(crate) state: String,
     pub(crate) members: usize,
     pub(crate) lag: Option<i64>,
+    /// Whether `lag` lacks partitions that no leader has reported.
+    partial: bool,
     pub(crate) topics: Vec<String>,
     #[serde(skip)]
     pub(crate) coordinator: i32,
@@ -113,10 +115,11 @@ impl Lags {
                 if !is_current && (is_replaced || self.groups.contains_key(&group.id)) {
                     continue;
                 }
-                let (mut lag, mut committed) = (None, 0_i64);
+                let (mut lag, mut committed, mut partial) = (None, 0_i64, false);
                 for (_, _, offset, behind) in partitions(group, &ends) {
                     lag = lag.into_iter().chain(behind).reduce(i64::saturating_add);
                     committed = committed.saturating_add(offset);
+                    partial |= behind.is_none() && offset >= 0;
                     self.offsets += 1;
                 }
                 let is_known = is_current && view.responds(broker);
@@ -125,6 +128,7 @@ impl Lags {
                     state: if is_known { group.state.to_string() } else { UNKNOWN.to_owned() },
                     members: group.members,
                     lag,
+                    partial,
                     topics: group.offsets.iter().map(|(topic, ..)| topic.clone()).collect(),
                     coordinator: broker,
                     committed,
@@ -152,7 +156,7 @@ impl Lags {
     fn sample(&mut self, now: u64) {
         self.history.retain(|id, _| self.groups.contains_key(id));
         for group in self.groups.values().filter(|it| it.state != UNKNOWN).take(MAX_SAMPLED_GROUPS) {
-            let Some(lag) = group.lag else { continue };
+            let Some(lag) = group.lag.filter(|_| !group.partial) else { continue };
             let samples = self.history.entry(group.group.clone()).or_default();
             if samples.back().is_some_and(|last| last.time_ms / SAMPLE_MS == now / SAMPLE_MS) {
                 samples.pop_back();

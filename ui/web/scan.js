@@ -26,12 +26,14 @@ import { update } from "./store.js";
  *
  * @typedef {{scanned: number, total: number, bytes: number, ms: number, max_bytes: number, max_ms: number}} Progress
  * @typedef {Progress & {reason: string, remaining: Record<string, number[]>, ends: Record<string, number>,
- *   unavailable: number, problems: [number, string][]}} End
+ *   topic_id: string | null, unavailable: number, problems: [number, string][]}} End
  */
 
 export const PAGE_RECORDS = 50;
 export const MAX_RECORDS = 500;
 const FOLLOW_MS = 1000;
+/** Bounds the cost of looking at unsettled records again, which lasts for as long as a replica is down. */
+const REFRESH_OFFSETS = 500;
 
 /** @param {LogRecord} record */
 export const recordId = (record) => `${record.partition}:${record.offset}`;
@@ -108,7 +110,7 @@ export class Scan {
   /** Continues where the scan stopped. A full list starts anew from there. */
   more() {
     if (this.records.length + PAGE_RECORDS > MAX_RECORDS) this.records = [];
-    this.#scan({ ranges: this.end?.remaining });
+    this.#scan({ ranges: this.end?.remaining, topic_id: this.end?.topic_id });
     update();
   }
 
@@ -134,31 +136,64 @@ export class Scan {
     this.error = error instanceof RequestError ? error : new RequestError(t("error.network"), "network");
   }
 
-  /** Scans what is new, and again what may have changed: a commit, an abort, a replica's copy or a truncation. */
+  /** @param {object} position */
+  async #collect(position) {
+    /** @type {LogRecord[]} */
+    const found = [];
+    const request = { ...this.request, ...position, topic_id: this.end?.topic_id, limit: 2 * PAGE_RECORDS };
+    const end = await run(
+      request,
+      this.#controller.signal,
+      (line) => line.type === "record" && found.push(line),
+    );
+    return { found, end };
+  }
+
+  /** Reads again what may have changed through a commit, an abort, a replica's copy or a truncation. */
+  async #refresh() {
+    /** @type {Record<string, number[]>} */
+    const ranges = {};
+    for (const { partition, offset } of this.records
+      .filter(isUnsettled)
+      .sort((a, b) => b.offset - a.offset)) {
+      const range = (ranges[partition] ??= [offset, offset + 1]);
+      if (range[1] - offset <= REFRESH_OFFSETS) range[0] = offset;
+    }
+    if (!Object.keys(ranges).length) return;
+    const { found, end } = await this.#collect({ ranges });
+    /** @param {LogRecord} it */
+    const wasRead = ({ partition, offset }) =>
+      partition in ranges &&
+      offset >= (end.remaining[partition]?.[1] ?? ranges[partition][0]) &&
+      offset < ranges[partition][1];
+    this.#merge(
+      found,
+      this.records.filter((it) => !wasRead(it)),
+    );
+  }
+
+  /** @param {LogRecord[]} found @param {LogRecord[]} kept */
+  #merge(found, kept) {
+    const unique = new Map([...kept, ...found].map((it) => [recordId(it), it]));
+    const sorted = [...unique.values()].sort(
+      (a, b) => b.timestamp - a.timestamp || a.partition - b.partition || b.offset - a.offset,
+    );
+    this.records = sorted.slice(0, 2 * PAGE_RECORDS);
+  }
+
   async #follow() {
     const { signal } = this.#controller;
-    const ends = { ...this.end?.ends };
+    const since = { ...this.end?.ends };
     while (!signal.aborted && this.error?.code !== "bad_key") {
       await new Promise((resolve) => setTimeout(resolve, FOLLOW_MS));
       if (document.hidden) continue;
-      const since = { ...ends };
-      for (const it of this.records.filter(isUnsettled)) {
-        since[it.partition] = Math.min(since[it.partition] ?? it.offset, it.offset);
-      }
-      /** @type {LogRecord[]} */
-      const found = [];
       try {
-        const request = { ...this.request, since, limit: 2 * PAGE_RECORDS };
-        const end = await run(request, signal, (line) => line.type === "record" && found.push(line));
-        const unread = Object.entries(end.remaining);
-        this.skipped ||= unread.some(([partition, [, until]]) => until > (ends[partition] ?? 0));
-        /** @param {LogRecord} it */
-        const isReplaced = ({ partition, offset }) =>
-          offset >= Math.min(end.ends[partition], end.remaining[partition]?.[1] ?? since[partition] ?? 0);
-        const kept = this.records.filter((it) => !isReplaced(it));
-        const merged = [...found, ...kept].sort((a, b) => b.timestamp - a.timestamp);
-        Object.assign(this, { records: merged.slice(0, 2 * PAGE_RECORDS), end, error: null });
-        Object.assign(ends, end.ends);
+        await this.#refresh();
+        const { found, end } = await this.#collect({ since });
+        this.skipped ||= Object.keys(end.remaining).some((partition) => partition in end.ends);
+        this.#merge(found, this.records);
+        Object.assign(this, { end, error: null });
+        Object.assign(since, end.ends);
       } catch (error) {
         if (!signal.aborted) this.#fail(error);
       }

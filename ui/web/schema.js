@@ -77,6 +77,7 @@ export const META = {
           topic: string,
           partition: number,
           error: string,
+          why: optional(string),
           count: number,
           ms_ago: number,
         }),

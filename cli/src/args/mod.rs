@@ -396,14 +396,14 @@ pub(crate) struct Consume {
     #[arg(short, long, value_name = "GROUP", conflicts_with_all = ["partition", "to"])]
     pub(crate) group: Option<String>,
     /// Start position: beginning, end, an offset, -N (N records before the end) or @MS (a Unix time)
+    /// [default: end, unless auto.offset.reset is earliest]
     #[arg(
         long,
         value_name = "POSITION",
-        default_value = "end",
         value_parser = position,
         allow_hyphen_values = true
     )]
-    pub(crate) from: Position,
+    pub(crate) from: Option<Position>,
     /// Stop before this position: an offset, or end for the current end offset
     #[arg(long, value_name = "POSITION", value_parser = position)]
     pub(crate) to: Option<Position>,

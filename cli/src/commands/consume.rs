@@ -35,6 +35,15 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
     })
 }
 
+fn start(args: &Consume) -> Position {
+    args.from.unwrap_or_else(|| {
+        match args.connection.setting("auto.offset.reset").as_deref().map(str::trim) {
+            Some("earliest") => Position::Beginning,
+            _ => Position::End,
+        }
+    })
+}
+
 fn settings<'a>(args: &'a Consume, more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     let isolation = args.isolation_level.as_deref().map(|level| ("isolation.level", level));
     [&[("allow.auto.create.topics", "false")], isolation.as_slice(), more].concat()
@@ -92,7 +101,7 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
 }
 
 async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: Interrupts) -> Outcome {
-    let reset = match args.from {
+    let reset = match start(args) {
         Position::Beginning => "earliest",
         Position::End => "latest",
         _ => {
@@ -264,7 +273,7 @@ async fn offsets(
 
 async fn starts(args: &Consume, client: &Client, partitions: &[i32]) -> Outcome<BTreeMap<i32, Start>> {
     let everywhere = |start: Start| Ok(partitions.iter().map(|partition| (*partition, start)).collect());
-    match args.from {
+    match start(args) {
         Position::Beginning => everywhere(Start::Earliest),
         Position::End => everywhere(Start::Latest),
         Position::Offset(offset) => everywhere(Start::At(Offset(offset))),

@@ -5,6 +5,7 @@ use std::path::Path;
 use minikafka_model::config::SecurityProtocol;
 use minikafka_security::sasl::JaasFile;
 
+use super::settings::has_default_data;
 use super::sources::{INTER_BROKER, Sources, properties_text};
 
 /// Where users mount files, in order of precedence.
@@ -57,9 +58,14 @@ pub(super) fn read_indirect_variables(sources: &mut Sources) -> Result<(), Strin
             sources.env.insert(name.to_owned(), value);
         }
     }
+    let has_data = sources.key("log.dir").is_some() || has_default_data(sources);
     for (variable, key) in ALIASES {
-        if let Some(value) = sources.take(variable) {
-            sources.or(key, &value);
+        match sources.take(variable) {
+            Some(_) if key == "log.dirs" && has_data => {
+                sources.warnings.push(format!("{variable} is ignored, because the data is elsewhere; set KAFKA_LOG_DIRS to use another directory"));
+            }
+            Some(value) => drop(sources.or(key, &value)),
+            None => {}
         }
     }
     Ok(())
@@ -79,7 +85,7 @@ pub(super) fn secure(sources: &mut Sources) -> Result<String, String> {
     let protocol = sources.protocol(listener.as_deref().unwrap_or("CLIENT"));
     let chosen = sources.take("KAFKA_CLIENT_SASL_MECHANISM");
     if let Some((user, password)) = users(sources)?.first().filter(|_| protocol.uses_sasl()) {
-        let enabled = sources.key(MECHANISMS).unwrap_or_default();
+        let enabled = sources.key(SCRAM_USERS).unwrap_or_default();
         let strongest = ["SCRAM-SHA-512", "SCRAM-SHA-256"].into_iter().find(|it| enabled.contains(it));
         let mechanism = chosen.unwrap_or_else(|| strongest.unwrap_or("PLAIN").to_owned());
         let module = if mechanism == "PLAIN" { "plain.Plain" } else { "scram.Scram" };
@@ -161,14 +167,17 @@ fn users(sources: &mut Sources) -> Result<Vec<User>, String> {
     if !is_used(sources) || (listeners.is_empty() && (names.is_empty() || !is_dedicated_controller)) {
         return Ok(Vec::new());
     }
-    let mechanisms = match sources.has_key_ending(MECHANISMS) {
-        true => sources.key(MECHANISMS).unwrap_or_default(),
-        false => sources.or(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
-    };
-    let named =
-        JaasFile::from_environment(&|name| sources.variable(name)).filter(|it| Path::new(&it.path).exists());
+    let mut mechanisms = sources.values_of_keys_ending(MECHANISMS).join(",");
+    if mechanisms.is_empty() {
+        mechanisms = sources.or(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+    }
+    // Bitnami's scripts would generate the file in their own directory. Any other must have been mounted.
+    let named = JaasFile::from_environment(&|name| sources.variable(name))
+        .filter(|it| Path::new(&it.path).exists() || !Path::new(&it.path).starts_with("/opt/bitnami"));
+    let mut has_known_password = false;
     let mounted = sources.find(CONFIG_DIRECTORIES.map(|directory| format!("{directory}/kafka_jaas.conf")));
-    let lacks_plain_users = mechanisms.contains("PLAIN") && !sources.has_key_ending("sasl.jaas.config");
+    let lacks_plain_users =
+        mechanisms.contains("PLAIN") && sources.values_of_keys_ending("sasl.jaas.config").is_empty();
     if lacks_plain_users && names.is_empty() {
         // The node reads a file that KAFKA_OPTS names.
         if let (None, Some(path)) = (&named, mounted.clone()) {
@@ -178,8 +187,10 @@ fn users(sources: &mut Sources) -> Result<Vec<User>, String> {
         if named.is_some() || mounted.is_some() {
             return Ok(Vec::new());
         }
-        names.push("user".to_owned());
-        if passwords.is_empty() {
+        let has_scram_users = sources.key(SCRAM_USERS).is_some();
+        names.extend((!has_scram_users).then(|| "user".to_owned()));
+        if passwords.is_empty() && !has_scram_users {
+            has_known_password = true;
             passwords.push("bitnami".to_owned());
             sources.warnings.push(
                 "as in Bitnami's image, `user` logs in with a password that everyone knows; set \
@@ -219,7 +230,8 @@ fn users(sources: &mut Sources) -> Result<Vec<User>, String> {
             clients.iter().chain(broker).map(|(name, it)| format!("{mechanism}=[name={name},password={it}]")),
         );
     }
-    if !credentials.is_empty() {
+    // A SCRAM credential is stored, so it would outlast the variables that replace the known password.
+    if !credentials.is_empty() && !has_known_password {
         sources.or(SCRAM_USERS, &credentials.join(";"));
     }
     Ok(clients)

@@ -25,7 +25,9 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
     let (advertised, given) = (sources.key(ADVERTISED), sources.key(LISTENERS));
     let from_advertised =
         advertised.iter().flat_map(|it| split(it)).map(|(name, _, port)| format!("{name}://:{port}"));
-    let default = (advertised.is_none() && role.is_broker()).then(|| format!("PLAINTEXT://:{KAFKA_PORT}"));
+    // `port`, `advertised.port` and `advertised.host.name` are from before Kafka 3.
+    let port = sources.key("port").unwrap_or_else(|| KAFKA_PORT.to_string());
+    let default = (advertised.is_none() && role.is_broker()).then(|| format!("PLAINTEXT://:{port}"));
     let listeners = sources.or(LISTENERS, &from_advertised.chain(default).collect::<Vec<_>>().join(","));
     let controllers = sources.or("controller.listener.names", "CONTROLLER");
     let controller = controllers.split(',').next().unwrap_or_default().trim();
@@ -45,12 +47,16 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
     if role.is_broker() {
         // Kafka advertises the host name for a listener without a host. An unconfigured single node
         // advertises localhost instead, because its clients connect through a published port.
-        let is_unconfigured = advertised.is_none() && given.is_none() && !bitnami::is_used(sources);
+        let is_on_network = bitnami::is_used(sources) && sources.key("zookeeper.connect").is_some();
+        let is_unconfigured = advertised.is_none() && given.is_none() && !is_on_network;
+        let advertised_port = sources.key("advertised.port").filter(|_| given.is_none());
         let host = if is_unconfigured && is_alone(sources, role) { "localhost" } else { host };
         let host =
             sources.key("advertised.host.name").filter(|_| advertised.is_none()).unwrap_or(host.to_owned());
         let addresses = advertised.unwrap_or_else(|| {
-            let all = of_broker.iter().map(|(name, host, port)| format!("{name}://{host}:{port}"));
+            let all = of_broker.iter().map(|(name, host, port)| {
+                format!("{name}://{host}:{}", advertised_port.as_deref().unwrap_or(port))
+            });
             all.collect::<Vec<_>>().join(",")
         });
         if addresses.contains(NO_HOST) {

@@ -75,6 +75,10 @@ pub(crate) fn complete(
     let mut sources = Sources::new(env, file.unwrap_or_default(), root);
     bitnami::read_indirect_variables(&mut sources)?;
     let role = Role::parse(&sources.or("process.roles", "broker,controller"))?;
+    // ZooKeeper would have generated this id for the first broker.
+    if sources.key("broker.id").as_deref() == Some("-1") {
+        sources.set("broker.id", sources.key("node.id").unwrap_or_else(|| "1001".to_owned()));
+    }
     let id = sources.key("broker.id").unwrap_or_else(|| "1".to_owned());
     let id = sources.or("node.id", &id);
     let cluster = CLUSTER_NAMES.map(|name| sources.take(name)).into_iter().flatten().next();
@@ -88,8 +92,7 @@ pub(crate) fn complete(
         None => drop(sources.or("minikafka.cluster.id", CLUSTER_ID)),
     }
     if sources.key("log.dir").is_none() {
-        let is_formatted = sources.find([format!("{DATA}/meta.properties")]).is_some();
-        let mounted = bitnami::mounted_data_directory(&sources).filter(|_| !is_formatted);
+        let mounted = bitnami::mounted_data_directory(&sources).filter(|_| !has_default_data(&sources));
         sources.or("log.dirs", mounted.as_deref().unwrap_or(DATA));
     }
     sources.or("minikafka.http.listen", CONTAINER_HTTP);
@@ -111,6 +114,11 @@ pub(crate) fn complete(
         format!("{file}# The image's defaults, completed from the environment.\n{}", sources.derived_text());
     let consumed_variables = sources.consumed.into_iter().collect();
     Ok(Settings { role, properties, client_properties, consumed_variables, warnings: sources.warnings })
+}
+
+/// Whether a node has used the default data directory before.
+pub(super) fn has_default_data(sources: &Sources) -> bool {
+    sources.find([format!("{DATA}/meta.properties")]).is_some()
 }
 
 /// Makes this node the only voter if none is configured. Since Kafka 4, a configuration may name only a
@@ -138,10 +146,9 @@ fn drop_unused_variables(sources: &mut Sources) {
     let names = IGNORED_VARIABLES.iter().copied().chain((!names_jaas_file).then_some("KAFKA_OPTS"));
     let unused: Vec<&str> = names.filter(|name| sources.take(name).is_some()).collect();
     if !unused.is_empty() {
-        sources.warnings.push(format!(
-            "{} configure the JVM or another image and have no effect here",
-            unused.join(", ")
-        ));
+        sources
+            .warnings
+            .push(format!("ignoring what configures the JVM or another image: {}", unused.join(", ")));
     }
     for (name, value) in &sources.env {
         let Some(key) = key_of_variable(name) else { continue };

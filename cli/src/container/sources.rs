@@ -86,13 +86,11 @@ impl Sources {
             .or_else(|| self.file.get(key).cloned())
     }
 
-    /// Whether any key with this ending is set, with or without a listener's prefix.
-    pub(super) fn has_key_ending(&self, ending: &str) -> bool {
-        let variables = self.env.keys().filter(|name| self.variable(name).is_some());
-        variables
-            .filter_map(|name| key_of_variable(name))
-            .chain(self.file.keys().cloned())
-            .any(|it| it.ends_with(ending))
+    /// The values of all keys with this ending, with or without a listener's prefix.
+    pub(super) fn values_of_keys_ending(&self, ending: &str) -> Vec<String> {
+        let given = self.env.keys().filter_map(|name| key_of_variable(name)).chain(self.file.keys().cloned());
+        let keys = given.chain(self.derived.iter().map(|(key, _)| key.clone()));
+        keys.filter(|key| key.ends_with(ending)).filter_map(|key| self.key(&key)).collect()
     }
 
     pub(super) fn is_derived(&self, key: &str) -> bool {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use minikafka_model::config::{Resolved, STORE_KEYS, keys};
 use parking_lot::Mutex;
@@ -21,6 +22,8 @@ type Values = BTreeMap<String, String>;
 /// The inode, size and change time of each store's file.
 type FileVersions = [Option<(u64, u64, i64, i64)>; 2];
 
+/// Stores that were rejected are tried again, because a certificate may have become valid.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const LOCATIONS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
 
 /// The current TLS settings of a listener.
@@ -43,6 +46,8 @@ struct State {
     overrides: Values,
     /// The files as of the last attempt to load them.
     versions: FileVersions,
+    /// When that attempt failed, and why.
+    failure: Option<(Instant, String)>,
 }
 
 impl fmt::Debug for ListenerTls {
@@ -58,6 +63,7 @@ impl From<TlsSettings> for ListenerTls {
             previous: None,
             overrides: Values::new(),
             versions: [None; 2],
+            failure: None,
         };
         ListenerTls { source: None, state: Mutex::new(state) }
     }
@@ -80,7 +86,8 @@ impl ListenerTls {
     pub fn current(&self) -> Arc<TlsSettings> {
         let mut state = self.state.lock();
         if let Some(source) = &self.source
-            && source.versions(&state.overrides) != state.versions
+            && (source.versions(&state.overrides) != state.versions
+                || state.failure.as_ref().is_some_and(|(at, _)| at.elapsed() >= RETRY_INTERVAL))
         {
             state.reload(source, true);
         }
@@ -108,8 +115,15 @@ impl ListenerTls {
         let Some(source) = &self.source else { return };
         let (mut state, overrides) = (self.state.lock(), source.overrides(dynamic));
         if state.overrides != overrides {
-            state.overrides = overrides;
+            let trust = |values: &Values| values.clone().split_off("ssl.truststore.");
+            let replaces_trust = trust(&state.overrides) != trust(&overrides);
+            (state.overrides, state.failure) = (overrides, None);
             state.reload(source, false);
+            // After a restart, the old trust store is that of the file, which may admit more than was meant.
+            if replaces_trust && state.failure.is_some() {
+                tracing::error!("Listener {} trusts no certificate until its stores load", source.listener);
+                state.settings = Arc::new(state.settings.trusting_nobody());
+            }
         }
     }
 
@@ -121,7 +135,9 @@ impl ListenerTls {
 
 impl State {
     fn reload(&mut self, source: &Source, compare: bool) {
-        self.versions = source.versions(&self.overrides);
+        let (versions, failure) = (source.versions(&self.overrides), self.failure.take());
+        let reported = failure.filter(|_| versions == self.versions).map(|(_, error)| error);
+        self.versions = versions;
         match source.load(&self.overrides, &self.settings, compare) {
             Ok(settings) => {
                 tracing::info!("Listener {} loaded its key store and trust store again", source.listener);
@@ -130,7 +146,15 @@ impl State {
                 }
                 self.settings = Arc::new(settings);
             }
-            Err(error) => tracing::warn!("Listener {} keeps its old stores: {error}", source.listener),
+            Err(error) => {
+                if reported != Some(error.to_string()) {
+                    let listener = &source.listener;
+                    tracing::warn!(
+                        "Listener {listener} keeps its old stores, the trust store included: {error}"
+                    );
+                }
+                self.failure = Some((Instant::now(), error.to_string()));
+            }
         }
     }
 }

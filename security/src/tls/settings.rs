@@ -135,6 +135,10 @@ impl TlsSettings {
         self.identity.as_ref()?.cert.first()
     }
 
+    pub(super) fn trusting_nobody(&self) -> TlsSettings {
+        TlsSettings { trust: Some(Arc::default()), ..self.clone() }
+    }
+
     pub(super) fn has_trust(&self) -> bool {
         self.trust.is_some()
     }

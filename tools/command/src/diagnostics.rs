@@ -85,6 +85,15 @@ impl Connection {
         ))
     }
 
+    /// Returns a client setting from `-X` or the configuration file. A pipe is not read, because it could not be
+    /// read again.
+    pub fn setting(&self, name: &str) -> Option<String> {
+        let file = self.command_config.iter().filter(|file| file.is_file());
+        let lines = file.filter_map(|file| read_text(file).ok()).flat_map(|text| properties::parse(&text));
+        let given = lines.map(|(_, key, value)| (key, value)).chain(self.set.iter().cloned());
+        given.rev().find(|(key, _)| key == name).map(|(_, value)| value)
+    }
+
     /// Returns the bootstrap servers in effect: from `-X`, `-b`, the configuration file or the default. The
     /// list is empty if the file cannot be read again, as with a pipe.
     pub fn servers(&self) -> String {

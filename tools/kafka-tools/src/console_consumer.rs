@@ -103,7 +103,7 @@ struct Subscription {
 
 enum Topics {
     One(String),
-    Like(TopicFilter),
+    Like(Box<TopicFilter>),
 }
 
 fn run(args: &ParsedOptions) -> Result<(), Stop> {
@@ -159,7 +159,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     }
     let subscription = Subscription {
         topics: match args.value("include")? {
-            Some(pattern) => Topics::Like(TopicFilter::new(pattern)?),
+            Some(pattern) => Topics::Like(Box::new(TopicFilter::new(pattern)?)),
             None => Topics::One(args.value("topic")?.unwrap_or_default().to_owned()),
         },
         partition,

@@ -40,6 +40,8 @@ enum Obstacle {
     OpenTransaction,
     /// The committed offset is below the log start.
     Deleted,
+    /// The committed offset is above the log end, as after a truncation.
+    BeyondEnd,
     /// The group has members, but none owns the partition.
     Unassigned,
 }
@@ -116,6 +118,7 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
     let description = description.flatten();
 
     let state = hub.lock();
+    let group = state.lags.groups.get(id).cloned().unwrap_or(group);
     let mut rows = partitions(&state, &group, description.as_ref());
     let mut obstacles = BTreeMap::<_, (usize, &str, i32)>::new();
     let mut lags = BTreeMap::<&str, (usize, i64)>::new();
@@ -139,6 +142,7 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
     });
     let mut details = json!({
         "group": group,
+        "unknown_lags": rows.iter().filter(|it| it.lag.is_none()).count(),
         "coordinator": group.coordinator,
         "protocol": status.as_ref().map(|it| it.group_type),
         "epoch": status.as_ref().map(|it| it.epoch),
@@ -183,9 +187,12 @@ fn partitions<'a>(
             .get(&key)
             .is_some_and(|it| !it.state.leader.is_some_and(|id| state.view.responds(id)));
         let lag = led.zip(row.committed).map(|(led, at)| led.high_watermark.saturating_sub(at).max(0));
+        let is_growing = state.observed.nodes.values().any(|node| node.records_per_s.contains_key(&key));
         let obstacle = match led.zip(row.committed) {
             _ if leaderless => Some(Obstacle::NoLeader),
             Some((led, at)) if at < led.log_start => Some(Obstacle::Deleted),
+            // A growing log may have been reported before the commit.
+            Some((led, at)) if at > led.log_end && !is_growing => Some(Obstacle::BeyondEnd),
             // A marker may lie between the group's last record and the open transaction.
             Some((led, at)) if led.unstable_from.is_some_and(|from| (from - 1..=from).contains(&at)) => {
                 Some(Obstacle::OpenTransaction)
@@ -221,8 +228,17 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
             Ok(json!({"rows": rows.collect::<Vec<_>>()}))
         }
         Reset::Apply { topic, offsets } => {
-            let offsets = offsets.into_iter().map(|(index, at)| ((topic.clone(), index), Offset(at).into()));
-            admin.alter_group_offsets(id, &offsets.collect()).await.map_err(|error| match error {
+            let target = |&(index, at): &(i32, i64)| ((topic.clone(), index), ResetTo::Offset(Offset(at)));
+            let plan = admin.plan_offset_reset(id, &offsets.iter().map(target).collect()).await?;
+            let is_in_log = |&(index, at): &(i32, i64)| {
+                plan.get(&(topic.clone(), index)).is_some_and(|it| it.offset.0 == at)
+            };
+            if let Some((index, at)) = offsets.iter().find(|it| !is_in_log(it)) {
+                return Err(Error::Conflict(format!(
+                    "offset {at} is not in the log of {topic}-{index}; preview again"
+                )));
+            }
+            admin.alter_group_offsets(id, &plan).await.map_err(|error| match error {
                 minikafka_client::Error::Broker { error, .. } if error.code == ErrorCode::UnknownMemberId => {
                     Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
                 }

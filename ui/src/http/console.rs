@@ -14,7 +14,7 @@ use futures::stream;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::{Done, Response, parse};
 use crate::console::{Listing, clients, groups, produce, records, topics};
@@ -96,10 +96,17 @@ async fn produce(hub: Shared, Params(it): Params<Named>, body: String) -> Respon
 
 async fn scan(State(hub): Shared, scans: Arc<Semaphore>, body: String) -> Result<impl IntoResponse, Error> {
     let permit = scans.try_acquire_owned().map_err(|_| Error::TooManyScans(MAX_SCANS))?;
-    let scan = records::Scan::start(&hub, parse(&body)?).await?;
-    // The scan advances only while the response is read, so closing the connection cancels it.
-    let lines = stream::unfold((scan, permit), |(mut scan, permit)| async move {
-        Some((Ok::<_, Infallible>(scan.next_line().await?), (scan, permit)))
+    let mut scan = records::Scan::start(&hub, parse(&body)?).await?;
+    let (sender, receiver) = mpsc::channel(1);
+    // Closing the connection cancels the scan. So does not reading the response.
+    hub.spawn(async move {
+        let _permit = permit;
+        while let Some(line) = scan.next_line().await
+            && sender.send_timeout(line, records::MAX_TIME).await.is_ok()
+        {}
+    });
+    let lines = stream::unfold(receiver, |mut receiver| async move {
+        Some((Ok::<_, Infallible>(receiver.recv().await?), receiver))
     });
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)))
 }

@@ -53,6 +53,7 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) ->
     let asset = |uri: Uri| async move {
         assets::find(directory.as_deref(), uri.path()).ok_or_else(|| Error::NotFound(uri.path().to_owned()))
     };
+    let console = console::routes(Arc::clone(&lab.hub));
     Router::new()
         .route("/v1/live", get(stream::live))
         .route("/v1/snapshot", get(stream::snapshot))
@@ -69,8 +70,8 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) ->
         .route("/v1/lab/producer", put(start_producer).delete(stop_producer))
         .route("/v1/lab/scenarios", get(list_scenarios).delete(cancel_scenario))
         .route("/v1/lab/scenarios/{name}", post(start_scenario))
-        .with_state(Arc::clone(&lab))
-        .merge(console::routes(Arc::clone(&lab.hub)))
+        .with_state(lab)
+        .merge(console)
         .fallback(asset)
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state(Arc::new(guard), guard::apply))

@@ -559,6 +559,7 @@ export const en = {
   "form.pair": "“{line}” has no equals sign. Write one name=value on each line.",
   "topics.create": "Create topic",
   "topics.configs": "Configs, one on each line",
+  "topics.rejects": "Rejects writes",
   "topics.search": "Search topics",
   "topics.internal": "Internal topics",
   "topics.none": "No topics yet. Create one, or run `echo hello | minikafka produce orders`.",
@@ -597,6 +598,7 @@ export const en = {
   "from.time": "From a time",
   "from.live": "Follow live",
   "filter.key": "Key contains",
+  "filter.exact": "Quotes match the whole key",
   "filter.value": "Value contains",
   "filter.header": "Header contains",
   "scan.start": "Search",
@@ -605,6 +607,7 @@ export const en = {
   "scan.cancelled": "Stopped",
   "scan.failed": "Failed",
   "scan.complete": "Complete",
+  "scan.incomplete": "Incomplete",
   "scan.limit": "More records remain",
   "scan.bytes": "Paused at the limit of {bytes}",
   "scan.time": "Paused at the limit of {time}",
@@ -684,6 +687,8 @@ export const en = {
   "why.empty_done": "No record is waiting.",
   "why.rebalancing": "The group is rebalancing",
   "why.silent": "A member sends no heartbeats",
+  "why.silent_text":
+    "Client {client_id} has been silent for {time}. It keeps its partitions until its session of {session} ends.",
   "why.hindered": "The cluster hinders the group's commits",
   "why.no_commit": "No offset has been committed",
   "why.no_commit_text": "Lag is known only after a consumer's first commit.",
@@ -702,6 +707,9 @@ export const en = {
   "obstacle.no_leader": "No leader",
   "obstacle.open_transaction": "Held by an open transaction",
   "obstacle.deleted": "Unread records were deleted",
+  "obstacle.beyond_end": "Offset beyond the log end",
+  "obstacle_text.beyond_end":
+    "The committed offset is above the log end in {count} {count|partition|partitions}, such as {name}. The log may have been truncated. auto.offset.reset decides where consumers continue.",
   "obstacle.unassigned": "Not assigned",
   "obstacle_text.no_leader":
     "{count} {count|partition has|partitions have} no leader that responds, such as {name}. Nothing can be read there.",

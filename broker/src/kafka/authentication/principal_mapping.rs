@@ -18,8 +18,8 @@ enum Rule {
 
 /// The rules in order. The first one that matches the whole subject applies.
 ///
-/// They are read in Java's dialect and then in Rust's, in which `\w` also matches `ü`. Released versions had
-/// only the latter, and nobody who could log in there may be locked out.
+/// Rules that are valid in Rust's dialect, in which `\w` also matches `ü`, are tried in that before Java's.
+/// Released versions had only the former, and an upgrade must not turn a client into another user.
 #[derive(Debug)]
 pub(super) struct PrincipalMapping(Vec<Rule>);
 
@@ -31,7 +31,7 @@ impl PrincipalMapping {
         });
         match (parse_rules(text, JavaPattern::new), released) {
             (Ok(java), released) => {
-                Ok(PrincipalMapping(java.into_iter().chain(released.into_iter().flatten()).collect()))
+                Ok(PrincipalMapping(released.into_iter().flatten().chain(java).collect()))
             }
             (Err(error), Ok(released)) => {
                 tracing::warn!("{error}; Kafka would not start with it");
@@ -122,6 +122,7 @@ mod tests {
     fn users_of_released_versions_still_log_in() {
         assert_eq!(user(r"RULE:^CN=(\w+)$/$1/", "CN=jürgen").as_deref(), Some("jürgen"));
         assert_eq!(user(r"RULE:^CN=(?P<n>[[:alpha:]]+)$/${n}/", "CN=bob").as_deref(), Some("bob"));
+        assert_eq!(user(r"RULE:^CN=(\w+).*$/$1/", "CN=adminö").as_deref(), Some("adminö"));
         assert_eq!(user("RULE:.*/everyone/", "CN=bob").as_deref(), Some("everyone"));
     }
 }

@@ -156,7 +156,7 @@ pub(crate) async fn replace(
         };
         let given = it.configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
         broker.check_result(&of, it.configs.iter().map(|it| it.name.as_str()), |values| {
-            *values = given.collect()
+            *values = given.collect();
         })?;
         let values =
             it.configs.iter().map(|it| TopicConfig { name: it.name.clone(), value: it.value.clone() });

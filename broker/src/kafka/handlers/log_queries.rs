@@ -11,8 +11,8 @@ use crate::explain::Explainer;
 /// The most bytes in a page, unless its only batch is larger.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
-/// Lists the partitions of a topic that this broker leads.
-pub(super) fn offsets(broker: &Explainer, params: &Params) -> Result<Vec<LogRange>, String> {
+/// Returns the id of a topic, and its partitions that this broker leads.
+pub(super) fn offsets(broker: &Explainer, params: &Params) -> Result<(String, Vec<LogRange>), String> {
     let (image, name) = (broker.metadata.image(), param::<String>(params, "topic")?);
     let topic = image.topic_by_name(&name).ok_or_else(|| format!("topic {name:?} does not exist"))?;
     let range = |partition: &PartitionIndex| {
@@ -21,7 +21,7 @@ pub(super) fn offsets(broker: &Explainer, params: &Params) -> Result<Vec<LogRang
         let bounds = replica.leader().filter(|(id, _)| *id == broker.id).and(replica.bounds())?;
         Some(LogRange { partition: partition.0, start: bounds.log_start.0, end: bounds.log_end.0 })
     };
-    Ok(topic.partitions.keys().filter_map(range).collect())
+    Ok((topic.id.0.to_string(), topic.partitions.keys().filter_map(range).collect()))
 }
 
 /// Reads from the batch that holds an offset, or from the log start if that is later.

@@ -234,12 +234,18 @@ fn bitnamis_default_user_exists_only_without_any_other() {
             &[("jaas", jaas), ("secret", "p1,p2\n")],
         )
     };
-    assert!(start("").unwrap().properties.contains("SCRAM-SHA-512=[name=user,password=bitnami]"));
+    let default = start("").unwrap().properties;
+    assert!(default.contains("bitnami") && !default.contains("password=bitnami"), "{default}");
+    let of_listener = "CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256";
+    let listed = start(&format!("{of_listener} CLIENT_USERS=a CLIENT_PASSWORDS=p")).unwrap();
+    assert!(listed.properties.contains("SCRAM-SHA-256=[name=a,password=p]"));
     for env in [
         "CFG_SASL_JAAS_CONFIG=x",
         "CFG_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG=x",
         "CFG_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256",
         "OPTS=-Djava.security.auth.login.config=/ROOT/jaas",
+        "OPTS=-Djava.security.auth.login.config=/ROOT/missing",
+        "MINIKAFKA_INITIAL_SCRAM_CREDENTIALS=SCRAM-SHA-256=[name=a,password=b]",
         "CLIENT_USERS=a;b CLIENT_PASSWORDS_FILE=/ROOT/secret",
     ] {
         assert!(!start(env).unwrap().properties.contains("bitnami"), "{env}");
@@ -255,4 +261,18 @@ fn data_goes_to_a_volume_at_bitnamis_path_unless_there_is_some_already() {
     assert_eq!(directory(&[mounts]), "/bitnami/kafka/data");
     assert_eq!(directory(&[mounts, ("var/lib/kafka/data/meta.properties", "")]), DATA);
     assert_eq!(directory(&[("proc/self/mounts", "/dev/a /bitnami/kafka/config ext4\n")]), DATA);
+    for (files, wanted) in [(&[][..], "/other"), (&[("var/lib/kafka/data/meta.properties", "")], DATA)] {
+        assert_eq!(line(&container("LOGS_DIRS=/other", files).unwrap(), "log.dirs"), Some(wanted));
+    }
+}
+
+#[test]
+fn keys_from_before_kafka_3_choose_the_id_and_the_address() {
+    let env = "ZOOKEEPER_CONNECT=z:1 BROKER_ID=-1 PORT=7 ADVERTISED_PORT=8 ADVERTISED_HOST_NAME=h";
+    let settings = container(env, &[]).unwrap();
+    assert_eq!(line(&settings, "node.id"), Some("1001"));
+    assert_eq!(line(&settings, "advertised.listeners"), Some("PLAINTEXT://h:8"));
+    assert!(line(&settings, "listeners").unwrap().starts_with("PLAINTEXT://:7,"));
+    let alone = container("CFG_PROCESS_ROLES=broker,controller", &[]).unwrap();
+    assert_eq!(line(&alone, "advertised.listeners"), Some("PLAINTEXT://localhost:9092"));
 }

@@ -27,7 +27,7 @@ use crate::error::Error;
 use crate::hub::Hub;
 
 const MAX_BYTES: u64 = 2 << 30;
-const MAX_TIME: Duration = Duration::from_secs(20);
+pub(crate) const MAX_TIME: Duration = Duration::from_secs(20);
 const MAX_RECORDS: usize = 500;
 const MAX_FILTER_BYTES: usize = 4096;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -36,6 +36,8 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The bytes of a key or value in a list, and the most that can be requested of one record.
 const PREVIEW_BYTES: usize = 256;
 const MAX_FIELD_BYTES: usize = 32 << 20;
+/// Stands for an unknown log end. It is the largest integer that JavaScript keeps exact.
+const OPEN_END: i64 = (1 << 53) - 1;
 const MAX_PROBLEMS: usize = 20;
 
 #[derive(Deserialize)]
@@ -54,7 +56,9 @@ pub(crate) struct Request {
     since: BTreeMap<i32, i64>,
     /// Scans only these offsets: the `remaining` of an earlier scan.
     ranges: Option<BTreeMap<i32, (i64, i64)>>,
-    /// Text that the key, the value or a header's `name=value` must contain.
+    /// The id of the topic that an earlier scan read.
+    topic_id: Option<String>,
+    /// Text that the key, the value or a header's `name=value` must contain. A key in quotes must be equal.
     #[serde(default)]
     key: String,
     #[serde(default)]
@@ -67,6 +71,15 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// The offsets to scan in a partition.
+    fn range(&self, partition: i32) -> (i64, i64) {
+        let (start, end) = self
+            .ranges
+            .as_ref()
+            .map_or((0, OPEN_END), |all| all.get(&partition).copied().unwrap_or_default());
+        ([self.offset, self.since.get(&partition).copied()].into_iter().flatten().fold(start, i64::max), end)
+    }
+
     fn validate(&self) -> Result<(), Error> {
         let field_bytes = self.field_bytes.unwrap_or(PREVIEW_BYTES);
         let problem = if self.limit.is_some_and(|limit| !(1..=MAX_RECORDS).contains(&limit)) {
@@ -95,6 +108,9 @@ pub(crate) struct Scan {
     /// Why partitions were left out or not read to their end.
     problems: BTreeMap<i32, String>,
     ends: BTreeMap<i32, i64>,
+    /// The requested offsets of the partitions that could not be read at all.
+    unreached: BTreeMap<i32, (i64, i64)>,
+    topic_id: Option<String>,
     total: i64,
     wanted: usize,
     bytes: u64,
@@ -109,18 +125,22 @@ impl Scan {
         let started = Instant::now();
         topics::find(hub, &request.topic).await;
         let leaders = leaders(hub, &request)?;
-        let (connections, mut logs, mut problems) = locate(hub, &request.topic, &leaders).await;
+        let Located { connections, mut logs, mut problems, topic_id } =
+            locate(hub, &request.topic, &leaders).await;
+        if request.topic_id.as_ref().zip(topic_id.as_ref()).is_some_and(|(old, new)| old != new) {
+            return Err(Error::Conflict("the topic was deleted and created again; search again".to_owned()));
+        }
         let ends = logs.iter().map(|(_, log)| (log.partition, log.end)).collect();
-        if let Some(time) = request.time_ms.filter(|_| request.ranges.is_none()) {
+        if let Some(time) = request.time_ms {
             skip_to_time(hub, &request.topic, time, &mut logs, &mut problems).await?;
         }
         for (_, log) in &mut logs {
-            let ranges = request.ranges.as_ref();
-            let range = ranges.map(|all| all.get(&log.partition).copied().unwrap_or((0, 0)));
-            let starts = [request.offset, request.since.get(&log.partition).copied(), range.map(|it| it.0)];
-            log.start = starts.into_iter().flatten().fold(log.start, i64::max);
-            log.end = range.map_or(log.end, |(_, end)| end.min(log.end));
+            let (start, end) = request.range(log.partition);
+            (log.start, log.end) =
+                (log.start.max(start), if end == OPEN_END { log.end } else { log.end.min(end) });
         }
+        problems.retain(|index, _| request.range(*index).0 < request.range(*index).1);
+        let unreached = problems.keys().map(|index| (*index, request.range(*index))).collect();
         logs.retain(|(_, log)| log.start < log.end);
         let wanted = request.limit.unwrap_or(50);
         let buffered = (2 * wanted / logs.len().max(1)).clamp(1, wanted);
@@ -134,6 +154,8 @@ impl Scan {
             partitions,
             problems,
             ends,
+            unreached,
+            topic_id: topic_id.or(request.topic_id),
             wanted,
             bytes: 0,
             started,
@@ -223,8 +245,10 @@ impl Scan {
         let remaining = self.partitions.iter().filter_map(|it| Some((it.index, it.remaining()?)));
         let mut line = self.progress("end");
         line["reason"] = json!(reason);
-        line["remaining"] = json!(remaining.collect::<BTreeMap<_, _>>());
-        line["ends"] = json!(self.ends);
+        line["remaining"] = json!(remaining.chain(self.unreached.clone()).collect::<BTreeMap<_, _>>());
+        // Following must not pass over what could not be read.
+        self.ends.retain(|index, _| !self.problems.contains_key(index));
+        (line["ends"], line["topic_id"]) = (json!(self.ends), json!(self.topic_id));
         line["unavailable"] = json!(self.problems.len());
         line["problems"] = json!(self.problems.iter().take(MAX_PROBLEMS).collect::<Vec<_>>());
         format!("{line}\n")
@@ -245,31 +269,39 @@ fn leaders(hub: &Hub, request: &Request) -> Result<BTreeMap<i32, Option<i32>>, E
     }
 }
 
-/// Connects to the leaders. Returns the logs that they hold, and why the other partitions cannot be read.
-async fn locate(
-    hub: &Hub,
-    topic: &str,
-    leaders: &BTreeMap<i32, Option<i32>>,
-) -> (BTreeMap<i32, QueryConnection>, Vec<(i32, LogRange)>, BTreeMap<i32, String>) {
+struct Located {
+    connections: BTreeMap<i32, QueryConnection>,
+    /// Each log with its leader.
+    logs: Vec<(i32, LogRange)>,
+    /// Why the other partitions cannot be read.
+    problems: BTreeMap<i32, String>,
+    topic_id: Option<String>,
+}
+
+/// Connects to the leaders, and lists the logs that they hold.
+async fn locate(hub: &Hub, topic: &str, leaders: &BTreeMap<i32, Option<i32>>) -> Located {
     let brokers: std::collections::BTreeSet<i32> = leaders.values().flatten().copied().collect();
     let query = async |broker: i32| {
         let mut connection = connect(hub, broker).await?;
         let params = [("topic", topic.to_owned())];
         let (logs, _) =
-            within(broker, QUERY_TIMEOUT, connection.query::<Vec<LogRange>>("offsets", &params)).await?;
+            within(broker, QUERY_TIMEOUT, connection.query::<(String, Vec<LogRange>)>("offsets", &params))
+                .await?;
         Ok::<_, Error>((connection, logs))
     };
     let responses = join_all(brokers.iter().copied().map(query)).await;
     let (mut connections, mut found, mut errors) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut topic_id = None;
     for (broker, response) in brokers.into_iter().zip(responses) {
         match response {
-            Ok((connection, logs)) => {
+            Ok((connection, (id, logs))) => {
+                topic_id = Some(id);
                 connections.insert(broker, connection);
                 // A deposed leader may not know it yet, so the leader in the metadata has the last word.
                 for log in logs {
                     match leaders.get(&log.partition) {
                         Some(leader) if *leader == Some(broker) => {
-                            _ = found.insert(log.partition, (broker, log))
+                            _ = found.insert(log.partition, (broker, log));
                         }
                         Some(_) => _ = found.entry(log.partition).or_insert((broker, log)),
                         None => {}
@@ -285,7 +317,7 @@ async fn locate(
     };
     let missing = leaders.iter().filter(|(index, _)| !found.contains_key(index));
     let problems = missing.map(|(index, leader)| (*index, problem(leader))).collect();
-    (connections, found.into_values().collect(), problems)
+    Located { connections, logs: found.into_values().collect(), problems, topic_id }
 }
 
 async fn skip_to_time(

@@ -22,6 +22,8 @@ const PREVIEW_HEADERS: usize = 4;
 pub(super) struct Selection {
     pub(super) topic: String,
     key: Option<Finder<'static>>,
+    /// Whether the key must equal its filter, which quotes request.
+    is_exact: bool,
     value: Option<Finder<'static>>,
     header: Option<Finder<'static>>,
     field_bytes: usize,
@@ -34,9 +36,12 @@ fn contains(filter: Option<&Finder>, field: Option<&Bytes>) -> bool {
 impl Selection {
     pub(super) fn new(request: &Request) -> Selection {
         let finder = |text: &str| (!text.is_empty()).then(|| Finder::new(text).into_owned());
+        let quoted = request.key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        let quoted = quoted.filter(|it| !it.is_empty() && !internal::is_internal(&request.topic));
         Selection {
+            is_exact: quoted.is_some(),
             topic: request.topic.clone(),
-            key: finder(&request.key),
+            key: finder(quoted.unwrap_or(&request.key)),
             value: finder(&request.value),
             header: finder(&request.header),
             field_bytes: request.field_bytes.unwrap_or(PREVIEW_BYTES),
@@ -48,6 +53,7 @@ impl Selection {
             filter.find(&[key, &b"="[..], value.as_deref().unwrap_or_default()].concat()).is_some()
         };
         contains(self.key.as_ref(), record.key.as_ref())
+            && (!self.is_exact || self.key.as_ref().map(Finder::needle) == record.key.as_deref())
             && contains(self.value.as_ref(), record.value.as_ref())
             && self.header.as_ref().is_none_or(|filter| record.headers.iter().any(|it| has(filter, it)))
     }

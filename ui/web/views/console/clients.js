@@ -5,7 +5,7 @@ import { load } from "../../api.js";
 import { partitionName } from "../../describe.js";
 import { h } from "../../dom.js";
 import { byteRate, count, printable, seconds, t, term } from "../../i18n.js";
-import { query, route, setParams } from "../../route.js";
+import { href, query, route, setParams } from "../../route.js";
 import { ui } from "../../store.js";
 import { badge, checkbox, empty, icon, nodeText } from "../widgets.js";
 import {
@@ -41,7 +41,7 @@ import { rulesPanel } from "./rules.js";
  * @property {{api: string, error: string, count: number, ms_ago: number}[]} errors
  * @property {{code: string, text: string}[]} warnings
  *
- * @typedef {{client_id: string, topic: string, partition: number, error: string, why: string, count: number,
+ * @typedef {{client_id: string, topic: string, partition: number, error: string, why?: string | null, count: number,
  *   ms_ago: number}} FailedWrites
  */
 
@@ -51,9 +51,18 @@ const MAX_ERRORS = 4;
 const RECENT_MS = 30_000;
 
 /** @param {FailedWrites} failed */
-function failureView(failed) {
+export function failureView(failed) {
   const values = { ...failed, name: partitionName(failed), age: seconds(failed.ms_ago) };
-  const text = [h("p", {}, t("writes.client", values)), h("p.reason", {}, nodeText(failed.why))];
+  const text = [
+    h("p", {}, t("writes.client", values)),
+    h(
+      "p.reason",
+      {},
+      nodeText(failed.why ?? ""),
+      " · ",
+      h("a", { href: href(["topics", failed.topic, "configs"]) }, t("tab.configs")),
+    ),
+  ];
   return h(
     "div.headline.bad.failure",
     {},

@@ -24,6 +24,7 @@ import { resetOffsets } from "./reset.js";
  *   lag: number | null, member: string | null, obstacle: string | null}} Assignment
  * @typedef {object} Details
  * @property {Group} group
+ * @property {number} unknown_lags The partitions without a commit or a leader.
  * @property {number} coordinator
  * @property {string | null} protocol
  * @property {string | null} assignor
@@ -35,7 +36,7 @@ import { resetOffsets } from "./reset.js";
  * @property {List<Assignment>} partitions
  */
 
-/** Consumers commit every five seconds by default, so a shorter period says nothing about their rate. */
+/** Consumers commit every five seconds by default, and send heartbeats at least as often. */
 const MIN_PERIOD_MS = 7000;
 const MAX_PERIOD_MS = 60_000;
 
@@ -54,7 +55,7 @@ function rates(history) {
 }
 
 /** @param {Details} details @returns {{tone: Tone, title: string, text: import("../../dom.js").Child}} */
-function verdict({ group, diagnosis, obstacles: [obstacle], history }) {
+function verdict({ group, diagnosis, obstacles: [obstacle], history, members }) {
   const explained = diagnosis && nodeText(diagnosis.text);
   const lag = { lag: count(group.lag) };
   if (group.state === "Unknown") return { tone: "bad", title: t("why.no_coordinator"), text: explained };
@@ -74,6 +75,11 @@ function verdict({ group, diagnosis, obstacles: [obstacle], history }) {
     };
   }
   if (group.state !== "Stable") return { tone: "warn", title: t("why.rebalancing"), text: explained };
+  const silent = members.find((it) => it.silent_ms > MIN_PERIOD_MS);
+  if (silent) {
+    const times = { time: seconds(silent.silent_ms), session: seconds(silent.session_timeout_ms) };
+    return { tone: "warn", title: t("why.silent"), text: t("why.silent_text", { ...silent, ...times }) };
+  }
   if (diagnosis && diagnosis.cause !== "nothing") {
     return {
       tone: "warn",
@@ -200,7 +206,7 @@ function detailsView(details) {
     ),
     figures([
       ["status", stateBadge(group.state)],
-      ["total_lag", count(group.lag)],
+      ["total_lag", `${details.unknown_lags && group.lag !== null ? "≥ " : ""}${count(group.lag)}`],
       ["members", count(group.members)],
       ["protocol", [protocol, assignor && printable(assignor, 40)].filter(Boolean).join(" · ") || "–"],
       ["coordinator", t("node.broker", { id: details.coordinator })],

@@ -20,7 +20,7 @@ import {
   wide,
 } from "./parts.js";
 
-/** @typedef {{group: string, state: string, members: number, lag: number | null, topics: string[]}} Group */
+/** @typedef {{group: string, state: string, members: number, lag: number | null, partial: boolean, topics: string[]}} Group */
 
 /** @param {string} state */
 export function stateBadge(state) {
@@ -37,7 +37,7 @@ export function groupList(topic) {
     const rows = list.rows.map((it) => [
       groupLink(it.group),
       stateBadge(it.state),
-      h("b", {}, count(it.lag)),
+      h("b", {}, it.partial && it.lag !== null && "≥ ", count(it.lag)),
       sparkline(it.trend),
       count(it.members),
       someLinks(it.topics, topicLink),

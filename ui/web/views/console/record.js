@@ -214,7 +214,8 @@ export function recordDetails(topic, record) {
     ? [
         fieldView(topic, full, "key", entry),
         fieldView(topic, full, "value", entry),
-        headers.length > 0 && h("div.headers", {}, h("h3", {}, t("record.headers")), definitions(headers)),
+        headers.length > 0 &&
+          h("div.headers", { tabindex: 0 }, h("h3", {}, t("record.headers")), definitions(headers)),
       ]
     : [entry?.error ? notice("bad", nodeText(entry.error)) : empty(t("loading"))];
   return h("div.record-details", {}, h("div.stack", {}, contents), provenance(record));

@@ -53,7 +53,7 @@ function controls(params, from, partitions) {
       type: "search",
       autocomplete: "off",
       maxlength: 1000,
-      placeholder: name === "header" ? "name=value" : "",
+      placeholder: { key: t("filter.exact"), header: "name=value" }[name],
     }),
   );
   return h(
@@ -85,7 +85,8 @@ function statusLine(scan) {
   };
   const isFollowing = follows && !running && !cancelled;
   const stop = button(t(isFollowing ? "producer.stop" : "scenario.cancel"), () => scan.cancel());
-  const state = cancelled ? "cancelled" : running ? "running" : follows ? "live" : (end?.reason ?? "failed");
+  const outcome = end?.reason === "complete" && end.unavailable ? "incomplete" : (end?.reason ?? "failed");
+  const state = cancelled ? "cancelled" : running ? "running" : follows ? "live" : outcome;
   const limits = progress && { bytes: size(progress.max_bytes), time: duration(progress.max_ms) };
   return h(
     "div.scan-status",
@@ -170,7 +171,7 @@ export function recordsTab(topic, partitions) {
     h("span.small.block", {}, `${topic}-${index}: `, nodeText(why)),
   );
   const isFiltered = FILTERS.some((name) => params[name]) || request.offset || request.time_ms;
-  const canContinue = end && end.reason !== "complete" && !scan.follows && !scan.cancelled;
+  const canContinue = end && Object.keys(end.remaining).length > 0 && !scan.follows && !scan.cancelled;
   return h(
     "section.panel",
     { id: "records", "aria-label": t("tab.records") },

@@ -12,12 +12,13 @@ import { isInternal, keyOf } from "../../store.js";
 import { watch } from "../../stream.js";
 import { replicaChips } from "../partitions.js";
 import { badge, empty, icon, labButton, table } from "../widgets.js";
+import { failureView } from "./clients.js";
 import { input, openForm } from "./form.js";
 import { groupList } from "./groups.js";
 import { figures, listPager, listSearch, name, notice, pageTitle, whenLoaded, wide } from "./parts.js";
 import { produceRecord } from "./produce.js";
 import { recordsTab } from "./records.js";
-import { atLeast, healthBadge } from "./topics.js";
+import { atLeast, failedWrites, healthBadge } from "./topics.js";
 
 /** @typedef {{name: string, value: string | null, source: string, read_only: boolean}} Config */
 
@@ -195,6 +196,7 @@ export function topicPage(subject) {
       ["rate", count(it.records_per_s)],
     ]),
   ];
+  const failed = failedWrites(subject);
   const content = () => {
     if (tab === "records") return recordsTab(subject, topic?.partitions ?? 0);
     if (tab === "partitions") return topic && partitionsTab(loaded.data);
@@ -203,6 +205,7 @@ export function topicPage(subject) {
   return [
     pageTitle("topics", subject, ...(tools || [])),
     whenLoaded(loaded, summary),
+    failed && failureView(failed),
     ...(loaded.error?.code === "not_found"
       ? []
       : [h("nav.tabs", { "aria-label": t("field.topic") }, links), content()]),

@@ -25,9 +25,10 @@ import { figures, listPager, listSearch, pageTitle, sortable, topicLink, whenLoa
  */
 
 function createTopic() {
+  const brokers = [...ui.live.latest.nodes.values()].filter((it) => it.role !== "controller" && !it.fenced);
   openForm({
     title: t("topics.create"),
-    values: {},
+    values: { factor: String(Math.min(3, brokers.length) || "") },
     fields: () => [
       input(t("column.name"), "name", { required: true, maxlength: 249, autofocus: true }),
       row(
@@ -63,8 +64,13 @@ function createTopic() {
   });
 }
 
+/** @param {string} topic */
+export const failedWrites = (topic) =>
+  ui.live.latest.meta.health?.failed_writes?.find((it) => it.topic === topic);
+
 /** @param {Topic} topic */
-export function healthBadge({ status, affected, partitions }) {
+export function healthBadge({ name, status, affected, partitions }) {
+  if (status === "healthy" && failedWrites(name)) return badge("bad", t("topics.rejects"));
   const share = status === "healthy" || partitions === 1 ? "" : ` ${affected}/${partitions}`;
   return badge(statusTone(status), term("status", status) + share);
 }
