@@ -250,10 +250,10 @@ def test_dynamic_settings_replace_a_listeners_stores(s):
 
 
 def test_a_missing_dynamic_trust_store_does_not_fall_back_to_a_wider_one(s):
-    key, client = "listener.name.ssl.ssl.truststore.location", s.java("SSL")
+    key, client = "listener.name.mtls.ssl.truststore.location", s.java("MTLS")
     shutil.copy(s / "stranger.crt", s / "strict.crt")
     succeeds(s, client)
-    with logs(s, "Listener SSL loaded"):
+    with logs(s, "Listener MTLS loaded"):
         assert configure(s.node, 4, "1", **{key: s / "strict.crt"})[0] == 0
     fails(s, client)
     os.remove(s / "strict.crt")
@@ -262,7 +262,7 @@ def test_a_missing_dynamic_trust_store_does_not_fall_back_to_a_wider_one(s):
         s.node.start()
         s.node.ready()
     fails(s, client)
-    with logs(s, "Listener SSL loaded"):
+    with logs(s, "Listener MTLS loaded"):
         assert configure(s.node, 4, "1", **{key: None})[0] == 0
     succeeds(s, client)
 

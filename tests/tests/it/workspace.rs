@@ -57,6 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "node",
             "client",
             "cluster",
+            "command",
             "ui",
             "history",
         ],

@@ -50,7 +50,7 @@ fn only_missing_settings_are_derived() {
         assert_eq!(line(&settings, key), None, "{key}");
     }
     assert_eq!(settings.warnings.len(), 1);
-    assert!(settings.warnings[0].starts_with("KAFKA_HEAP_OPTS "), "{:?}", settings.warnings);
+    assert!(settings.warnings[0].ends_with("image: KAFKA_HEAP_OPTS"), "{:?}", settings.warnings);
     for name in ["KAFKA_HEAP_OPTS", "KAFKA_BROKER_ID", "KAFKA_RACK", "CLUSTER_ID"] {
         assert!(settings.consumed_variables.contains(&name.to_owned()), "{name}");
     }

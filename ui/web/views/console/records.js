@@ -115,7 +115,7 @@ function recordRows(topic, record) {
   const label = t("record.name", record);
   const [date, time] = dateTime(record.timestamp).split(" ");
   const cells = [
-    button(place, () => toggle(topic, record), { class: "link", "aria-expanded": open, "aria-label": label }),
+    button(place, () => toggle(topic, record), { class: "link", "aria-expanded": open, title: label }),
     h("time", {}, h("span.muted", {}, date), " ", time),
     !record.marker && preview(record.key),
     record.marker ? h("i.muted", {}, term("marker", record.marker)) : preview(record.value),
