@@ -29,7 +29,7 @@ PAGES = {
     "topics/orders/configs": "#configs td",
     "groups": "#group-list td",
     "groups/group-0": "#assignments td",
-    "clients?internal=1": ".client",
+    "clients?internal=true": ".client",
 }
 
 

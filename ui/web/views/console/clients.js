@@ -164,7 +164,10 @@ export function clientsPage() {
   const { search, page, internal } = route().params;
   return [
     pageTitle("clients", null),
-    whenLoaded(load("clients", query({ search, page, internal, sort: "-problems" })), listView),
+    whenLoaded(
+      load("clients", query({ search, page, internal: Boolean(internal), sort: "-problems" })),
+      listView,
+    ),
     ui.live.latest.meta.cluster?.lab && rulesPanel(),
   ];
 }
