@@ -22,9 +22,12 @@ pub(crate) fn records(text: &str) -> Result<Vec<Record>, InvalidEntry> {
         let entry = entry.trim().trim_end_matches(';').strip_suffix(']').ok_or_else(form)?;
         let (mechanism, fields) = entry.split_once("=[").ok_or_else(form)?;
         let mechanism = ScramMechanism::from_name(mechanism).ok_or_else(form)?;
-        let spec = PasswordSpec::parse(fields).map_err(|error| InvalidEntry::Field(position, error))?;
         // With another separator, the next entry would become part of the password.
-        if spec.name.is_empty() || fields.contains("SCRAM-SHA-") {
+        if fields.contains("SCRAM-SHA-") {
+            return Err(form());
+        }
+        let spec = PasswordSpec::parse(fields).map_err(|error| InvalidEntry::Field(position, error))?;
+        if spec.name.is_empty() {
             return Err(form());
         }
         let salt = random_token().into_bytes();

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::agent::{POLL_TIMEOUT, Reply};
 use crate::events;
-use crate::hub::{Hub, INTERVAL, State};
+use crate::hub::{Hub, State};
 use crate::link::Link;
 
 const MAX_NODES: usize = 128;
@@ -57,7 +57,8 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
         let current_until =
             if u128::from(took) >= POLL_TIMEOUT.as_millis() { now + 2 * took } else { started };
         hub.polled.send_modify(|polled| _ = polled.insert(id, current_until));
-        let _ = timeout(INTERVAL, poll_now).await;
+        let interval = hub.lock().poll_interval();
+        let _ = timeout(interval, poll_now).await;
     }
 }
 

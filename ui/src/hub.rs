@@ -107,6 +107,11 @@ impl State {
         1 + (size / PARTITIONS_PER_INTERVAL).min(14) as u32
     }
 
+    /// The page takes a report that is older than a second for silence.
+    pub(crate) fn poll_interval(&self) -> Duration {
+        INTERVAL * self.slowdown().min(3)
+    }
+
     /// How often brokers report all their partitions and groups.
     pub(crate) fn overview_interval_ms(&self) -> u64 {
         1000 * u64::from(self.slowdown())
@@ -121,7 +126,9 @@ impl State {
     pub(crate) fn watched(&self) -> Vec<PartitionQuery> {
         let viewed = self.viewers.iter().rev().filter_map(Weak::upgrade).flat_map(|it| Vec::clone(&it));
         // The headline needs the diagnosis of the worst partition.
-        let rows = self.view.partitions.values().filter(|it| !it.state.topic.starts_with("__"));
+        let is_healthy = self.view.health.status == Severity::Healthy;
+        let rows = self.view.partitions.values().take_while(|_| !is_healthy);
+        let rows = rows.filter(|it| !it.state.topic.starts_with("__"));
         let worst = rows.filter(|it| it.status != Severity::Healthy).min_by_key(|it| it.status);
         let worst = worst.map(|it| PartitionQuery::new(&it.state.topic, it.state.partition));
         let chosen = self.producer.iter().map(ProducerConfig::query).chain(viewed).chain(worst);
@@ -256,14 +263,21 @@ impl Hub {
     /// Rebuilds the view, checks the predictions against it, and sends the changes to the viewers.
     pub(crate) fn publish(&self) {
         let (state, now) = (&mut *self.lock(), self.now());
-        let view = state.observed.view(now, &state.watched());
+        let watched = state.watched();
+        let view = state.observed.view_after(&mut state.view, now, &watched);
         let recording = &mut state.recording;
         let (access, launcher, bootstrap) = (self.access, self.launcher, bootstrap(&state.observed));
         let cluster = ClusterRow { cluster: &view.cluster, access, launcher, bootstrap };
         recording.set("meta", &"cluster", &cluster);
         recording.set("meta", &"health", &view.health);
         recording.diff("nodes", &state.view.nodes, &view.nodes);
-        recording.diff("partitions", &state.view.partitions, &view.partitions);
+        if view.basis == state.view.basis {
+            for key in state.view.details.keys().chain(view.details.keys()) {
+                recording.set("partitions", key, &view.partitions.get(key));
+            }
+        } else {
+            recording.diff("partitions", &state.view.partitions, &view.partitions);
+        }
         recording.diff("details", &state.view.details, &view.details);
         if let Some(action) = &mut state.last_action {
             check(action, &view, state.writes.make_contiguous(), now);

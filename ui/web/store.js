@@ -93,22 +93,40 @@ export const keyOf = (it) => `${it.topic}:${it.partition}`;
 /** @param {{topic: string}} it */
 export const isInternal = (it) => it.topic.startsWith("__");
 
-/** @type {WeakMap<State["partitions"], Partition[]>} */
-const sorted = new WeakMap();
+/** The last result, and the sorted keys, which rarely change. */
+let sorted = {
+  of: new Map(),
+  keys: [""],
+  all: /** @type {Partition[]} */ ([]),
+  external: /** @type {Partition[]} */ ([]),
+};
+
+/** @param {Partition} a @param {Partition} b */
+const byName = (a, b) =>
+  a.topic === b.topic
+    ? a.partition - b.partition
+    : +isInternal(a) - +isInternal(b) || (a.topic < b.topic ? -1 : 1);
 
 /**
  * Returns the partitions by name, without the internal ones unless the user wants them.
  * @param {State} state
  */
 export function visiblePartitions({ partitions }) {
-  /** @type {(a: Partition, b: Partition) => number} */
-  const byName = (a, b) =>
-    a.topic === b.topic
-      ? a.partition - b.partition
-      : +isInternal(a) - +isInternal(b) || (a.topic < b.topic ? -1 : 1);
-  const all = sorted.get(partitions) ?? [...partitions.values()].sort(byName);
-  sorted.set(partitions, all);
-  return ui.internal ? all : all.slice(0, all.findLastIndex((it) => !isInternal(it)) + 1);
+  if (sorted.of !== partitions) {
+    let { keys } = sorted;
+    let all = keys.map((key) => partitions.get(key)).filter((it) => it !== undefined);
+    if (all.length !== keys.length || all.length !== partitions.size) {
+      all = [...partitions.values()].sort(byName);
+      keys = all.map(keyOf);
+    }
+    sorted = {
+      of: partitions,
+      keys,
+      all,
+      external: all.slice(0, all.findLastIndex((it) => !isInternal(it)) + 1),
+    };
+  }
+  return ui.internal ? sorted.all : sorted.external;
 }
 
 /**

@@ -19,6 +19,8 @@ pub struct View {
     pub partitions: BTreeMap<String, PartitionRow>,
     /// The watched partitions.
     pub details: BTreeMap<String, Detail>,
+    /// All that the rows of unwatched partitions depend on: a version of the reports, and the responding nodes.
+    pub basis: (u64, Vec<i32>),
 }
 
 impl View {

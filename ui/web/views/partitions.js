@@ -38,7 +38,7 @@ function topicMap(partitions, maxMarks) {
   const marks = Array.from({ length: Math.ceil(partitions.length / each) }, (_, index) =>
     partitions
       .slice(index * each, (index + 1) * each)
-      .reduce((worst, it) => (bySeverity(it, worst) < 0 ? it : worst)),
+      .reduce((worst, it) => (it.status !== worst.status && bySeverity(it, worst) < 0 ? it : worst)),
   );
   const paths = Object.entries(SHAPES).map(([tone, shape]) => {
     const shapes = marks.map((it, index) =>
@@ -122,7 +122,10 @@ export function partitionsView(state) {
   const matches = visiblePartitions(state)
     .filter((it) => !ui.problemsOnly || it.status !== "healthy")
     .filter((it) => !search || partitionName(it).toLowerCase().includes(search));
-  const worstFirst = matches.toSorted(bySeverity);
+  const troubled = matches.filter((it) => it.status !== "healthy").sort(bySeverity);
+  const worstFirst = troubled.length
+    ? [...troubled, ...matches.filter((it) => it.status === "healthy")]
+    : matches;
   const pages = Math.ceil(matches.length / MAX_ROWS);
   const page = Math.max(0, Math.min(ui.partitionPage, pages - 1));
   const rows = worstFirst

@@ -18,6 +18,8 @@ pub use node::{ObservedNode, Process};
 pub struct Observed {
     pub nodes: BTreeMap<i32, ObservedNode>,
     pub metadata: Metadata,
+    /// Counts the changes of the metadata and the brokers' overviews of their partitions.
+    pub version: u64,
 }
 
 impl Observed {
@@ -37,15 +39,32 @@ impl Observed {
         for metadata in of_broker.into_iter().chain(of_controller) {
             if metadata.offset > self.metadata.offset || metadata.cluster_id != self.metadata.cluster_id {
                 self.metadata = metadata;
+                self.version += 1;
             }
         }
+        self.version += u64::from(report.roles.broker.as_ref().is_some_and(|it| it.led.is_some()));
         node.update(now, report);
     }
 
     pub fn view(&self, now: u64, watched: &[PartitionQuery]) -> View {
+        self.view_after(&mut View::default(), now, watched)
+    }
+
+    /// Like [`Observed::view`]. If only watched partitions can have changed, it takes the rows out of `previous`.
+    pub fn view_after(&self, previous: &mut View, now: u64, watched: &[PartitionQuery]) -> View {
         let mut view = View { cluster: self.cluster(now), ..View::default() };
         view.nodes = self.nodes.keys().map(|&id| (id, self.node(now, id, &view.cluster))).collect();
-        view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
+        view.basis = (self.version, view.nodes.keys().copied().filter(|id| view.responds(*id)).collect());
+        if view.basis == previous.basis && !previous.partitions.is_empty() {
+            view.partitions = std::mem::take(&mut previous.partitions);
+            let keys = watched.iter().map(|it| partition_key(&it.topic, it.partition));
+            for key in keys.chain(previous.details.keys().cloned()) {
+                let row = view.partitions.get(&key).map(|row| self.partition(&row.state, &view));
+                view.partitions.extend(row);
+            }
+        } else {
+            view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
+        }
         view.details = watched.iter().filter_map(|it| detail::of(&self.nodes, &view, it, now)).collect();
         view.health = health(&view);
         let brokers = self.nodes.values().filter(|node| node.responds(now)).filter_map(ObservedNode::broker);
