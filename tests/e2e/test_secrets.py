@@ -36,6 +36,8 @@ def s(tmp_path_factory):
         (s.directory / "store").write_text(PASSWORD + "\n")
         (s.directory / "jaas.conf").write_text(JAAS_FILE)
         patch.setenv("ALICE", PASSWORD)
+        # As a key, this would be an unknown security setting.
+        patch.setenv("KAFKA_AUTH_PASSWORD", PASSWORD)
         patch.setenv(
             "KAFKA_OPTS", f"-Xmx1g -Djava.security.auth.login.config={s / 'jaas.conf'} -Dsecret={PASSWORD}"
         )
@@ -44,6 +46,7 @@ def s(tmp_path_factory):
         }
         passwords = {
             "user_alice": "${env:ALICE}",
+            "user_carol": "${env:KAFKA_AUTH_PASSWORD}",
             "user_bob": f"${{file:{s / 'secrets.properties'}:bob}}",
             "user_jürgen": "pässwörd",
             "user_escaped": r"a\\bc",
@@ -59,6 +62,7 @@ def s(tmp_path_factory):
         }
         s.node, s.cluster = cluster.add("node", s.server() | config), cluster
         patch.delenv("KAFKA_OPTS")
+        patch.delenv("KAFKA_AUTH_PASSWORD")
         yield s
 
 

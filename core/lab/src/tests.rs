@@ -191,3 +191,21 @@ fn invalid_actions_say_what_is_wrong() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_view_keeps_its_rows_only_until_a_report_or_a_node_changes() {
+    let mut observed = cluster(SEPARATE);
+    let mut first = observed.view(0, &[]);
+    let mut second = observed.view_after(&mut first, 0, &[]);
+    assert!(first.partitions.is_empty());
+    assert_eq!(second.partitions, observed.view(0, &[]).partitions);
+
+    let led = [("lab:0".to_owned(), minikafka_watch::Led { log_end: 7, ..Default::default() })];
+    let broker = BrokerReport { registered: true, led: Some(led.into()), ..BrokerReport::default() };
+    let roles = Roles { broker: Some(broker), controller: None };
+    observed.update(0, 1, Some(Process::Running(7)), Ok(Report { roles, ..Report::default() }));
+    let mut third = observed.view_after(&mut second, 0, &[]);
+    assert_eq!(third.partitions["lab:0"].log_end, Some(7));
+    let fourth = without(observed, 1).view_after(&mut third, 0, &[]);
+    assert_eq!(fourth.partitions["lab:0"].status, Severity::LeaderSilent);
+}
