@@ -117,6 +117,12 @@ def test_consume_starts_where_the_client_file_says(node, topic, tmp_path):
     assert run(*command, "--from", "end").stdout == b""
 
 
+@pytest.mark.parametrize("tool", ["features", "metadata-quorum", "transactions"])
+def test_escaping_leaves_the_line_breaks_of_a_tools_help(tool):
+    text = run(f"kafka-{tool}.sh", "--help").stdout
+    assert text.count(b"\n") > 5 and b"\\n" not in text
+
+
 def test_a_vendor_key_warns_and_a_typo_fails(node, tmp_path):
     file = tmp_path / "client.properties"
     command = ["topic", "list", "-b", node.kafka, "--command-config", file, "-o", "json"]

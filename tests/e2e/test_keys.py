@@ -181,7 +181,7 @@ def test_keytools_stores(s):
         assert "truncated or damaged" in fails(s, s.java("MTLS") | key_store(s, "cut.jks"))
 
 
-def test_server_certificates(s):
+def test_server_certificates_that_java_accepts(s):
     succeeds(s, s.java("SSL") | {"ssl.truststore.location": s / "ca.der"})
     for listener in ["V1", "IP"]:
         succeeds(s, s.java(listener))

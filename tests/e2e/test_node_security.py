@@ -75,6 +75,15 @@ UI_ROUTES = {
     "/v1/lab/producer": {"PUT": 400, "DELETE": 200},
     "/v1/lab/scenarios": {"GET": 200, "DELETE": 200},
     "/v1/lab/scenarios/{name}": {"POST": 404},
+    "/v1/topics": {"GET": 200, "POST": 400},
+    "/v1/topic": {"GET": 400, "PATCH": 400, "DELETE": 400},
+    "/v1/topic/configs": {"GET": 400},
+    "/v1/topic/records": {"POST": 400},
+    "/v1/records": {"POST": 400},
+    "/v1/groups": {"GET": 200},
+    "/v1/group": {"GET": 400},
+    "/v1/group/offsets": {"POST": 400},
+    "/v1/clients": {"GET": 200},
 }
 PUBLIC = {"/health/live", "/health/ready"}
 
@@ -294,8 +303,6 @@ def test_the_page_shows_the_cluster_only_with_the_key(c):
         page.keyboard.press("4")
         page.get_by_label("own clients").check()
         expect(page.locator("#clients")).to_contain_text("minikafka-cli")
-    for method, path in [("POST", "records"), ("GET", "topics"), ("GET", "groups"), ("GET", "clients")]:
-        assert request(c.ui, method, f"/v1/{path}").status == 401
 
 
 def test_unauthenticated_connections_are_limited_in_number_and_time(c):

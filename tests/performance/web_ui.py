@@ -9,8 +9,9 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -75,6 +76,25 @@ def viewer(browser: Browser, url: str) -> Iterator[None]:
         yield
 
 
+@contextlib.contextmanager
+def stream_reader(url: str) -> Iterator[None]:
+    """Costs the cluster what a page does, like a browser on another machine."""
+    done = threading.Event()
+    with urlopen(f"{url}v1/live") as stream:
+
+        def read() -> None:
+            while not done.is_set():
+                stream.readline()
+
+        reader = threading.Thread(target=read)
+        reader.start()
+        try:
+            yield
+        finally:
+            done.set()
+            reader.join()
+
+
 def busy_percent(seconds: int) -> float:
     """The share of all cores that this machine uses in the next seconds."""
 
@@ -92,6 +112,20 @@ def throughput(bootstrap: str, seconds: int) -> float:
     flags = ["--warmup", "--duration", f"{seconds}s", "--record-size", "1024", "--json"]
     [run] = json.loads(minikafka("bench", "produce", "-b", bootstrap, *flags))["runs"]
     return float(run["records"] / run["seconds"])
+
+
+def losses(
+    watch: Callable[[], contextlib.AbstractContextManager[None]], bootstrap: str, pairs: int, seconds: int
+) -> list[float]:
+    """The percentage of throughput that is lost to a viewer, in each pair of runs."""
+    found = []
+    for pair in range(pairs):
+        rates = {}
+        for watched in (False, True) if pair % 2 else (True, False):
+            with watch() if watched else contextlib.nullcontext():
+                rates[watched] = throughput(bootstrap, seconds)
+        found.append(round(100 * (1 - rates[True] / rates[False]), 1))
+    return sorted(found)
 
 
 def idle_polls(nodes: list[str]) -> int:
@@ -126,17 +160,12 @@ def main() -> int:
             cpu = -busy_percent(15)
             with viewer(browser, url):
                 cpu += busy_percent(15)
-            losses = []
-            for pair in range(args.pairs):
-                rates = {}
-                for watched in (False, True) if pair % 2 else (True, False):
-                    with viewer(browser, url) if watched else contextlib.nullcontext():
-                        rates[watched] = throughput(bootstrap, args.seconds)
-                losses.append(round(100 * (1 - rates[True] / rates[False]), 1))
+            local = losses(lambda: viewer(browser, url), bootstrap, args.pairs, args.seconds)
+        remote = losses(lambda: stream_reader(url), bootstrap, args.pairs, args.seconds)
         polls = idle_polls([process["http"] for process in ready["processes"]])
-    loss = statistics.median(losses)
-    result = {"content_ms": times, "cpu_percent": round(cpu, 1), "loss_percent": loss, "pairs": losses}
-    print(json.dumps(result | {"idle_polls": polls}))
+    loss = max(statistics.median(local), statistics.median(remote))
+    result = {"content_ms": times, "cpu_percent": round(cpu, 1), "loss_percent": loss, "pairs": local}
+    print(json.dumps(result | {"pairs_without_browser": remote, "idle_polls": polls}))
     return 0 if max(map(statistics.median, times.values())) <= 1000 and loss <= 3 and polls == 0 else 1
 
 

@@ -81,7 +81,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
             Err(stop) => stop,
         },
         Err(ParseError::Help) => {
-            out(PARSER.help());
+            out_lines(PARSER.help());
             return 0;
         }
         Err(ParseError::Invalid(text)) => {

@@ -8,7 +8,7 @@ use minikafka_model::Uuid;
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
 use crate::java::{Exception, uuid};
 use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, justified, switch};
-use crate::tool::{Stop, err, out, print_exception, print_table};
+use crate::tool::{Stop, err, out, out_lines, print_exception, print_table};
 
 const PARSER: Parser = Parser {
     program: "kafka-metadata-quorum",
@@ -64,7 +64,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
     let parsed = match parsed {
         Ok(parsed) => parsed,
         Err(ParseError::Help) => {
-            out(PARSER.help());
+            out_lines(PARSER.help());
             return 0;
         }
         Err(ParseError::Invalid(text)) => {

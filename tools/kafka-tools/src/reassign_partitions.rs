@@ -73,7 +73,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         }
     };
     match block_on(run(&args)) {
-        Err(Stop::Terse(line)) => out(line),
+        Err(Stop::Terse(text)) => out_lines(text),
         Err(Stop::Thrown(it)) => out_lines(format_args!("Error: {}\n{it}\n", it.message())),
         Err(Stop::Caused(it, cause)) => {
             out_lines(format_args!("Error: {}\n{it}\nCaused by: {cause}\n", it.message()));
@@ -309,7 +309,7 @@ impl Tool<'_> {
         }
         out("");
         if ongoing.is_empty() {
-            self.clear_throttles(&targets).await?.into_iter().for_each(out);
+            self.clear_throttles(&targets).await?.into_iter().for_each(out_lines);
         }
         Ok(())
     }

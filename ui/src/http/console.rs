@@ -53,7 +53,7 @@ pub(super) fn routes(hub: Arc<Hub>) -> Router {
         .route("/v1/topic", get(describe_topic).patch(alter_topic).delete(delete_topic))
         .route("/v1/topic/configs", get(topic_configs))
         .route("/v1/topic/records", post(produce))
-        .route(RECORDS_PATH, post(move |hub, body| scan(hub, scans, body)))
+        .route("/v1/records", post(move |hub, body| scan(hub, scans, body)))
         .route("/v1/groups", get(list_groups))
         .route("/v1/group", get(describe_group))
         .route("/v1/group/offsets", post(reset_offsets))

@@ -14,7 +14,7 @@ use self::args::{Args, PARSER};
 use crate::connect::{Settings, block_on, properties};
 use crate::java::Exception;
 use crate::subcommands::{ParseError, justified};
-use crate::tool::{Stop, VERSION, err, out, print_table};
+use crate::tool::{Stop, VERSION, err, out, out_lines, print_table};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -36,7 +36,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         Ok(Err(Stop::Caused(exception, cause))) => {
             err(format_args!("Exception in thread \"main\" {exception}\nCaused by: {cause}"));
         }
-        Err(ParseError::Help) => out(PARSER.help()),
+        Err(ParseError::Help) => out_lines(PARSER.help()),
         Err(ParseError::Invalid(text)) => {
             err(PARSER.usage());
             err(justified(&format!("{}: error: {text}", PARSER.program)));
