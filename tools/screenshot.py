@@ -45,7 +45,7 @@ def act(page: Page, broker: str | None, action: str) -> None:
 def stage(page: Page) -> None:
     page.get_by_label("Topic", exact=True).fill("orders")
     page.get_by_label("Timeout (ms)").fill("30000")
-    page.get_by_role("button", name="Start writing").click()
+    page.keyboard.press("Enter")
     expect(page.locator(".latency .ok").nth(60)).to_be_attached()
     leader = page.locator(".lane:has(.leader)").get_attribute("data-broker")
     act(page, leader, "Restart")
@@ -65,7 +65,7 @@ def stage_records(page: Page, binary: str) -> None:
     ]
     lines = "".join(f"customer-{n * 7 % 23}\t{json.dumps(order)}\n" for n, order in enumerate(orders))
     for command in (
-        ["topic", "create", "sales", "--partitions", "3"],
+        ["topic", "create", "sales", "--partitions", "3", "--replication-factor", "3"],
         ["produce", "sales", "--key-separator", "\t"],
     ):
         subprocess.run([binary, *command, "-b", bootstrap], input=lines, text=True, check=True)
