@@ -107,7 +107,7 @@ export class Scan {
     update();
   }
 
-  /** Continues where the scan stopped. A full list starts anew from there. */
+  /** Continues where the scan stopped. A full list starts again from there. */
   more() {
     if (this.records.length + PAGE_RECORDS > MAX_RECORDS) this.records = [];
     this.#scan({ ranges: this.end?.remaining, topic_id: this.end?.topic_id });
