@@ -119,7 +119,7 @@ def test_consume_starts_where_the_client_file_says(node, topic, tmp_path):
 
 @pytest.mark.parametrize("tool", ["features", "metadata-quorum", "transactions"])
 def test_escaping_leaves_the_line_breaks_of_a_tools_help(tool):
-    text = run(f"kafka-{tool}.sh", "--help").stdout
+    text = run(f"kafka-{tool}.sh", "--help", code=int(tool == "transactions")).stdout
     assert text.count(b"\n") > 5 and b"\\n" not in text
 
 

@@ -46,7 +46,7 @@ def s(tmp_path_factory):
         }
         passwords = {
             "user_alice": "${env:ALICE}",
-            "user_carol": "${env:KAFKA_AUTH_PASSWORD}",
+            "user_frank": "${env:KAFKA_AUTH_PASSWORD}",
             "user_bob": f"${{file:{s / 'secrets.properties'}:bob}}",
             "user_jürgen": "pässwörd",
             "user_escaped": r"a\\bc",
