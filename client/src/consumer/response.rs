@@ -176,6 +176,9 @@ impl ResponseHandler {
         position.log_start = log_start;
         if let Some(near) = near {
             position.near = Some((near, Instant::now() + config.metadata_max_age));
+        } else if !wanted.near {
+            // The leader has served this fetch itself, for example because the replica's broker is gone.
+            position.near = None;
         }
         let aborted = if committed { aborted } else { Vec::new() };
         let place = wanted.place.clone();
