@@ -1,5 +1,6 @@
 //! The permissions that each command needs, for the hint after a denial.
 
+use minikafka_bench::Bench;
 use minikafka_command::Permission;
 use minikafka_model::acl::Operation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
@@ -32,6 +33,10 @@ pub(crate) fn needed_by(command: &Command) -> Vec<Permission> {
         Command::LogDirs(args) => {
             vec![Permission::cluster(Describe), Permission::topics(Describe, args.topics.names())]
         }
+        Command::Bench(Bench::Produce(args)) => {
+            [Create, Write].map(|it| Permission::topics(it, [args.topic()])).to_vec()
+        }
+        Command::Bench(Bench::Consume(args)) => vec![Permission::topics(Read, [args.topic()])],
         Command::Quorum(_) => vec![Permission::cluster(Describe)],
         Command::Features(_) => vec![Permission::cluster(Alter)],
         _ => Vec::new(),

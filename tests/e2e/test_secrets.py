@@ -183,7 +183,7 @@ def test_a_denied_command_does_not_claim_that_the_topic_is_missing(s, command):
     text = result.stdout + result.stderr
     assert "TOPIC_AUTHORIZATION_FAILED" in text or "TopicAuthorizationException" in text, text
     assert "not exist" not in text and "there is no" not in text, text
-    assert command.startswith(("kafka-", "bench")) or "Describe" in text or "Read" in text, text
+    assert command.startswith("kafka-") or "Describe" in text or "Read" in text, text
 
 
 def test_text_from_clients_cannot_forge_output(s):

@@ -184,7 +184,8 @@ pub struct Produce {
 }
 
 impl Produce {
-    pub(crate) fn topic(&self) -> &String {
+    /// The topic, from the flag or the argument.
+    pub fn topic(&self) -> &String {
         self.positional.as_ref().unwrap_or(&self.topic)
     }
 }
@@ -224,7 +225,8 @@ pub struct Consume {
 }
 
 impl Consume {
-    pub(crate) fn topic(&self) -> &String {
+    /// The topic, from the flag or the argument.
+    pub fn topic(&self) -> &String {
         self.positional.as_ref().unwrap_or(&self.topic)
     }
 }
