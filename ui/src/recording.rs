@@ -32,6 +32,16 @@ struct Segment {
     started_at: u64,
     bytes: usize,
     records: Vec<Arc<str>>,
+    /// Whether changes were discarded since its last record.
+    has_gap: bool,
+}
+
+impl Segment {
+    /// Each new page parses the history, so the snapshots of a large cluster must not make up most of it.
+    fn continues_at(&self, time_ms: u64) -> bool {
+        let is_due = time_ms >= self.started_at + SEGMENT_MS && self.bytes >= 2 * self.records[0].len();
+        !self.has_gap && !is_due && self.bytes - self.records[0].len() < MAX_BYTES / 4
+    }
 }
 
 #[derive(Default)]
@@ -78,7 +88,7 @@ impl Recording {
     pub(crate) fn commit(&mut self, time_ms: u64) -> Arc<str> {
         let update = Record::Update { time_ms, tables: &std::mem::take(&mut self.changed) }.encode();
         match self.history.back_mut() {
-            Some(last) if time_ms < last.started_at + SEGMENT_MS && last.bytes < MAX_BYTES / 4 => {
+            Some(last) if last.continues_at(time_ms) => {
                 last.bytes += update.len();
                 last.records.push(Arc::clone(&update));
             }
@@ -88,6 +98,7 @@ impl Recording {
                     started_at: time_ms,
                     bytes: first.len(),
                     records: vec![first],
+                    has_gap: false,
                 });
             }
         }
@@ -101,7 +112,7 @@ impl Recording {
     pub(crate) fn skip(&mut self) {
         self.changed.clear();
         if let Some(last) = self.history.back_mut() {
-            last.started_at = 0;
+            last.has_gap = true;
         }
     }
 
@@ -126,6 +137,25 @@ mod tests {
             r#"{"type":"update","time_ms":1,"tables":{"t":{"2":"x","3":null}}}"#
         );
         assert!(recording.snapshot(1).ends_with(r#"{"t":{"1":"a","2":"x"}}}"#));
+    }
+
+    #[test]
+    fn a_large_snapshot_is_repeated_only_after_as_many_bytes_of_updates_or_a_gap() {
+        let mut recording = Recording::default();
+        let snapshots = |it: &Recording| it.history.len();
+        recording.set("t", &0, &"x".repeat(10_000));
+        for minute in 0..10 {
+            recording.set("t", &1, &minute);
+            recording.commit(minute * 60_000);
+        }
+        assert_eq!(snapshots(&recording), 1);
+        recording.skip();
+        recording.commit(600_000);
+        assert_eq!(snapshots(&recording), 2);
+        recording.set("t", &0, &"y".repeat(11_000));
+        recording.commit(700_000);
+        recording.commit(700_001);
+        assert_eq!(snapshots(&recording), 3);
     }
 
     #[test]

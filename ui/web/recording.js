@@ -6,6 +6,8 @@ import { t } from "./i18n.js";
 import { apply, EMPTY, parse, rowCount, snapshotOf } from "./records.js";
 
 const CHECKPOINT_INTERVAL = 200;
+/** Each redraw needs the state of a second ago, which must not be rebuilt from a checkpoint. */
+const RECENT_STATES = 8;
 /** Parsing yields to the browser after this long. */
 const SLICE_MS = 30;
 const LIVE_BYTES = 32 << 20;
@@ -23,6 +25,8 @@ export class Recording {
   #state = EMPTY;
   /** @type {StreamRecord[]} Records that `#state` lacks. Applying them together copies each table once. */
   #unapplied = [];
+  /** @type {Map<object, State>} The states that were computed last, by their entry. */
+  #recent = new Map();
 
   /**
    * Reads JSON lines. The error names the first bad line.
@@ -52,8 +56,18 @@ export class Recording {
   }
 
   get latest() {
-    if (this.#unapplied.length) this.#state = apply(this.#state, this.#unapplied.splice(0));
+    if (this.#unapplied.length) {
+      this.#state = apply(this.#state, this.#unapplied.splice(0));
+      this.#remember(this.entries[this.entries.length - 1], this.#state);
+    }
     return this.#state;
+  }
+
+  /** @param {object} entry @param {State} state */
+  #remember(entry, state) {
+    this.#recent.set(entry, state);
+    const [oldest] = this.#recent.keys();
+    if (this.#recent.size > RECENT_STATES) this.#recent.delete(oldest);
   }
 
   get start() {
@@ -67,13 +81,14 @@ export class Recording {
   /** @param {StreamRecord} record @param {number} bytes */
   append(record, bytes) {
     if (!this.entries.length && record.type !== "snapshot") throw new Error(t("file.snapshot"));
-    this.#unapplied.push(record);
-    const checkpoint = --this.#untilCheckpoint <= 0 ? this.latest : null;
-    // Large states get fewer checkpoints, which keeps memory proportional to the input.
-    if (checkpoint) this.#untilCheckpoint = Math.max(CHECKPOINT_INTERVAL, rowCount(checkpoint) / 10);
     const health = record.tables.meta?.health?.status ?? this.entries.at(-1)?.health ?? "";
-    this.entries.push({ record, bytes, health, checkpoint });
+    const count = this.entries.push({ record, bytes, health, checkpoint: null });
+    this.#unapplied.push(record);
     this.#bytes += bytes;
+    if (--this.#untilCheckpoint > 0) return;
+    this.entries[count - 1].checkpoint = this.latest;
+    // Large states get fewer checkpoints, which keeps memory proportional to the input.
+    this.#untilCheckpoint = Math.max(CHECKPOINT_INTERVAL, rowCount(this.latest) / 10);
   }
 
   /** Drops the oldest records, a checkpoint at a time, until the rest fit the limit. */
@@ -107,9 +122,13 @@ export class Recording {
   /** @param {number} time */
   stateAt(time) {
     const index = this.#indexAt(time);
-    const first = this.entries.findLastIndex((entry, at) => at <= index && entry.checkpoint);
+    /** @param {number} at */
+    const known = (at) => this.entries[at]?.checkpoint ?? this.#recent.get(this.entries[at]);
+    const first = this.entries.findLastIndex((_, at) => at <= index && known(at));
     const records = this.entries.slice(first + 1, index + 1).map((entry) => entry.record);
-    return apply(this.entries[first]?.checkpoint ?? EMPTY, records);
+    const state = apply(known(first) ?? EMPTY, records);
+    if (records.length) this.#remember(this.entries[index], state);
+    return state;
   }
 
   /**
