@@ -163,6 +163,21 @@ def test_group_lag(c, lab):
     assert group["partitions"] == [{"topic": "billed", "partition": 0, "committed": 3, "lag": 7}]
 
 
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_group_rows_have_owned_partitions_without_a_commit_and_commits_beyond_the_end(c, lab, protocol):
+    c.create(protocol, [[1, 2, 3], [2, 3, 1]])
+    config = {"bootstrap.servers": c.bootstrap, "group.id": protocol, "group.protocol": protocol}
+    with contextlib.closing(Consumer(config | {"enable.auto.commit": False})) as consumer:
+        consumer.subscribe([protocol])
+        eventually("both partitions are assigned", lambda: not consumer.poll(0.1) and consumer.assignment())
+        consumer.commit(offsets=[TopicPartition(protocol, 1, 5)], asynchronous=False)
+        group = lab.until("the lag shows", lambda t: t["groups"][protocol]["lag"] == -5)["groups"][protocol]
+    assert group["partitions"] == [
+        {"topic": protocol, "partition": 0, "committed": None, "lag": None},
+        {"topic": protocol, "partition": 1, "committed": 5, "lag": -5},
+    ]
+
+
 def test_a_pause_ends_by_itself(c, lab):
     run("lab", "pause", 2, "--for", "1s", "--data-dir", c.data)
     lab.until("it runs again", lambda t: t["nodes"]["2"]["state"] == "running")

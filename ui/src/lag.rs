@@ -70,31 +70,53 @@ pub(crate) fn led<'a>(observed: &'a Observed, view: &View, key: &str) -> Option<
     observed.nodes.get(&view.partitions.get(key)?.state.leader?)?.led.get(key)
 }
 
-/// The high watermarks by topic and partition.
-fn high_watermarks<'a>(observed: &Observed, view: &'a View) -> HashMap<&'a str, Vec<Option<i64>>> {
+/// The high watermarks by topic and partition, each with whether its log grows.
+type HighWatermarks<'a> = HashMap<&'a str, Vec<Option<(i64, bool)>>>;
+
+fn high_watermarks<'a>(observed: &Observed, view: &'a View) -> HighWatermarks<'a> {
     let mut all = HashMap::<_, Vec<_>>::new();
     for (key, row) in &view.partitions {
         let (offsets, index) = (all.entry(&*row.state.topic).or_default(), row.state.partition as usize);
         offsets.resize(offsets.len().max(index + 1), None);
         let leader = row.state.leader.and_then(|id| observed.nodes.get(&id));
-        offsets[index] = leader.and_then(|it| it.led.get(key)).map(|it| it.high_watermark);
+        offsets[index] =
+            leader.and_then(|it| Some((it.led.get(key)?.high_watermark, it.records_per_s.contains_key(key))));
     }
     all
 }
 
-/// Lists each partition with its committed offset and lag.
+/// Lists each partition with its committed offset and lag, which is negative for a commit beyond the end.
 fn partitions<'a>(
     group: &'a GroupSummary,
-    ends: &'a HashMap<&str, Vec<Option<i64>>>,
+    ends: &'a HighWatermarks,
 ) -> impl Iterator<Item = (&'a str, i32, i64, Option<i64>)> {
     group.offsets.iter().flat_map(|(topic, partitions, offsets)| {
         let ends = ends.get(&**topic);
         partitions.iter().zip(offsets).map(move |(&index, &committed)| {
             let end = ends.and_then(|ends| *ends.get(index as usize)?).filter(|_| committed >= 0);
-            // The commit may have been reported a moment after the high watermark.
-            (&**topic, index, committed, end.map(|end| end.saturating_sub(committed).max(0)))
+            // The high watermark of a growing log may have been reported a moment before the commit.
+            let lag =
+                end.map(|(end, grows)| end.saturating_sub(committed).max(if grows { 0 } else { i64::MIN }));
+            (&**topic, index, committed, lag)
         })
     })
+}
+
+/// The row of a group in the recording, with every partition that has a commit or an owner.
+fn recorded(group: &GroupLag, summary: &GroupSummary, ends: &HighWatermarks) -> Recorded {
+    let row = |topic: &str, partition, committed, lag| PartitionLag {
+        topic: topic.to_owned(),
+        partition,
+        committed,
+        lag,
+    };
+    let committed =
+        partitions(summary, ends).map(|(topic, index, offset, lag)| row(topic, index, Some(offset), lag));
+    let uncommitted = summary.uncommitted.iter().map(|(topic, index)| row(topic, *index, None, None));
+    let mut partitions: Vec<_> = committed.chain(uncommitted).collect();
+    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let lag = partitions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add);
+    Recorded { group: GroupLag { lag, ..group.clone() }, partitions }
 }
 
 impl Lags {
@@ -117,7 +139,7 @@ impl Lags {
                 }
                 let (mut lag, mut committed, mut partial) = (None, 0_i64, false);
                 for (_, _, offset, behind) in partitions(group, &ends) {
-                    lag = lag.into_iter().chain(behind).reduce(i64::saturating_add);
+                    lag = lag.into_iter().chain(behind.map(|it| it.max(0))).reduce(i64::saturating_add);
                     committed = committed.saturating_add(offset);
                     partial |= behind.is_none() && offset >= 0;
                     self.offsets += 1;
@@ -141,14 +163,8 @@ impl Lags {
 
         let mut worst: Vec<_> = self.groups.values().collect();
         worst.sort_by_key(|it| std::cmp::Reverse(it.lag));
-        let recorded = worst.into_iter().take(RECORDED_GROUPS).map(|group| {
-            let rows =
-                partitions(summaries[&group.group], &ends).map(|(topic, partition, committed, lag)| {
-                    PartitionLag { topic: topic.to_owned(), partition, committed: Some(committed), lag }
-                });
-            (group.group.clone(), Recorded { group: group.clone(), partitions: rows.collect() })
-        });
-        let recorded = recorded.collect();
+        let row = |it: &GroupLag| (it.group.clone(), recorded(it, summaries[&it.group], &ends));
+        let recorded = worst.into_iter().take(RECORDED_GROUPS).map(row).collect();
         recording.diff("groups", &self.recorded, &recorded);
         self.recorded = recorded;
     }

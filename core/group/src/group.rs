@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_coordinator::Outcome;
+use minikafka_metadata::Image;
 use minikafka_model::group::{GroupState, GroupType};
-use minikafka_model::{ErrorCode, Ticket};
+use minikafka_model::{ErrorCode, PartitionIndex, Ticket, TopicId};
 use minikafka_wire::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
-use minikafka_wire::consumer_protocol::PROTOCOL_TYPE;
+use minikafka_wire::consumer_protocol::{Assignment, PROTOCOL_TYPE};
+use minikafka_wire::embedded;
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::JoinGroupRequest;
 use minikafka_wire::leave_group::LeavingMember;
@@ -63,6 +65,36 @@ impl Group {
             Group::Classic(group) => group.members.len(),
             Group::Consumer(group) => group.members.len(),
         }
+    }
+
+    /// Returns the existing partitions that the members hold, as DescribeGroups would list them.
+    pub(crate) fn assigned_partitions(&self, image: &Image) -> Vec<(String, i32)> {
+        let mut assigned = BTreeSet::new();
+        match self {
+            Group::Classic(group)
+                if group.state == GroupState::Stable && group.protocol_type == PROTOCOL_TYPE =>
+            {
+                let decode = |bytes| embedded::decode::<Assignment>(bytes, false).ok();
+                let assignments = group.members.values().filter_map(|it| decode(&it.assignment));
+                for topic in assignments.flat_map(|it| it.assigned_partitions) {
+                    let Some(known) = image.topic_id(&topic.topic).and_then(|id| image.topic(id)) else {
+                        continue;
+                    };
+                    let exists = |index: &i32| known.partitions.contains_key(&PartitionIndex(*index));
+                    assigned
+                        .extend(topic.partitions.into_iter().filter(exists).map(|index| (known.id, index)));
+                }
+            }
+            Group::Consumer(group) => {
+                let held = group.members.values().flat_map(|it| it.progress.held());
+                assigned.extend(held.map(|&(id, index)| (TopicId(id), index)));
+            }
+            Group::Absent | Group::Classic(_) => {}
+        }
+        assigned
+            .into_iter()
+            .filter_map(|(id, index)| Some((image.topic_name(id)?.to_string(), index)))
+            .collect()
     }
 
     /// Returns the topics that the members subscribe to, or `None` if that is unknown.

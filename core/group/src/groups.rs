@@ -78,7 +78,14 @@ impl Groups {
                     None => offsets.push((topic.to_owned(), vec![partition], vec![commit.offset])),
                 }
             }
-            Some(GroupSummary { id: id.to_string(), state, members: entry.group.member_count(), offsets })
+            let is_committed = |(topic, index): &(String, i32)| {
+                let found = offsets.binary_search_by(|(name, ..)| name.cmp(topic));
+                found.is_ok_and(|at| offsets[at].1.binary_search(index).is_ok())
+            };
+            let mut uncommitted = entry.group.assigned_partitions(&self.image);
+            uncommitted.retain(|it| !is_committed(it));
+            let members = entry.group.member_count();
+            Some(GroupSummary { id: id.to_string(), state, members, offsets, uncommitted })
         })
     }
 

@@ -130,6 +130,9 @@ pub struct GroupSummary {
     pub members: usize,
     /// Each topic with its partitions, and with their committed offsets in the same order.
     pub offsets: Vec<(String, Vec<i32>, Vec<i64>)>,
+    /// The partitions that are assigned to a member and have no committed offset.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncommitted: Vec<(String, i32)>,
 }
 
 /// A member of a group.
