@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use minikafka_model::batch::ProducerStamp;
+use minikafka_model::batch::{HEADER_BYTES, ProducerStamp};
 use minikafka_model::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMs};
 use tokio::time::Instant;
 
@@ -104,8 +104,8 @@ enum Next {
 /// The partition comes first, so that a lookup compares few names.
 type QueueKey = (PartitionIndex, Arc<str>);
 
-/// A ready batch: its order, its partition and its location in the queue.
-type Candidate = (Order, QueueKey, Next);
+/// A ready batch: its leader, its order, its partition and its location in the queue.
+type Candidate = (BrokerId, Order, QueueKey, Next);
 
 /// All queued and in-flight batches.
 #[derive(Debug)]
@@ -170,7 +170,7 @@ impl Accumulator {
             self.next_order += 1;
             self.unresolved.insert(order);
             wake_sender = true;
-            let capacity = (queue.usual_size + queue.usual_size / 8).min(batch_size);
+            let capacity = (queue.usual_size + queue.usual_size / 8).min(batch_size).max(HEADER_BYTES + size);
             Batch::new(record.topic.clone(), partition, order, now(), capacity)
         });
         let delivery = open.push(record, timestamp, size);
@@ -275,7 +275,7 @@ impl Accumulator {
             .filter(|_| !self.unresolved.is_empty())
             .map(|oldest| oldest + self.rules.delivery_timeout);
         plan.expired = self.unresolved.len() < waiting;
-        let mut candidates: BTreeMap<BrokerId, Vec<Candidate>> = BTreeMap::new();
+        let mut candidates: Vec<Candidate> = Vec::new();
         for (key, queue) in &mut self.queues {
             raise_epoch(queue, &mut self.identity);
             let leader = || view.leader(&key.1, key.0).map(|leader| leader.id);
@@ -291,9 +291,7 @@ impl Accumulator {
             }
             match leader() {
                 Some(leader) if self.in_flight.get(&leader) >= Some(&self.rules.max_in_flight) => {}
-                Some(leader) => {
-                    candidates.entry(leader).or_default().push((batch.order, key.clone(), next));
-                }
+                Some(leader) => candidates.push((leader, batch.order, key.clone(), next)),
                 None => {
                     let outcome = AttemptOutcome::NoLeader;
                     batch.outcome.note(Attempt { at: SystemTime::now(), broker: None, outcome });
@@ -301,19 +299,19 @@ impl Accumulator {
                 }
             }
         }
-        for (broker, candidates) in candidates {
-            plan.jobs.extend(self.fill(broker, candidates));
+        candidates.sort_unstable_by_key(|(leader, order, ..)| (*leader, *order));
+        for candidates in candidates.chunk_by(|a, b| a.0 == b.0) {
+            plan.jobs.extend(self.fill(candidates[0].0, candidates));
         }
         plan
     }
 
     /// Fills a request for one broker, oldest batches first.
-    fn fill(&mut self, broker: BrokerId, mut candidates: Vec<Candidate>) -> Option<Job> {
-        candidates.sort_by_key(|(order, ..)| *order);
+    fn fill(&mut self, broker: BrokerId, candidates: &[Candidate]) -> Option<Job> {
         let mut batches: Vec<Batch> = Vec::with_capacity(candidates.len());
         let mut bytes = 0;
-        for (_, key, next) in candidates {
-            let Some(queue) = self.queues.get_mut(&key) else { continue };
+        for &(_, _, ref key, next) in candidates {
+            let Some(queue) = self.queues.get_mut(key) else { continue };
             let Some(size) = peek(queue, next).map(Batch::size) else { continue };
             if bytes > 0 && bytes + size > self.rules.max_request_size {
                 break;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchBuilder, Header, ProducerStamp, Records, restamp};
-use minikafka_model::{BrokerId, PartitionIndex, WallMs};
+use minikafka_model::{BrokerId, PartitionIndex, Uuid, WallMs};
 use tokio::time::Instant;
 
 use super::delivery::{Delivery, Outcome};
@@ -18,6 +18,8 @@ pub(crate) type Order = (u64, u32);
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) topic: Arc<str>,
+    /// The id under which it was last sent, or zero.
+    pub(crate) topic_id: Uuid,
     pub(crate) partition: PartitionIndex,
     pub(crate) order: Order,
     pub(crate) outcome: Arc<Outcome>,
@@ -56,6 +58,7 @@ impl Batch {
         Batch {
             outcome: Arc::new(Outcome::new(topic.clone(), partition)),
             topic,
+            topic_id: Uuid::ZERO,
             partition,
             order,
             created: now,

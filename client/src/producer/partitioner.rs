@@ -89,7 +89,11 @@ impl Sticky {
         };
         // Preferring the shorter of two queues keeps one slow partition from taking the whole buffer.
         let partition = std::cmp::min_by_key(candidate(), candidate(), |index| backlog(*index).closed);
-        self.chosen.insert(topic.name.clone(), Chosen { partition, bytes: size });
+        let chosen = Chosen { partition, bytes: size };
+        match self.chosen.get_mut(&topic.name) {
+            Some(known) => *known = chosen,
+            None => drop(self.chosen.insert(topic.name.clone(), chosen)),
+        }
         partition
     }
 }

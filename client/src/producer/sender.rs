@@ -141,7 +141,9 @@ impl Sender {
         let mut released = 0;
         let mut next = Some(first);
         while let Some((done, hints)) = next {
-            self.core.shared.metadata_cache.hint(&hints);
+            if !hints.is_empty() {
+                self.core.shared.metadata_cache.hint(&hints);
+            }
             let view = self.core.shared.metadata_cache.view();
             let settled = self.core.accumulator().complete(done, &view, now);
             refresh |= settled.refresh;

@@ -1,10 +1,10 @@
 //! The per-broker task that sends Produce requests in order and reports their results.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid, WallMs};
+use futures::{StreamExt, stream};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, Uuid, WallMs};
 use minikafka_wire::produce::{PartitionData, PartitionResponse, ProduceRequest, ProduceResponse, TopicData};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ use crate::config::Acks;
 use crate::connection::{Connection, OwnLane};
 use crate::coordinator::TransactionProtocol;
 use crate::error::{BrokerError, Error};
-use crate::metadata::{LeaderHint, broker_from_wire, node};
+use crate::metadata::{ClusterView, LeaderHint, broker_from_wire, node};
 use crate::shared::Shared;
 
 /// First version of Produce that names topics by id.
@@ -35,28 +35,26 @@ pub(crate) async fn serve(
     shared: Arc<Shared>,
     rules: Rules,
     lane: Arc<OwnLane>,
-    mut jobs: mpsc::Receiver<Job>,
+    jobs: mpsc::Receiver<Job>,
     reports: mpsc::Sender<Report>,
 ) {
-    let mut last: Option<Arc<Connection>> = None;
-    while let Some(job) = jobs.recv().await {
+    let (shared, rules, lane, reports) = (&shared, &rules, &lane, &reports);
+    let started = stream::unfold((jobs, None), |(mut jobs, mut last)| async move {
+        let job = jobs.recv().await?;
         let broker = job.broker;
-        if last.as_ref().is_some_and(|connection| connection.is_closed()) {
-            // With acks=0, a closed connection is the only sign of a leader change.
-            shared.metadata_cache.refresh();
-        }
-        match start(&shared, &rules, &lane, job, &mut last).await {
-            Ok(begun) => {
-                // Await the response concurrently with the next request.
-                tokio::spawn(finish(begun, rules, reports.clone()));
-            }
-            Err(batches) => {
-                if reports.send((Done { broker, batches }, Vec::new())).await.is_err() {
-                    return;
-                }
-            }
-        }
-    }
+        let begun = start(shared, rules, lane, job, &mut last).await;
+        Some((begun.map_err(|batches| Done { broker, batches }), (jobs, last)))
+    });
+    let report = |begun| async move {
+        let report = match begun {
+            Ok(begun) => finish(begun, rules).await,
+            Err(done) => (done, Vec::new()),
+        };
+        // The sender is gone only when the producer was closed.
+        let _ = reports.send(report).await;
+    };
+    // Responses are awaited concurrently with the next requests.
+    started.for_each_concurrent(None, report).await;
 }
 
 enum Waiting {
@@ -71,7 +69,8 @@ struct Begun {
     /// Batches abandoned before they were sent.
     late: Vec<(Batch, BatchResponse)>,
     waiting: Waiting,
-    names: BTreeMap<Uuid, String>,
+    /// Whether the response identifies topics by id.
+    by_id: bool,
 }
 
 type NotBegun = Vec<(Batch, BatchResponse)>;
@@ -87,35 +86,26 @@ async fn start(
     job: Job,
     last: &mut Option<Arc<Connection>>,
 ) -> Result<Begun, NotBegun> {
-    let Job { broker, batches, deadline } = job;
-    let connecting = tokio::time::timeout(rules.request_timeout, shared.broker(broker, lane.lane()));
-    let connection = match connecting.await {
-        Ok(Ok(connection)) => connection,
-        Ok(Err(error)) => return Err(all(batches, &BatchResponse::NotSent(error))),
-        Err(_) => {
-            let what = format!("connecting to broker {broker}");
-            let error = Error::TimedOut { what, after: rules.request_timeout, last: None };
-            return Err(all(batches, &BatchResponse::NotSent(error)));
-        }
+    let Job { broker, mut batches, deadline } = job;
+    let connection = match connect(shared, rules, lane, broker, last).await {
+        Ok(connection) => connection,
+        Err(error) => return Err(all(batches, &BatchResponse::NotSent(error))),
     };
-    *last = Some(Arc::clone(&connection));
     // From here on the batches may be stored. Hold back those that were abandoned in the meantime.
-    let (mut batches, late): (Vec<Batch>, Vec<Batch>) =
-        batches.into_iter().partition(|batch| batch.outcome.mark_sent());
+    let late = batches.extract_if(.., |batch| !batch.outcome.mark_sent()).collect();
     let mut late = all(late, &BatchResponse::NotSent(Error::Closed));
     if batches.is_empty() {
         return Err(late);
     }
-    let ids = topic_ids(shared, &batches);
-    let version = match version(&connection, rules, ids.is_some()) {
+    let with_ids = set_topic_ids(&shared.metadata_cache.view(), &mut batches);
+    let version = match version(connection, rules, with_ids) {
         Ok(version) => version,
         Err(error) => {
             late.extend(all(batches, &BatchResponse::NotSent(error)));
             return Err(late);
         }
     };
-    let ids = ids.unwrap_or_default();
-    let request = match request(rules, &shared.config.transactional_id, &mut batches, &ids, deadline) {
+    let request = match request(rules, &shared.config.transactional_id, &mut batches, deadline) {
         Ok(request) => request,
         Err(reason) => {
             late.extend(all(batches, &BatchResponse::Unsendable(reason)));
@@ -129,10 +119,7 @@ async fn start(
         connection.begin(version, &request).await.map(Waiting::ResponseSlot).map_err(BatchResponse::NotSent)
     };
     match begun {
-        Ok(waiting) => {
-            let names = ids.into_iter().map(|(name, id)| (id, name)).collect();
-            Ok(Begun { broker, batches, late, waiting, names })
-        }
+        Ok(waiting) => Ok(Begun { broker, batches, late, waiting, by_id: version >= FIRST_WITH_IDS }),
         Err(reported) => {
             late.extend(all(batches, &reported));
             Err(late)
@@ -140,14 +127,43 @@ async fn start(
     }
 }
 
-/// The id of every topic, or `None` if one is not known.
-fn topic_ids(shared: &Shared, batches: &[Batch]) -> Option<BTreeMap<String, Uuid>> {
-    let view = shared.metadata_cache.view();
-    let id = |batch: &Batch| {
-        let TopicId(id) = view.topic(&batch.topic)?.id?;
-        Some((batch.topic.to_string(), id))
+/// Returns the connection of the last request, or opens one if that is closed or the broker has moved.
+async fn connect<'a>(
+    shared: &Shared,
+    rules: &Rules,
+    lane: &OwnLane,
+    broker: BrokerId,
+    last: &'a mut Option<Arc<Connection>>,
+) -> Result<&'a Connection, Error> {
+    if last.as_ref().is_some_and(|connection| connection.is_closed()) {
+        // With acks=0, a closed connection is the only sign of a leader change.
+        shared.metadata_cache.refresh();
+    }
+    let is_current = |connection: &mut Arc<Connection>| {
+        let view = shared.metadata_cache.view();
+        !connection.is_closed()
+            && view.brokers.get(&broker).is_some_and(|it| it.address == *connection.address())
     };
-    batches.iter().map(id).collect()
+    if let Some(connection) = last.take_if(is_current) {
+        return Ok(last.insert(connection));
+    }
+    let connecting = tokio::time::timeout(rules.request_timeout, shared.broker(broker, lane.lane()));
+    let connection = Box::pin(connecting).await.map_err(|_| Error::TimedOut {
+        what: format!("connecting to broker {broker}"),
+        after: rules.request_timeout,
+        last: None,
+    })??;
+    Ok(last.insert(connection))
+}
+
+/// Groups the batches by topic and gives each its topic's id. Returns whether all ids are known.
+fn set_topic_ids(view: &ClusterView, batches: &mut [Batch]) -> bool {
+    batches.sort_by(|a, b| a.topic.cmp(&b.topic));
+    for batches in batches.chunk_by_mut(|a, b| a.topic == b.topic) {
+        let id = view.topic(&batches[0].topic).and_then(|it| it.id).map_or(Uuid::ZERO, |TopicId(id)| id);
+        batches.iter_mut().for_each(|batch| batch.topic_id = id);
+    }
+    batches.iter().all(|batch| batch.topic_id != Uuid::ZERO)
 }
 
 fn version(connection: &Connection, rules: &Rules, with_ids: bool) -> Result<i16, Error> {
@@ -159,26 +175,24 @@ fn request(
     rules: &Rules,
     transactional_id: &str,
     batches: &mut [Batch],
-    ids: &BTreeMap<String, Uuid>,
     deadline: Instant,
 ) -> Result<ProduceRequest, String> {
-    let mut topics: BTreeMap<Arc<str>, Vec<PartitionData>> = BTreeMap::new();
-    for batch in batches.iter_mut() {
-        if rules.transactions.is_some() {
-            batch.set_transactional();
+    let mut topic_data = Vec::new();
+    for batches in batches.chunk_by_mut(|a, b| a.topic == b.topic) {
+        let mut partition_data = Vec::with_capacity(batches.len());
+        for batch in &mut *batches {
+            if rules.transactions.is_some() {
+                batch.set_transactional();
+            }
+            let records = Some(batch.encode(rules.compression)?);
+            partition_data.push(PartitionData { index: batch.partition.0, records });
         }
-        let records = Some(batch.encode(rules.compression)?);
-        let data = PartitionData { index: batch.partition.0, records };
-        topics.entry(batch.topic.clone()).or_default().push(data);
-    }
-    let topic_data = topics
-        .into_iter()
-        .map(|(name, partition_data)| TopicData {
-            topic_id: ids.get(&*name).copied().unwrap_or(Uuid::ZERO),
-            name: name.to_string(),
+        topic_data.push(TopicData {
+            name: batches[0].topic.to_string(),
+            topic_id: batches[0].topic_id,
             partition_data,
-        })
-        .collect();
+        });
+    }
     let timeout = broker_timeout(rules, deadline, Instant::now());
     Ok(ProduceRequest {
         transactional_id: rules.transactions.map(|_| transactional_id.to_owned()),
@@ -198,8 +212,8 @@ fn broker_timeout(rules: &Rules, deadline: Instant, now: Instant) -> Duration {
     left.saturating_sub(margin(rules)).max(Duration::from_millis(1))
 }
 
-async fn finish(begun: Begun, rules: Rules, reports: mpsc::Sender<Report>) {
-    let Begun { broker, batches, late, waiting, names } = begun;
+async fn finish(begun: Begun, rules: &Rules) -> Report {
+    let Begun { broker, batches, late, waiting, by_id } = begun;
     let (mut done, hints) = match waiting {
         Waiting::Nothing => {
             let stored = BatchResponse::Stored { base: None, append_time: None };
@@ -207,8 +221,8 @@ async fn finish(begun: Begun, rules: Rules, reports: mpsc::Sender<Report>) {
         }
         Waiting::ResponseSlot(response) => {
             // Even after the delivery deadline, the response is needed to update the sequences.
-            match response.finish(rules.request_timeout + margin(&rules)).await {
-                Ok(response) => interpret_response(broker, batches, response, &names),
+            match response.finish(rules.request_timeout + margin(rules)).await {
+                Ok(response) => interpret_response(broker, batches, response, by_id),
                 Err(error) => {
                     (Done { broker, batches: all(batches, &BatchResponse::NoAnswer(error)) }, Vec::new())
                 }
@@ -216,46 +230,42 @@ async fn finish(begun: Begun, rules: Rules, reports: mpsc::Sender<Report>) {
         }
     };
     done.batches.extend(late);
-    // The sender is gone only when the producer was closed.
-    let _ = reports.send((done, hints)).await;
+    (done, hints)
 }
 
 fn interpret_response(
     broker: BrokerId,
     batches: Vec<Batch>,
     response: ProduceResponse,
-    names: &BTreeMap<Uuid, String>,
+    by_id: bool,
 ) -> Report {
-    let brokers: Vec<_> = response
-        .node_endpoints
-        .iter()
-        .filter_map(|node| broker_from_wire(node.node_id, &node.host, node.port, node.rack.as_deref()))
-        .collect();
-    let mut reported: BTreeMap<(String, PartitionIndex), PartitionResponse> = BTreeMap::new();
+    let ProduceResponse { responses: mut topics, node_endpoints, .. } = response;
+    topics.sort_unstable_by(|a, b| (a.topic_id, &a.name).cmp(&(b.topic_id, &b.name)));
+    topics.iter_mut().for_each(|topic| topic.partition_responses.sort_unstable_by_key(|it| it.index));
+    let find = |batch: &Batch| {
+        let key = if by_id { (batch.topic_id, "") } else { (Uuid::ZERO, &*batch.topic) };
+        let topic = topics.binary_search_by(|it| (it.topic_id, &*it.name).cmp(&key)).ok()?;
+        let partitions = &topics[topic].partition_responses;
+        Some(partitions[partitions.binary_search_by_key(&batch.partition.0, |it| it.index).ok()?].clone())
+    };
     let mut hints = Vec::new();
-    for topic in response.responses {
-        let name = names.get(&topic.topic_id).cloned().unwrap_or(topic.name);
-        for partition in topic.partition_responses {
-            let index = PartitionIndex(partition.index);
-            let current = &partition.current_leader;
-            if let Some(leader) = node(current.leader_id)
-                && current.leader_epoch >= 0
-            {
-                hints.push(LeaderHint {
-                    topic: name.clone(),
-                    partition: index,
-                    leader,
-                    epoch: LeaderEpoch(current.leader_epoch),
-                    broker: brokers.iter().find(|known| known.id == leader).cloned(),
-                });
-            }
-            reported.insert((name.clone(), index), partition);
-        }
-    }
     let batches = batches.into_iter().map(|batch| {
-        let response = reported.remove(&(batch.topic.to_string(), batch.partition));
-        let reported = response.map_or_else(|| BatchResponse::NoAnswer(left_out(broker)), verdict);
-        (batch, reported)
+        let Some(response) = find(&batch) else { return (batch, BatchResponse::NoAnswer(left_out(broker))) };
+        let current = &response.current_leader;
+        if let Some(leader) = node(current.leader_id)
+            && current.leader_epoch >= 0
+        {
+            let endpoint = node_endpoints.iter().find(|it| it.node_id == leader.0);
+            hints.push(LeaderHint {
+                topic: batch.topic.to_string(),
+                partition: batch.partition,
+                leader,
+                epoch: LeaderEpoch(current.leader_epoch),
+                broker: endpoint
+                    .and_then(|it| broker_from_wire(it.node_id, &it.host, it.port, it.rack.as_deref())),
+            });
+        }
+        (batch, verdict(response))
     });
     (Done { broker, batches: batches.collect() }, hints)
 }
