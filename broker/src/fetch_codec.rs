@@ -23,9 +23,11 @@ const SHARED_BATCH_BYTES: usize = 8 << 10;
 
 /// Encodes a message. Large batches become parts of the result.
 pub(crate) fn encode(mut response: FetchResponse) -> Frame {
-    let (mut frame, mut buffer) = (Frame::default(), BytesMut::with_capacity(512));
+    let (length, batches) = (response.encoded_len(), response.partitions.iter().flat_map(|it| &it.batches));
+    let shared: usize = batches.map(Bytes::len).filter(|size| *size >= SHARED_BATCH_BYTES).sum();
+    let (mut frame, mut buffer) = (Frame::default(), BytesMut::with_capacity(PREFIX_BYTES + length - shared));
     buffer.put_u8(0);
-    buffer.put_u32(u32::try_from(response.encoded_len()).expect("a batch is smaller than 2 GiB"));
+    buffer.put_u32(u32::try_from(length).expect("a batch is smaller than 2 GiB"));
     // Protobuf allows fields in any order, so the repeated ones can follow the rest of their message.
     let partitions = std::mem::take(&mut response.partitions);
     response.encode_raw(&mut buffer);
@@ -90,8 +92,15 @@ impl Decoder {
                 flag => return Err(CodecError::Compressed(flag)),
             }
         }
-        let complete = self.length.take_if(|length| *length <= self.received.len());
-        Ok(complete.map(|length| FetchResponse::decode((&mut self.received).take(length))).transpose()?)
+        let Some(length) = self.length.take_if(|length| *length <= self.received.len()) else {
+            return Ok(None);
+        };
+        // Nearly every message is one part, which is faster to decode.
+        Ok(Some(if length <= self.received.chunk().len() {
+            FetchResponse::decode(self.received.copy_to_bytes(length))?
+        } else {
+            FetchResponse::decode((&mut self.received).take(length))?
+        }))
     }
 }
 

@@ -1,10 +1,10 @@
 //! The partitions that this broker hosts, each with its replica behind its own lock.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use foldhash::HashMap;
 use minikafka_log_manager::{LogManager, TopicSettings};
 use minikafka_model::{Mono, TopicPartition};
 use minikafka_replication::Replica;

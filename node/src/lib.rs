@@ -17,6 +17,7 @@ mod http_access;
 mod http_guard;
 mod http_thread;
 mod idle_timeout;
+mod lazy_timer;
 mod load_config;
 mod metrics;
 pub mod net;
@@ -47,6 +48,7 @@ pub use http_access::{HttpAccess, HttpRoutes};
 pub use http_guard::request_host;
 pub use http_thread::{HttpStartError, HttpThread};
 pub use idle_timeout::IdleTimeout;
+pub use lazy_timer::LazyTimer;
 pub use load_config::{
     ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text, may_be_empty,
 };

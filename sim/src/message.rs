@@ -141,9 +141,10 @@ pub(crate) enum Message {
     // Between a client and a broker.
     FindLeader(TopicPartition),
     Leader(BrokerId),
+    /// Requests for one partition that the broker reads together.
     Produce {
         stream: StreamId,
-        write: Write,
+        writes: Vec<Write>,
     },
     Produced {
         stream: StreamId,

@@ -41,12 +41,12 @@ impl<'a> Appender<'a> {
         let (leader_end, traced) = (Offset(data.log_end_offset), std::mem::take(&mut data.traced));
         let fetched = Fetched { generation: data.generation, answer: decode_partition(data)? };
 
-        traffic.start_append(context.clock.mono());
+        let now = context.clock.now();
+        traffic.start_append(now.mono);
         if let Some(delay) = context.faults.disk_delay() {
             // An injected disk delay blocks the thread, as a slow disk would.
             std::thread::sleep(delay);
         }
-        let now = context.clock.now();
         let (next, effects) =
             context.replicas.input(&hosted, |replica, out| replica.fetched(now, fetched, out));
         if traced.is_empty() && effects.iter().any(|it| matches!(it, Effect::WriteEpochs { .. })) {

@@ -1,23 +1,25 @@
 //! A fetcher's gRPC stream to a leader, with its timeouts and injected network faults.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
-use minikafka_node::{Count, Direction, FaultKind, IdleTimeout, Transport, net};
+use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, Transport, net};
 use minikafka_proto::channel::connect_with;
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::{LeaderBounds, SessionRequest};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
 use super::call::FetchResponses;
+use super::inbox::Inbox;
 use super::messages::message;
 use super::state::Fetcher;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
@@ -72,6 +74,9 @@ pub(super) struct LeaderConnection {
     responses: FetchResponses,
     /// In-flight requests for the leader's log start and end offsets.
     bounds: FuturesUnordered<Pin<Box<dyn Future<Output = Event> + Send>>>,
+    /// The changes of the inbox and of the lab's faults.
+    changes: BoxStream<'static, Event>,
+    timer: LazyTimer,
     /// Bytes read from the connection.
     received: Arc<Count>,
     /// When a response last made progress, and the value of `received` then.
@@ -129,6 +134,8 @@ impl LeaderConnection {
             requests,
             responses,
             bounds: FuturesUnordered::new(),
+            changes: changes(fetcher),
+            timer: LazyTimer::default(),
             received,
             progress,
         })
@@ -181,11 +188,11 @@ impl LeaderConnection {
     ) -> Result<Event, StreamEnd> {
         let wake = wake.map_or(self.stall_deadline(fetcher), |at| fetcher.context.clock.instant(at));
         let received = tokio::select! {
-            received = self.responses.message() => received,
+            biased;
+            Some(change) = self.changes.next() => return Ok(change),
             Some(bounds) = self.bounds.next() => return Ok(bounds),
-            () = fetcher.inbox.changed() => return Ok(Event::Commands),
-            () = sleep_until(wake) => return Ok(Event::Timer),
-            () = fetcher.context.faults.changed() => return Ok(Event::Timer),
+            received = self.responses.message() => received,
+            () = poll_fn(|context| self.timer.poll_until(context, wake)) => return Ok(Event::Timer),
         };
         let response = received
             .map_err(|status| StreamEnd::Lost(status.message().to_owned()))?
@@ -203,9 +210,23 @@ impl LeaderConnection {
     }
 }
 
+/// One wait lasts across many responses, which saves registering it for each of them.
+fn changes(fetcher: &Fetcher) -> BoxStream<'static, Event> {
+    let sources = (Arc::clone(&fetcher.inbox), Arc::clone(&fetcher.context.faults));
+    let next = |(inbox, faults): (Arc<Inbox>, Arc<Faults>)| async move {
+        let event = tokio::select! {
+            () = inbox.changed() => Event::Commands,
+            () = faults.changed() => Event::Timer,
+        };
+        Some((event, (inbox, faults)))
+    };
+    stream::unfold(sources, next).boxed()
+}
+
 /// Applies the lab's faults on the link to the leader.
 async fn pass_faults(fetcher: &Fetcher, direction: Direction) -> Result<(), StreamEnd> {
     tokio::select! {
+        biased;
         passed = fetcher.context.faults.pass(FaultKind::Replication, fetcher.source.0, direction) => {
             passed.map_err(|blocked| StreamEnd::Lost(blocked.to_string()))
         }

@@ -184,7 +184,12 @@ impl ReplicaFetcherManager {
         let traffic = Arc::new(FetcherMetrics::default());
         let fetcher = Fetcher::new(context, key.source, key.index, Arc::clone(&inbox), Arc::clone(&traffic));
         let name = format!("fetcher-{}-{}", key.source, key.index);
-        let thread = block_on_thread(&name, move || fetcher.run())?;
+        // Waking a task is cheaper than waking the thread's main future, which polls for I/O first.
+        let thread = block_on_thread(&name, move || async move {
+            if let Err(error) = tokio::spawn(fetcher.run()).await {
+                std::panic::resume_unwind(error.into_panic());
+            }
+        })?;
         Ok(Running { inbox, traffic, partitions: 0, thread })
     }
 

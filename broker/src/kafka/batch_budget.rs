@@ -37,28 +37,32 @@ impl BatchBudget {
         BatchBudget { total, left: total, inline_left: INLINE_BYTES }
     }
 
-    /// Validates a batch if that is cheap enough for a network thread, and otherwise gives it back.
+    /// Validates a batch if that is cheap enough for a network thread, and otherwise leaves it in `records`.
     pub(super) fn check_inline(
         &mut self,
-        records: Bytes,
+        records: &mut Bytes,
         rules: &CheckRules,
         now: WallMs,
-    ) -> Result<Validated, Bytes> {
-        let codec = BatchHeader::parse(&records).ok().and_then(|header| header.compression().ok());
+    ) -> Option<Validated> {
+        let codec = BatchHeader::parse(records).ok().and_then(|header| header.compression().ok());
         let codec = codec.unwrap_or(CompressionType::None);
         let target = rules.compression.filter(|target| target.codec != codec);
         if codec == CompressionType::None && target.is_none() {
-            return Ok(check(records, rules, now, &mut self.inline_left));
+            return Some(check(std::mem::take(records), rules, now, &mut self.inline_left));
         }
         if records.len() > MAX_INLINE_PACKED_BYTES.min(self.inline_left) || target.is_some_and(is_slow) {
-            return Err(records);
+            return None;
         }
         if codec == CompressionType::None {
             self.inline_left -= records.len();
         }
         match check(records.clone(), rules, now, &mut self.inline_left) {
-            Err(refusal) if refusal.is_over_budget() => Err(records),
-            validated => Ok(validated),
+            Err(refusal) if refusal.is_over_budget() => None,
+            validated => {
+                // The batch is modified in place if nothing else refers to its bytes.
+                *records = Bytes::new();
+                Some(validated)
+            }
         }
     }
 
@@ -106,7 +110,8 @@ mod tests {
         let (rules, now) = (CheckRules::default(), WallMs(0));
         for codec in [Gzip, Snappy, Lz4, Zstd] {
             let (mut budget, records) = (BatchBudget::new(0), batch(codec, 100_000));
-            let mut is_inline = |records: &Bytes| budget.check_inline(records.clone(), &rules, now).is_ok();
+            let mut is_inline =
+                |records: &Bytes| budget.check_inline(&mut records.clone(), &rules, now).is_some();
             assert_eq!([&records; 3].map(&mut is_inline), [true, true, false], "{codec}");
             assert!(is_inline(&batch(CompressionType::None, 1_000_000)));
             budget.left = 150_000;

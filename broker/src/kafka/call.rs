@@ -79,25 +79,25 @@ impl<R: Authorize> Call<'_, R> {
     }
 
     /// Runs a handler that encodes its own reply.
-    pub(super) fn reply(
+    pub(super) fn reply<T: From<Reply>>(
         self,
-        handler: impl FnOnce(R, Responder) -> Result<Reply, CloseReason>,
-    ) -> Result<Reply, CloseReason> {
+        handler: impl FnOnce(R, Responder) -> Result<T, CloseReason>,
+    ) -> Result<T, CloseReason> {
         self.run(|request, responder, amendment| {
             assert!(amendment.is_none(), "an encoded {} response cannot be amended", R::KEY);
             handler(request, responder)
         })
     }
 
-    fn run(
+    fn run<T: From<Reply>>(
         mut self,
-        handler: impl FnOnce(R, Responder, Option<Amendment<R::Response>>) -> Result<Reply, CloseReason>,
-    ) -> Result<Reply, CloseReason> {
+        handler: impl FnOnce(R, Responder, Option<Amendment<R::Response>>) -> Result<T, CloseReason>,
+    ) -> Result<T, CloseReason> {
         let restricted = self.access.filter(|access| !access.requester.is_super_user);
         let amendment = match restricted.map(|access| self.request.authorize(access)) {
             None | Some(Verdict::Allow) => None,
             Some(Verdict::Amend(amendment)) => Some(amendment),
-            Some(Verdict::Deny(response)) => return self.responder.now(&response),
+            Some(Verdict::Deny(response)) => return self.responder.now(&response).map(T::from),
         };
         handler(self.request, self.responder, amendment)
     }

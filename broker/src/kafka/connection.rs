@@ -1,33 +1,31 @@
 //! Serves one client connection. Requests start in arrival order, and each finishes its synchronous part
 //! before the next starts. Only waits overlap, and responses are sent in request order.
+//!
+//! Produce requests that have arrived together start as one unit, so that their batches for a partition share
+//! an append.
 
+use std::convert::Infallible;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::pin::pin;
+use std::sync::atomic::AtomicUsize;
+use std::task::Poll;
+use std::time::Instant;
 
-use bytes::{Buf, Bytes};
-use futures::future::maybe_done;
-use minikafka_wire::Frame;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use bytes::Bytes;
+use minikafka_wire::ApiKey;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::client::Client;
 use super::frame_reader::{FrameEnd, FrameReader};
+use super::handlers::produce::{Appends, Begun, append_together};
 use super::intercept::{Interception, Interceptor};
 use super::offload::{TIME_SLICE, Work};
 use super::reply::{CloseReason, Reply};
-use crate::diagnostics::Activity;
+use super::response_writer::{Response, ResponseWriter, WriteEnd};
 use crate::metrics::Stopwatch;
 
-/// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
-pub(crate) const MAX_IN_FLIGHT: usize = 256;
-
-/// Maximum buffered response bytes per connection. At the limit no further request starts. A larger response
-/// is buffered alone.
-const MAX_BUFFERED_BYTES: u32 = 16 << 20;
-
-/// Responses are gathered into one write until they reach this size.
-const GATHER_BYTES: usize = 4 << 10;
+/// Produce requests are gathered until they reach this size. More would leave the processor's cache.
+const GATHER_BYTES: usize = 256 << 10;
 
 /// Handles the requests of a connection.
 pub(crate) trait RequestHandler {
@@ -37,41 +35,14 @@ pub(crate) trait RequestHandler {
     /// Returns the fault injector, unless it has nothing to do.
     fn interceptor(&self) -> Option<&Interceptor>;
 
-    /// Runs the synchronous part of the request in `frame`.
-    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason>;
+    /// Runs the synchronous part of the request in `frame`, except for the appends of a Produce request.
+    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Begun, CloseReason>;
 
     /// Starts timing the request in `frame`, which was fully received at `arrived`.
     fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_>;
 
     /// Response bytes that clients have not read yet, over all connections.
     fn unsent(&self) -> &AtomicUsize;
-}
-
-/// A response that counts as unsent until it is dropped.
-struct Counted<'a> {
-    frame: Frame,
-    size: usize,
-    unsent: &'a AtomicUsize,
-}
-
-impl<'a> Counted<'a> {
-    fn new(frame: Frame, unsent: &'a AtomicUsize) -> Counted<'a> {
-        let size = frame.remaining();
-        unsent.fetch_add(size, Ordering::Relaxed);
-        Counted { frame, size, unsent }
-    }
-}
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.unsent.fetch_sub(self.size, Ordering::Relaxed);
-    }
-}
-
-enum Next<'a> {
-    Frame(Counted<'a>, Stopwatch<'a>, SemaphorePermit<'a>),
-    Later(std::pin::Pin<Box<dyn Future<Output = Result<Frame, CloseReason>> + Send>>, Stopwatch<'a>),
-    Close(CloseReason),
 }
 
 /// How a connection ended.
@@ -83,6 +54,15 @@ pub(crate) enum ConnectionEnd {
     Closed(#[from] CloseReason),
     #[error("writing to the client: {0}")]
     Write(#[from] io::Error),
+}
+
+impl From<WriteEnd> for ConnectionEnd {
+    fn from(end: WriteEnd) -> ConnectionEnd {
+        match end {
+            WriteEnd::Closed(reason) => reason.into(),
+            WriteEnd::Io(error) => error.into(),
+        }
+    }
 }
 
 /// Serves one connection until it ends.
@@ -97,74 +77,131 @@ where
     S: AsyncRead + AsyncWrite + Send,
     B: RequestHandler,
 {
-    let budget = Semaphore::new(MAX_BUFFERED_BYTES as usize);
     let (read, write) = tokio::io::split(stream);
-    let (responses, queue) = mpsc::channel(MAX_IN_FLIGHT);
-    let activity = client.activity.clone();
-    let reading = read_requests(
-        FrameReader::new(read, already, max_request_bytes),
-        responses,
-        &budget,
+    let mut connection = Connection {
+        responses: ResponseWriter::new(write, handler.unsent(), client.activity.clone()),
+        gathered: Vec::new(),
+        gathered_watches: Vec::new(),
+        gathered_bytes: 0,
         client,
         handler,
-    );
-    let writing = write_responses(write, queue, handler.unsent(), &activity);
-    tokio::pin!(reading, writing);
-    // Either half ends the connection, but when a handler closes it, earlier responses are written first.
-    tokio::select! {
-        end = &mut reading => match end {
-            Some(end) => ConnectionEnd::Frame(end),
-            None => writing.await,
-        },
-        end = &mut writing => end,
+    };
+    let Err(end) = connection.run(FrameReader::new(read, already, max_request_bytes)).await;
+    end
+}
+
+struct Connection<'a, W, B> {
+    responses: ResponseWriter<'a, W>,
+    /// Produce requests that have not appended yet, their stopwatches and their size. They are appended before
+    /// the connection waits for anything or starts another kind of request.
+    gathered: Vec<Appends>,
+    gathered_watches: Vec<Stopwatch<'a>>,
+    gathered_bytes: usize,
+    client: &'a mut Client,
+    handler: &'a B,
+}
+
+impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
+    async fn run(
+        &mut self,
+        mut frames: FrameReader<impl AsyncRead + Unpin>,
+    ) -> Result<Infallible, ConnectionEnd> {
+        let mut busy_since = None;
+        loop {
+            if !self.responses.has_capacity(self.gathered.len()) {
+                self.append_gathered().await?;
+                self.responses.until_capacity().await?;
+            }
+            let received = {
+                let mut next = pin!(frames.next());
+                if let Poll::Ready(received) = futures::poll!(&mut next) {
+                    received
+                } else {
+                    self.append_gathered().await?;
+                    busy_since = None;
+                    self.responses.until(next).await?
+                }
+            };
+            if received.is_err() {
+                // With acks=0, a client may close the connection right after its last request.
+                self.append_gathered().await?;
+            }
+            let frame = received?;
+            let watch = self.handler.watch(&frame, frames.arrived());
+            if watch.last() >= *busy_since.get_or_insert(watch.last()) + TIME_SLICE {
+                // Send the responses that are ready, and let other connections run.
+                self.append_gathered().await?;
+                self.responses.until(pin!(tokio::task::yield_now())).await?;
+                busy_since = Some(Instant::now());
+            }
+            self.start(frame, watch).await?;
+        }
+    }
+
+    async fn start(&mut self, frame: Bytes, watch: Stopwatch<'a>) -> Result<(), WriteEnd> {
+        let (handler, size) = (self.handler, frame.len());
+        let is_produce = frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
+        if is_produce && handler.interceptor().is_none() && handler.work(&frame).is_none() {
+            let reply = match handler.begin(self.client, frame) {
+                Ok(Begun::Produce(appends)) => {
+                    self.gathered.push(appends);
+                    self.gathered_watches.push(watch);
+                    self.gathered_bytes += size;
+                    return if self.gathered_bytes < GATHER_BYTES {
+                        Ok(())
+                    } else {
+                        self.append_gathered().await
+                    };
+                }
+                Ok(Begun::Reply(reply)) => Ok(reply),
+                Err(reason) => Err(reason),
+            };
+            self.append_gathered().await?;
+            return respond(&mut self.responses, reply, watch).await;
+        }
+        self.append_gathered().await?;
+        let reply = match handler.interceptor() {
+            None => self.responses.until(pin!(start(handler, self.client, frame))).await?,
+            Some(it) => {
+                self.responses
+                    .until(Box::pin(start_intercepted(it, handler, self.client, frame)).as_mut())
+                    .await?
+            }
+        };
+        respond(&mut self.responses, reply, watch).await
+    }
+
+    async fn append_gathered(&mut self) -> Result<(), WriteEnd> {
+        if self.gathered.is_empty() {
+            return Ok(());
+        }
+        self.gathered_bytes = 0;
+        append_together(&mut self.gathered);
+        for (appends, watch) in self.gathered.drain(..).zip(self.gathered_watches.drain(..)) {
+            respond(&mut self.responses, appends.start(&self.client.offload), watch).await?;
+        }
+        Ok(())
     }
 }
 
-/// Returns `None` if a handler closed the connection. The writer then reports the reason after flushing.
-async fn read_requests<'a, R: AsyncRead + Unpin, B: RequestHandler>(
-    mut frames: FrameReader<R>,
-    responses: mpsc::Sender<Next<'a>>,
-    bytes: &'a Semaphore,
-    client: &mut Client,
-    handler: &'a B,
-) -> Option<FrameEnd> {
-    let mut worked = Duration::ZERO;
-    loop {
-        // Reserve the response slot first, so that a full queue stops reading.
-        let Ok(slot) = responses.reserve().await else { return Some(FrameEnd::Closed) };
-        let frame = match frames.next().await {
-            Ok(frame) => frame,
-            Err(end) => return Some(end),
-        };
-        let mut watch = handler.watch(&frame, frames.arrived());
-        let begun = Instant::now();
-        let started = match handler.interceptor() {
-            None => start(handler, client, frame).await,
-            Some(interceptor) => Box::pin(start_intercepted(interceptor, handler, client, frame)).await,
-        };
-        watch.end_local();
-        worked += begun.elapsed();
-        match started {
-            Ok(Reply::Now(frame)) => {
-                let frame = Counted::new(frame, handler.unsent());
-                let size = u32::try_from(frame.size).unwrap_or(MAX_BUFFERED_BYTES).min(MAX_BUFFERED_BYTES);
-                let Ok(held) = bytes.acquire_many(size).await else { return Some(FrameEnd::Closed) };
-                slot.send(Next::Frame(frame, watch, held));
-            }
-            Ok(Reply::Later(wait)) => slot.send(Next::Later(wait, watch)),
-            Ok(Reply::Deferred(_)) => unreachable!("a deferred request has been awaited"),
-            Ok(Reply::Nothing) => watch.finish(),
-            Err(reason) => {
-                slot.send(Next::Close(reason));
-                return None;
-            }
-        }
-        if worked >= TIME_SLICE {
-            // Send the responses that are ready, and let other connections run.
-            worked = Duration::ZERO;
-            tokio::task::yield_now().await;
-        }
+/// Queues a reply. It waits for a deferred one, and for the end of the connection if the reply closes it.
+async fn respond<'a>(
+    responses: &mut ResponseWriter<'a, impl AsyncWrite + Unpin>,
+    mut reply: Result<Reply, CloseReason>,
+    mut watch: Stopwatch<'a>,
+) -> Result<(), WriteEnd> {
+    while let Ok(Reply::Deferred(rest)) = reply {
+        reply = responses.until(pin!(rest)).await?;
     }
+    watch.end_local(Instant::now());
+    match reply {
+        Ok(Reply::Now(frame)) => responses.push(Response::Ready(frame), watch),
+        Ok(Reply::Later(wait)) => responses.push(Response::Waiting(wait), watch),
+        Ok(Reply::Deferred(_)) => unreachable!("a deferred request has been awaited"),
+        Ok(Reply::Nothing) => watch.finish(),
+        Err(reason) => return Err(responses.close(reason, watch).await),
+    }
+    Ok(())
 }
 
 /// Runs a request until the connection may start the next one. The reply is never deferred.
@@ -174,11 +211,11 @@ async fn start<B: RequestHandler>(
     frame: Bytes,
 ) -> Result<Reply, CloseReason> {
     let mut reply = match handler.work(&frame) {
-        None => handler.begin(client, frame)?,
+        None => handler.begin(client, frame)?.into_reply(&client.offload)?,
         Some(work) => {
             let offload = client.offload.clone();
             let (offloaded, _permit) = offload.start(work).await;
-            handler.begin(client, frame)?.holding(offloaded)
+            handler.begin(client, frame)?.into_reply(&offload)?.holding(offloaded)
         }
     };
     while let Reply::Deferred(rest) = reply {
@@ -200,78 +237,22 @@ async fn start_intercepted<B: RequestHandler>(
     }
 }
 
-/// A finished response, with its share of the connection's buffer limit if it was queued.
-type Ready<'a> = (Counted<'a>, Stopwatch<'a>, Option<SemaphorePermit<'a>>);
-
-/// Writes responses in order. Those that are ready together share one system call.
-async fn write_responses<'a, W: AsyncWrite + Unpin>(
-    mut to: W,
-    mut queue: mpsc::Receiver<Next<'a>>,
-    unsent: &'a AtomicUsize,
-    activity: &Activity,
-) -> ConnectionEnd {
-    let (mut frames, mut gathered) = (Frame::default(), Vec::<Ready<'a>>::new());
-    loop {
-        let mut next = std::pin::pin!(maybe_done(next_response(&mut queue, unsent)));
-        let joins = !gathered.is_empty()
-            && frames.len() < GATHER_BYTES
-            && futures::poll!(&mut next).is_ready()
-            && matches!(next.as_mut().output_mut(), Some(Ok(_)));
-        if !joins {
-            if let Err(error) = write_frame(&mut to, &mut frames).await {
-                return error.into();
-            }
-            gathered.drain(..).for_each(|(_, watch, _)| watch.sent());
-            next.as_mut().await;
-        }
-        match next.take_output().expect("the future has completed") {
-            Ok((mut response, mut watch, held)) => {
-                watch.end_remote();
-                activity.responded(watch.api(), response.size, response.frame.error());
-                frames.append(std::mem::take(&mut response.frame));
-                gathered.push((response, watch, held));
-            }
-            Err(end) => {
-                // The client may be gone already. The close reason is the error worth reporting.
-                let _half_closed = to.shutdown().await;
-                return end;
-            }
-        }
-    }
-}
-
-async fn next_response<'a>(
-    queue: &mut mpsc::Receiver<Next<'a>>,
-    unsent: &'a AtomicUsize,
-) -> Result<Ready<'a>, ConnectionEnd> {
-    match queue.recv().await.ok_or(FrameEnd::Closed)? {
-        Next::Frame(frame, watch, held) => Ok((frame, watch, Some(held))),
-        Next::Later(wait, watch) => Ok((Counted::new(wait.await?, unsent), watch, None)),
-        Next::Close(reason) => Err(reason.into()),
-    }
-}
-
-/// Writes headers and record slices with vectored I/O, without copying them into one buffer.
-async fn write_frame<W: AsyncWrite + Unpin>(to: &mut W, frame: &mut Frame) -> io::Result<()> {
-    while frame.has_remaining() {
-        if to.write_buf(frame).await? == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-    }
-    to.flush().await
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::sync::atomic::Ordering;
+    use std::time::Duration;
 
-    use minikafka_wire::{api_versions::ApiVersionsResponse, encode_response, metadata::MetadataResponse};
+    use minikafka_wire::{
+        Frame, api_versions::ApiVersionsResponse, encode_response, metadata::MetadataResponse,
+    };
     use parking_lot::Mutex;
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::oneshot;
 
     use super::*;
     use crate::kafka::offload::Offload;
+    use crate::kafka::response_writer::MAX_IN_FLIGHT;
 
     /// The first body byte selects the behaviour: `w` waits for a release, `n` responds immediately, `l`
     /// responds with 5 MiB, `0` sends no response and `x` closes the connection.
@@ -295,7 +276,7 @@ mod tests {
             None
         }
 
-        fn begin(&self, _: &mut Client, body: Bytes) -> Result<Reply, CloseReason> {
+        fn begin(&self, _: &mut Client, body: Bytes) -> Result<Begun, CloseReason> {
             let (kind, id) = (body[0], body[1]);
             self.started.lock().push(id);
             match kind {
@@ -316,6 +297,7 @@ mod tests {
                 b'0' => Ok(Reply::Nothing),
                 _ => Err(CloseReason::AcksZero("test".to_owned())),
             }
+            .map(Begun::Reply)
         }
 
         fn watch(&self, _: &Bytes, _: Instant) -> Stopwatch<'_> {
@@ -391,7 +373,7 @@ mod tests {
         for _ in 0..1000 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(handler.started.lock().len(), 4, "three fit, and the fourth waits for buffer space");
+        assert_eq!(handler.started.lock().len(), 4, "the fourth exceeds the limit");
         assert!(handler.unsent.load(Ordering::Relaxed) > 15 << 20);
         for id in 0..20 {
             assert_eq!(response(&mut here).await, id);
@@ -416,8 +398,7 @@ mod tests {
         for _ in 0..1000 {
             tokio::task::yield_now().await;
         }
-        // The writer holds one request in addition to those in the queue.
-        assert!(handler.started.lock().len() <= MAX_IN_FLIGHT + 1);
+        assert_eq!(handler.started.lock().len(), MAX_IN_FLIGHT);
         while handler.started.lock().len() < 258 {
             let waits = std::mem::take(&mut *handler.waits.lock());
             waits.into_iter().for_each(|release| release.send(()).expect("it waits"));

@@ -23,6 +23,7 @@ use super::call::Call;
 use super::client::Client;
 use super::cluster_view::ClusterView;
 use super::connection::RequestHandler;
+use super::handlers::produce::Begun;
 use super::handlers::{
     acls, alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
     describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
@@ -75,12 +76,12 @@ impl RequestHandler for KafkaApis {
         self.interceptor.is_active().then_some(&self.interceptor)
     }
 
-    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {
+    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Begun, CloseReason> {
         let size = frame.len();
         let frame = match RequestFrame::parse(frame) {
             Ok(frame) => frame,
             Err(RequestRefusal::ApiVersionsFallback { correlation_id, .. }) => {
-                return Ok(Reply::Now(encode_api_versions_fallback(correlation_id)));
+                return Ok(Reply::Now(encode_api_versions_fallback(correlation_id)).into());
             }
             Err(RequestRefusal::Malformed(error)) => return Err(error.into()),
             Err(
@@ -116,7 +117,7 @@ impl KafkaApis {
         mut frame: RequestFrame,
         access: Option<&Access>,
         client: &mut Client,
-    ) -> Result<Reply, CloseReason> {
+    ) -> Result<Begun, CloseReason> {
         let KafkaApis { settings, replicas, groups, transactions, forwarder, .. } = self;
         let (key, version, is_query) = (frame.key, frame.version, diagnostics::is_query(&frame));
         // Produce and Fetch use none of these, and must not pay for them.
@@ -130,10 +131,12 @@ impl KafkaApis {
             requester: access.map(|access| access.requester.clone()),
         };
         let call = Call::new(frame, access);
-        match key {
-            ApiKey::Produce => call
-                .read_limited()?
-                .reply(|it, responder| produce::handle(it, responder, client, access, &self.produce)),
+        let reply = match key {
+            ApiKey::Produce => {
+                let handle =
+                    |it, responder| Ok(produce::handle(it, responder, client, access, &self.produce));
+                return call.read_limited()?.reply(handle);
+            }
             ApiKey::Fetch => call.read_limited()?.reply(|it: FetchRequest, responder| {
                 let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
                 let topics = it.topics.iter().map(|topic| view.topic_name(&topic.topic, topic.topic_id));
@@ -315,6 +318,7 @@ impl KafkaApis {
             ApiKey::AlterUserScramCredentials => {
                 call.read_limited()?.later(|it| scram_credentials::alter(it, forwarder.clone()))
             }
-        }
+        };
+        reply.map(Begun::Reply)
     }
 }

@@ -8,7 +8,7 @@ use minikafka_security::tls::is_tls_record;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Read-ahead size. Small requests that arrive together cost one system call.
-const READ_AHEAD: usize = 8 << 10;
+const READ_AHEAD: usize = 16 << 10;
 /// Initial allocation for a frame, unless the connection has already completed a larger one.
 const INITIAL_CAPACITY: usize = 64 << 10;
 
@@ -75,7 +75,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 }
             })?;
         // Return to reading ahead when small frames follow a large one.
-        if self.ahead.len() < wanted && wanted < READ_AHEAD {
+        if self.ahead.len() < wanted && wanted < READ_AHEAD / 2 {
             self.read_ahead().await?;
         }
         if self.ahead.len() >= wanted {

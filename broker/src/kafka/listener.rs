@@ -13,6 +13,7 @@ use minikafka_node::{IdleTimeout, Shutdown, WarningLimiter};
 use minikafka_security::Stream;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::authentication::{ListenerSecurity, serve_secured};
@@ -83,28 +84,26 @@ pub(crate) struct Acceptor {
     warnings: WarningLimiter,
 }
 
-/// Accepts connections until `stop`.
+/// Accepts connections, and serves them until `stop`.
 pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, stop: Shutdown) {
     let OpenListener { name, socket } = listener;
     let name: Arc<str> = name.into();
     let disk = &acceptor.dispatch.diagnostics.disk;
+    // Dropping the set closes the connections.
+    let mut connections = JoinSet::new();
     loop {
         let (stream, address) = tokio::select! {
             accepted = socket.accept() => accepted,
+            Some(_) = connections.join_next() => continue,
             () = stop.wait() => return,
         };
         // A secured listener bounds its handshakes itself, and counts only authenticated clients.
         let permit = if acceptor.security.is_none() { acceptor.quota.try_acquire() } else { None };
-        let (acceptor, stop) = (Arc::clone(&acceptor), stop.clone());
+        let acceptor = Arc::clone(&acceptor);
         let offload = Offload::new(Arc::clone(&acceptor.dispatch.workers));
         let client = Client::anonymous(address, Arc::clone(&name), offload.clone());
-        let connection = async move {
-            tokio::select! {
-                () = acceptor.handle(stream, client, permit) => {}
-                () = stop.wait() => {}
-            }
-        };
-        tokio::spawn(disk.isolate_while(connection, move || offload.is_active()));
+        let connection = async move { acceptor.handle(stream, client, permit).await };
+        connections.spawn(disk.isolate_while(connection, move || offload.is_active()));
     }
 }
 

@@ -18,6 +18,7 @@ mod listener;
 mod offload;
 mod payload;
 mod reply;
+mod response_writer;
 
 pub(crate) use authentication::{ListenerSecurity, SecuredListeners};
 pub(crate) use authorization::Authorizer;

@@ -84,19 +84,24 @@ impl Stopwatch<'_> {
         self.api
     }
 
+    /// When the last phase ended.
+    pub(crate) fn last(&self) -> Instant {
+        self.last
+    }
+
     /// Ends the local phase.
-    pub(crate) fn end_local(&mut self) {
-        self.lap(|times| &times.local);
+    pub(crate) fn end_local(&mut self, now: Instant) {
+        self.lap(now, |times| &times.local);
     }
 
     /// Ends the remote (waiting) phase.
-    pub(crate) fn end_remote(&mut self) {
-        self.lap(|times| &times.remote);
+    pub(crate) fn end_remote(&mut self, now: Instant) {
+        self.lap(now, |times| &times.remote);
     }
 
     /// Ends the send phase and the request.
-    pub(crate) fn sent(mut self) {
-        self.lap(|times| &times.send);
+    pub(crate) fn sent(mut self, now: Instant) {
+        self.lap(now, |times| &times.send);
         self.finish();
     }
 
@@ -107,12 +112,11 @@ impl Stopwatch<'_> {
         }
     }
 
-    fn lap(&mut self, of: impl FnOnce(&ApiTimes) -> &Times) {
+    fn lap(&mut self, now: Instant, of: impl FnOnce(&ApiTimes) -> &Times) {
         if let Some(times) = self.times {
-            let now = Instant::now();
             of(times).took(now.saturating_duration_since(self.last));
-            self.last = now;
         }
+        self.last = now;
     }
 }
 
@@ -124,13 +128,13 @@ mod tests {
     fn each_phase_is_recorded_under_its_api() {
         let times = RequestTimes::default();
         let mut watch = times.watch(&[0, 1, 0, 12], Instant::now());
-        watch.end_local();
-        watch.end_remote();
-        watch.sent();
+        watch.end_local(Instant::now());
+        watch.end_remote(Instant::now());
+        watch.sent(Instant::now());
         let mut unanswered = times.watch(&[0, 0, 0, 3], Instant::now());
-        unanswered.end_local();
+        unanswered.end_local(Instant::now());
         unanswered.finish();
-        times.watch(&[9, 9], Instant::now()).sent();
+        times.watch(&[9, 9], Instant::now()).sent(Instant::now());
         times.watch(&[], Instant::now()).finish();
         let mut scrape = Scrape::default();
         times.scrape(&mut scrape);

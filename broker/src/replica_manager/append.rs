@@ -6,16 +6,49 @@ use std::time::Duration;
 
 use minikafka_explain::StepKind;
 use minikafka_model::batch::{Batch, BatchRefusal, Checked, Marker, ProducerStamp};
-use minikafka_model::{ErrorCode, Mono, Ticket, TopicPartition};
+use minikafka_model::{ErrorCode, Mono, Ticket, TopicPartition, TraceId};
 use minikafka_replication::{
-    Acks, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, TransactionRefusal, VerificationGuard,
-    WriteMarker, Written,
+    Acks, Effect, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, Replica, TransactionRefusal,
+    VerificationGuard, WriteMarker, Written,
 };
 use tokio::sync::oneshot;
 
 use super::replicas::ReplicaManager;
 use crate::error_code::HasErrorCode;
 use crate::partition::Partition;
+
+/// A client's batch for one partition.
+pub(crate) struct Write {
+    /// It was validated without the lock, but its error is reported under the lock so that errors keep Kafka's
+    /// precedence.
+    pub(crate) batch: Result<Batch<Checked>, BatchRefusal>,
+    pub(crate) acks: Acks,
+    pub(crate) timeout: Duration,
+}
+
+/// What metrics and traces need of a [`Write`] after the replica has taken its batch.
+struct Received {
+    ticket: Ticket,
+    trace: Option<TraceId>,
+    records: i32,
+    bytes: usize,
+}
+
+/// The replica's response to a write, and the receiver of its result if it waits.
+struct Attempt(Result<Produced, TransactionRefusal>, Option<oneshot::Receiver<ProduceDone>>);
+
+impl From<Attempt> for WriteStart {
+    fn from(attempt: Attempt) -> WriteStart {
+        WriteStart::Done(match attempt {
+            Attempt(_, Some(receiver)) => return WriteStart::Waiting(receiver),
+            Attempt(Ok(Produced::Done(written) | Produced::Waiting(written)), _) => {
+                WriteOutcome::Written(written)
+            }
+            Attempt(Ok(Produced::Refused(refusal)), _) => WriteOutcome::Refused(refusal),
+            Attempt(Err(refusal), _) => WriteOutcome::TransactionRefused(refusal),
+        })
+    }
+}
 
 /// The state of a write after the append attempt.
 #[derive(Debug)]
@@ -65,42 +98,37 @@ impl ReplicaManager {
         hosted.lock().replica.begin_verification(stamp, v2)
     }
 
-    /// Appends one batch. It was validated without the lock, but its error is reported under the lock so that
-    /// errors keep Kafka's precedence.
+    /// Appends one batch. `guard` is that of a transactional batch.
     pub(crate) fn write_verified(
         &self,
         hosted: &Arc<Partition>,
-        batch: Result<Batch<Checked>, BatchRefusal>,
-        acks: Acks,
-        timeout: Duration,
+        write: Write,
         guard: Option<VerificationGuard>,
     ) -> WriteStart {
         let now = self.clock.now();
-        let started = self.start_append();
-        let ticket = self.purgatory.ticket();
-        let receiver = (acks != Acks::None).then(|| self.purgatory.write(ticket));
-        let trace = batch.as_ref().ok().and_then(Batch::trace);
-        let size = batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
-        if let Some(trace) = trace {
-            self.diagnostics.tracer.record(
-                hosted,
-                trace,
-                StepKind::Received { bytes: size.1, records: size.0 },
-            );
-        }
-        let produce = Produce { batch, acks, ticket, deadline: now.mono.after(timeout) };
-        let (produced, effects) =
-            self.input(hosted, |replica, out| replica.produce_verified(now, produce, guard, out));
-        self.diagnostics.disk.end_append(started);
-        if let (Some(trace), Ok(produced)) = (trace, &produced) {
-            self.diagnostics.tracer.record_produce(hosted, trace, produced, ticket);
-        }
+        let (produce, received) = self.receive(hosted, now.mono, write);
+        let (attempt, effects) = self.append(hosted, |replica, out| {
+            self.register(replica.produce_verified(now, produce, guard, out), received.ticket)
+        });
+        let started = self.record(hosted, &received, attempt);
         self.perform(hosted, effects);
-        match &produced {
-            Ok(produced) => hosted.traffic.wrote(produced, size),
-            Err(_) => hosted.traffic.writes.one(),
-        }
-        self.finish_or_wait(produced, ticket, receiver)
+        started
+    }
+
+    /// Appends batches that need no guard in order, with one write if the replica accepts them all.
+    pub(crate) fn write_all(&self, hosted: &Arc<Partition>, writes: Vec<Write>) -> Vec<WriteStart> {
+        let now = self.clock.now();
+        let (produces, received): (Vec<_>, Vec<_>) =
+            writes.into_iter().map(|write| self.receive(hosted, now.mono, write)).unzip();
+        let (attempts, effects) = self.append(hosted, |replica, out| {
+            let results = replica.produce_all(now, produces, out).into_iter().zip(&received);
+            results.map(|(produced, received)| self.register(produced, received.ticket)).collect::<Vec<_>>()
+        });
+        let started =
+            attempts.into_iter().zip(&received).map(|(attempt, it)| self.record(hosted, it, attempt));
+        let started = started.collect();
+        self.perform(hosted, effects);
+        started
     }
 
     /// Appends a transaction marker with acks=all.
@@ -113,38 +141,59 @@ impl ReplicaManager {
     ) -> WriteStart {
         let Some(hosted) = self.partitions.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
         let (now, ticket) = (self.clock.now(), self.purgatory.ticket());
-        let receiver = self.purgatory.write(ticket);
         let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline: now.mono.after(timeout) };
-        let started = self.start_append();
-        let (produced, effects) = self.input(&hosted, |replica, out| replica.write_marker(now, write, out));
-        self.diagnostics.disk.end_append(started);
+        let (attempt, effects) =
+            self.append(&hosted, |replica, out| self.register(replica.write_marker(now, write, out), ticket));
         self.perform(&hosted, effects);
-        self.finish_or_wait(produced, ticket, Some(receiver))
+        attempt.into()
     }
 
-    fn start_append(&self) -> Mono {
+    fn receive(&self, hosted: &Partition, now: Mono, write: Write) -> (Produce, Received) {
+        let (Write { batch, acks, timeout }, ticket) = (write, self.purgatory.ticket());
+        let trace = batch.as_ref().ok().and_then(Batch::trace);
+        let (records, bytes) =
+            batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
+        if let Some(trace) = trace {
+            self.diagnostics.tracer.record(hosted, trace, StepKind::Received { bytes, records });
+        }
+        (
+            Produce { batch, acks, ticket, deadline: now.after(timeout) },
+            Received { ticket, trace, records, bytes },
+        )
+    }
+
+    /// Runs an input that appends, and times it for the disk monitor. The caller must perform the effects.
+    fn append<T>(
+        &self,
+        hosted: &Arc<Partition>,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> (T, Vec<Effect>) {
         let started = self.diagnostics.disk.start_append();
         if let Some(delay) = self.faults.disk_delay() {
             // An injected disk delay blocks the thread, as a slow disk would.
             std::thread::sleep(delay);
         }
-        started
+        let output = self.input(hosted, input);
+        self.diagnostics.disk.end_append(started);
+        output
     }
 
-    fn finish_or_wait(
-        &self,
-        produced: Result<Produced, TransactionRefusal>,
-        ticket: Ticket,
-        receiver: Option<oneshot::Receiver<ProduceDone>>,
-    ) -> WriteStart {
-        let outcome = match (produced, receiver) {
-            (Ok(Produced::Waiting(_)), Some(receiver)) => return WriteStart::Waiting(receiver),
-            (Ok(Produced::Waiting(written) | Produced::Done(written)), _) => WriteOutcome::Written(written),
-            (Ok(Produced::Refused(refusal)), _) => WriteOutcome::Refused(refusal),
-            (Err(refusal), _) => WriteOutcome::TransactionRefused(refusal),
-        };
-        self.purgatory.forget_write(ticket);
-        WriteStart::Done(outcome)
+    /// Call it under the replica's lock, because another thread may complete the write right afterwards.
+    fn register(&self, produced: Result<Produced, TransactionRefusal>, ticket: Ticket) -> Attempt {
+        let receiver = matches!(produced, Ok(Produced::Waiting(_))).then(|| self.purgatory.write(ticket));
+        Attempt(produced, receiver)
+    }
+
+    /// Counts and traces an append.
+    fn record(&self, hosted: &Partition, received: &Received, attempt: Attempt) -> WriteStart {
+        match &attempt.0 {
+            Ok(produced) => hosted.traffic.wrote(produced, (received.records, received.bytes)),
+            Err(_) => hosted.traffic.writes.one(),
+        }
+        if let (Some(trace), Ok(produced)) = (received.trace, &attempt.0) {
+            self.diagnostics.tracer.record_produce(hosted, trace, produced, received.ticket);
+        }
+        attempt.into()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Holds delayed requests, mapping the tickets and stream ids that replicas use to the tasks that wait.
 
-use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
 
+use foldhash::HashMap;
 use minikafka_model::{Ticket, TopicPartition};
 use minikafka_replication::{ProduceDone, StreamId};
 use parking_lot::Mutex;
@@ -19,22 +20,31 @@ pub(crate) struct Purgatory {
     streams: Mutex<HashMap<StreamId, Arc<StreamWakes>>>,
 }
 
-/// The changed partitions that a follower stream has not processed yet.
+/// The changed partitions that a follower stream has not processed yet. A replica wakes a stream once for each
+/// time that it has parked, which bounds their number.
 #[derive(Debug, Default)]
-pub(crate) struct StreamWakes {
-    partitions: Mutex<BTreeSet<TopicPartition>>,
-    changed: Notify,
-}
+pub(crate) struct StreamWakes(Mutex<(Vec<TopicPartition>, Option<Waker>)>);
 
 impl StreamWakes {
-    /// Completes when a partition has changed.
-    pub(crate) async fn changed(&self) {
-        self.changed.notified().await;
+    /// Passes the changed partitions to `wake`, or has the task woken when there are some.
+    pub(crate) fn poll_take(&self, context: &Context<'_>, wake: impl FnMut(TopicPartition)) -> Poll<()> {
+        let (partitions, waker) = &mut *self.0.lock();
+        if !partitions.is_empty() {
+            partitions.drain(..).for_each(wake);
+            return Poll::Ready(());
+        }
+        if !waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
+            *waker = Some(context.waker().clone());
+        }
+        Poll::Pending
     }
 
-    /// Takes the changed partitions.
-    pub(crate) fn take(&self) -> BTreeSet<TopicPartition> {
-        std::mem::take(&mut *self.partitions.lock())
+    fn push(&self, partition: TopicPartition) {
+        let (partitions, waker) = &mut *self.0.lock();
+        partitions.push(partition);
+        if let (1, Some(waker)) = (partitions.len(), waker) {
+            waker.wake_by_ref();
+        }
     }
 }
 
@@ -44,16 +54,11 @@ impl Purgatory {
         Ticket(self.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Registers a write. Call this before the append, because the write may complete immediately.
+    /// Registers a write that waits.
     pub(crate) fn write(&self, ticket: Ticket) -> oneshot::Receiver<ProduceDone> {
         let (sender, receiver) = oneshot::channel();
         self.writes.lock().insert(ticket, sender);
         receiver
-    }
-
-    /// Unregisters a write that did not have to wait.
-    pub(crate) fn forget_write(&self, ticket: Ticket) {
-        self.writes.lock().remove(&ticket);
     }
 
     /// Completes a delayed write.
@@ -99,10 +104,8 @@ impl Purgatory {
 
     /// Notifies a stream that a partition has changed.
     pub(crate) fn wake_stream(&self, stream: StreamId, partition: TopicPartition) {
-        let wakes = self.streams.lock().get(&stream).cloned();
-        if let Some(wakes) = wakes {
-            wakes.partitions.lock().insert(partition);
-            wakes.changed.notify_one();
+        if let Some(wakes) = self.streams.lock().get(&stream) {
+            wakes.push(partition);
         }
     }
 

@@ -8,6 +8,9 @@ pub(crate) const MAX_BYTES: usize = 1 << 20;
 /// Splits one response. The final message has `last` set.
 pub(crate) fn messages(sequence: u64, partitions: Vec<PartitionData>) -> Vec<FetchResponse> {
     let empty = || FetchResponse { sequence, ..FetchResponse::default() };
+    if partitions.iter().flat_map(|it| &it.batches).map(bytes::Bytes::len).sum::<usize>() <= MAX_BYTES {
+        return vec![FetchResponse { partitions, last: true, ..empty() }];
+    }
     let mut done = Vec::new();
     let mut current = empty();
     let mut bytes = 0;

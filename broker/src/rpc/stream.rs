@@ -1,10 +1,13 @@
 //! The leader side of a replication stream.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures::StreamExt;
 use minikafka_model::{BrokerId, Mono, TopicPartition};
-use minikafka_node::{Clock, Direction, FaultKind, Faults};
+use minikafka_node::{Clock, Direction, FaultKind, Faults, LazyTimer};
 use minikafka_proto::replica::{Diverging, FetchRequest, FetchResponse, PartitionData};
 use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
 use minikafka_replication::{
@@ -12,16 +15,12 @@ use minikafka_replication::{
     SessionRequest, StreamId,
 };
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
 use super::chunks::messages;
 use crate::diagnostics::{Diagnostics, StreamTimes};
 use crate::error_code::HasErrorCode;
 use crate::replica_manager::{ReplicaManager, StreamWakes, THROTTLE_INTERVAL};
-
-/// Sleep duration while no request is pending.
-const IDLE: Duration = Duration::from_secs(3600);
 
 /// What all follower streams on this broker share.
 #[derive(Debug)]
@@ -102,31 +101,27 @@ impl FollowerStream {
         requests: &mut Streaming<FetchRequest>,
     ) -> Result<std::convert::Infallible, StreamEnd> {
         self.take(first).await?;
+        let mut timer = LazyTimer::default();
         loop {
             self.respond().await?;
             let retry = self.delayed.as_ref().map(|(at, _)| *at);
-            let due = self
-                .session
-                .deadline()
-                .into_iter()
-                .chain(retry)
-                .min()
-                .map(|at| self.context.clock.instant(at));
-            tokio::select! {
-                request = requests.message() => match request {
-                    Ok(Some(request)) => self.take(request).await?,
-                    Ok(None) => return Err(StreamEnd::Closed),
-                    Err(status) => return Err(Box::new(status).into()),
-                },
-                () = self.wakes.changed() => {}
-                () = sleep_until(due.unwrap_or_else(|| Instant::now() + IDLE)) => {}
-                () = self.responses.closed() => return Err(StreamEnd::Closed),
+            let due = self.session.deadline().into_iter().chain(retry).min();
+            let due = due.map(|at| self.context.clock.instant(at));
+            // One turn takes everything that has happened, so that one response covers it.
+            let request = poll_fn(|context| {
+                let woken = self.wakes.poll_take(context, |partition| self.session.wake(partition));
+                if let Poll::Ready(request) = requests.poll_next_unpin(context) {
+                    return Poll::Ready(request.ok_or(StreamEnd::Closed).map(Some));
+                }
+                let is_due =
+                    woken.is_ready() || due.is_some_and(|at| timer.poll_until(context, at).is_ready());
+                if is_due { Poll::Ready(Ok(None)) } else { Poll::Pending }
+            });
+            if let Some(request) = request.await? {
+                self.take(request.map_err(Box::new)?).await?;
             }
             if let Some((_, delayed)) = self.delayed.take_if(|(at, _)| *at <= self.context.clock.mono()) {
                 delayed.into_iter().for_each(|partition| self.session.wake(partition));
-            }
-            for partition in self.wakes.take() {
-                self.session.wake(partition);
             }
         }
     }
@@ -139,7 +134,8 @@ impl FollowerStream {
 
     async fn take(&mut self, request: FetchRequest) -> Result<(), StreamEnd> {
         self.pass(Direction::In).await?;
-        self.times.record_request(self.context.clock.mono());
+        let now = self.context.clock.mono();
+        self.times.record_request(now);
         let leader = self.context.id;
         let partitions = request
             .partitions
@@ -169,7 +165,7 @@ impl FollowerStream {
             max_partition_bytes: request.max_partition_bytes as usize,
             max_outstanding: request.max_outstanding as usize,
         };
-        self.session.request(self.context.clock.mono(), request)?;
+        self.session.request(now, request)?;
         Ok(())
     }
 

@@ -81,10 +81,13 @@ impl BatchCache {
     }
 
     /// Caches an appended batch. If it does not fit, the cache is cleared and reads fall back to the log.
-    pub(crate) fn appended(&mut self, batch: Batch<Assigned>) {
+    pub(crate) fn appended(&mut self, batch: &Batch<Assigned>) {
         let header = batch.header();
-        let cached =
-            CachedBatch { base: header.base_offset, next: header.next_offset(), bytes: batch.into_bytes() };
+        let cached = CachedBatch {
+            base: header.base_offset,
+            next: header.next_offset(),
+            bytes: batch.bytes().clone(),
+        };
         let bytes = cached.charged();
         if self.charged + bytes > MAX_PARTITION_BYTES || !self.budget.take(bytes) {
             self.drop_below(Offset(i64::MAX));
@@ -151,7 +154,7 @@ mod tests {
 
     fn recent(budget: &BatchCacheBudget, bases: &[i64]) -> BatchCache {
         let mut recent = BatchCache::new(EPOCH, budget);
-        bases.iter().for_each(|base| recent.appended(batch(*base)));
+        bases.iter().for_each(|base| recent.appended(&batch(*base)));
         recent
     }
 
@@ -182,8 +185,8 @@ mod tests {
         first.drop_below(Offset(2));
         assert!(first.read(Offset(0), ALL).is_none() && first.read(Offset(2), ALL).is_some());
         // The third batch fits and the fourth does not. The cache is cleared to avoid a gap.
-        first.appended(batch(4));
-        first.appended(batch(6));
+        first.appended(&batch(4));
+        first.appended(&batch(6));
         assert!(first.read(Offset(4), ALL).is_none() && first.read(Offset(6), ALL).is_none());
         drop(first);
         assert!(budget.take(2 * MIN_BATCH_CHARGE));

@@ -113,7 +113,8 @@ impl Leader {
         now: Mono,
         out: &mut Vec<Effect>,
     ) {
-        let parked: Vec<BrokerId> = self.parked_streams.keys().copied().collect();
+        let mut parked: Vec<BrokerId> = self.parked_streams.iter().map(|(id, _)| *id).collect();
+        parked.dedup();
         for follower in parked {
             self.maybe_expand_isr(replica, now, follower, out);
         }

@@ -39,8 +39,8 @@ pub(crate) struct Leader {
     pub(crate) markers: RecentMarkers,
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) batch_cache: BatchCache,
-    /// Follower streams that wait for this partition to change.
-    pub(crate) parked_streams: BTreeMap<BrokerId, BTreeSet<StreamId>>,
+    /// Follower streams that wait for this partition to change, in ascending order.
+    pub(crate) parked_streams: Vec<(BrokerId, StreamId)>,
     pub(crate) next_isr_check: Mono,
     /// When the pending ISR change was proposed.
     pub(crate) isr_proposed_at: Mono,
@@ -70,7 +70,7 @@ impl Leader {
             purgatory: Purgatory::default(),
             markers: RecentMarkers::default(),
             batch_cache: BatchCache::new(metadata.leader_epoch, &replica.config.recent),
-            parked_streams: BTreeMap::new(),
+            parked_streams: Vec::new(),
             next_isr_check: now.after(replica.config.isr_check_interval()),
             isr_proposed_at: now,
             rejection_reported: None,
@@ -95,19 +95,20 @@ impl Leader {
     /// partition moves between streams, the old stream's request may be served last, and the new stream must
     /// still be woken.
     pub(crate) fn park_stream(&mut self, follower: BrokerId, stream: StreamId, out: &mut Vec<Effect>) {
-        let parked = self.parked_streams.entry(follower).or_default();
-        parked.insert(stream);
-        if parked.len() > MAX_PARKED_STREAMS
-            && let Some(oldest) = parked.iter().copied().find(|other| *other != stream)
+        let parked = &mut self.parked_streams;
+        if let Err(at) = parked.binary_search(&(follower, stream)) {
+            parked.insert(at, (follower, stream));
+        }
+        if parked.iter().filter(|(id, _)| *id == follower).count() > MAX_PARKED_STREAMS
+            && let Some(at) = parked.iter().position(|&(id, other)| id == follower && other != stream)
         {
             // The oldest stream is probably closed. If not, it fetches and parks again.
-            parked.remove(&oldest);
+            let (_, oldest) = parked.remove(at);
             out.push(Effect::WakeStream { stream: oldest });
         }
     }
 
     pub(crate) fn wake_streams(&mut self, out: &mut Vec<Effect>) {
-        let parked = std::mem::take(&mut self.parked_streams);
-        out.extend(parked.into_values().flatten().map(|stream| Effect::WakeStream { stream }));
+        out.extend(self.parked_streams.drain(..).map(|(_, stream)| Effect::WakeStream { stream }));
     }
 }

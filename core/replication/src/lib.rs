@@ -51,6 +51,9 @@ mod list_offsets;
 mod metadata;
 mod outcome;
 mod produce;
+mod produce_all;
+#[cfg(test)]
+mod produce_all_tests;
 mod progress;
 mod purgatory;
 mod read;

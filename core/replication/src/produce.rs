@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use minikafka_model::batch::{Batch, BatchRefusal, Checked};
+use minikafka_model::batch::{Assigned, Batch, BatchRefusal, Checked};
 use minikafka_model::{Mono, Now, Offset, Ticket, WallMs, seeded_bug};
 use minikafka_storage::{LogError, ProducerVerdict, Reach};
 
@@ -80,6 +80,21 @@ impl Replica {
     }
 }
 
+impl ReplicaState {
+    /// Stamps a batch with its offsets and the leader epoch.
+    pub(crate) fn assign(
+        &self,
+        now: Now,
+        batch: Batch<Checked>,
+        base_offset: Offset,
+    ) -> (Batch<Assigned>, Written) {
+        let log_append_time = self.config.log_append_time.then_some(now.wall);
+        let batch = batch.assign(base_offset, self.leader_epoch, log_append_time);
+        let (last_offset, log_start_offset) = (batch.header().last_offset(), self.log.start_offset());
+        (batch, Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
+    }
+}
+
 impl Leader {
     /// Rejects `acks=all` while the ISR is below `min.insync.replicas`. "All" means the ISR, which can shrink
     /// to the leader alone. Without a minimum, one lost disk would then lose acknowledged records.
@@ -144,14 +159,13 @@ impl Leader {
         seeded_bug!(replica.config, SequenceNotChecked => let verdict = ProducerVerdict::Accept);
         let log_start_offset = replica.log.start_offset();
         let written = match verdict {
-            ProducerVerdict::Accept => match self.append_to_log(replica, now, batch, out) {
-                Ok(written) => written,
-                Err(error) if error.reach() == Reach::Call => {
-                    self.disk_full = Some(error.to_string());
-                    return refuse(ProduceRefusal::NotWritten { why: error.to_string() });
+            ProducerVerdict::Accept => {
+                let (batch, written) = replica.assign(now, batch, replica.log.end_offset());
+                match self.append_to_log(replica, now, &[batch], out)? {
+                    Ok(()) => written,
+                    Err(refusal) => return refuse(refusal),
                 }
-                Err(error) => return Err(error),
-            },
+            }
             ProducerVerdict::Duplicate(first) => Written {
                 base_offset: first.base_offset(),
                 last_offset: first.last_offset,
@@ -166,29 +180,29 @@ impl Leader {
         Ok(self.acknowledge_or_delay(replica, written, produce.acks, produce.ticket, produce.deadline))
     }
 
-    /// Stamps the batch with its offsets and the leader epoch, appends it and wakes the followers.
-    fn append_to_log(
+    /// Appends batches that fit one segment and wakes the followers. A full disk refuses all of them.
+    pub(crate) fn append_to_log(
         &mut self,
         replica: &mut ReplicaState,
         now: Now,
-        batch: Batch<Checked>,
+        batches: &[Batch<Assigned>],
         out: &mut Vec<Effect>,
-    ) -> Result<Written, LogError> {
-        let base_offset = replica.log.end_offset();
-        self.samples.record(now.mono, base_offset, replica.config.lag_time_max);
-        let log_append_time = replica.config.log_append_time.then_some(now.wall);
-        let batch = batch.assign(base_offset, replica.leader_epoch, log_append_time);
-        let last_offset = batch.header().last_offset();
-        let appended = replica.log.append(std::slice::from_ref(&batch), now.wall)?;
-        let log_end = replica.log.end_offset();
-        invariant!(
-            "I7",
-            log_end == batch.header().next_offset(),
-            "offset {last_offset} is not the last before {log_end}"
-        );
+    ) -> Result<Result<(), ProduceRefusal>, LogError> {
+        self.samples.record(now.mono, replica.log.end_offset(), replica.config.lag_time_max);
+        let appended = match replica.log.append(batches, now.wall) {
+            Ok(appended) => appended,
+            Err(error) if error.reach() == Reach::Call => {
+                self.disk_full = Some(error.to_string());
+                return Ok(Err(ProduceRefusal::NotWritten { why: error.to_string() }));
+            }
+            Err(error) => return Err(error),
+        };
+        let (log_end, assigned) =
+            (replica.log.end_offset(), batches.last().map(|it| it.header().next_offset()));
+        invariant!("I7", Some(log_end) == assigned, "the log ends at {log_end}, not at {assigned:?}");
         self.disk_full = None;
         if !self.followers.is_empty() {
-            self.batch_cache.appended(batch);
+            batches.iter().for_each(|batch| self.batch_cache.appended(batch));
         }
         if let Some(unsynced) = replica.after_append(appended, out) {
             replica.flush_as_leader(unsynced, out)?;
@@ -196,13 +210,12 @@ impl Leader {
         self.wake_streams(out);
         // A leader that is alone in its ISR commits at once.
         self.maybe_increment_high_watermark(replica, now.mono, out);
-        let log_start_offset = replica.log.start_offset();
-        Ok(Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
+        Ok(Ok(()))
     }
 
     /// `acks=all` waits for the high watermark. `acks=1` does not, so its record is lost if the leader dies
     /// before the next leader has fetched it.
-    fn acknowledge_or_delay(
+    pub(crate) fn acknowledge_or_delay(
         &mut self,
         replica: &ReplicaState,
         written: Written,

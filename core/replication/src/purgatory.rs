@@ -1,80 +1,85 @@
 //! Writes that wait for the high watermark or a sync, like Kafka's produce purgatory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::VecDeque;
 
 use minikafka_model::{Mono, Offset, Ticket};
 
-use crate::invariant::invariant;
 use crate::outcome::Written;
+
+#[derive(Debug)]
+struct WaitingWrite {
+    ticket: Ticket,
+    written: Written,
+    deadline: Mono,
+    /// A write with acks=1 waits only for the leader's sync.
+    awaits_sync: bool,
+}
 
 /// A leader's waiting writes. Each belongs to an open request, so the runtime bounds their number.
 #[derive(Debug, Default)]
 pub(crate) struct Purgatory {
-    /// Each write with its deadline.
-    by_ticket: BTreeMap<Ticket, (Written, Mono)>,
-    by_last_offset: BTreeSet<(Offset, Ticket)>,
-    /// The writes with acks=1, which wait only for the leader's sync.
-    awaiting_sync: BTreeSet<(Offset, Ticket)>,
-    by_deadline: BTreeSet<(Mono, Ticket)>,
+    /// Ordered by last offset. Writes join at the back and commit from the front, except for retries.
+    writes: VecDeque<WaitingWrite>,
+    /// No write expires before this. It is not raised when a write completes, because an early tick is harmless.
+    earliest_deadline: Option<Mono>,
 }
 
 impl Purgatory {
     pub(crate) fn await_commit(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
-        self.remove(ticket);
-        self.by_last_offset.insert((written.last_offset, ticket));
-        self.by_deadline.insert((deadline, ticket));
-        self.by_ticket.insert(ticket, (written, deadline));
+        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: false });
     }
 
     pub(crate) fn await_sync(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
-        self.await_commit(ticket, written, deadline);
-        self.awaiting_sync.insert((written.last_offset, ticket));
+        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: true });
     }
 
-    pub(crate) fn remove(&mut self, ticket: Ticket) -> Option<Written> {
-        let (written, deadline) = self.by_ticket.remove(&ticket)?;
-        let indexed = self.by_last_offset.remove(&(written.last_offset, ticket))
-            && self.by_deadline.remove(&(deadline, ticket));
-        invariant!("I4", indexed, "the write at {} could never complete", written.base_offset);
-        self.awaiting_sync.remove(&(written.last_offset, ticket));
-        Some(written)
+    fn insert(&mut self, write: WaitingWrite) {
+        self.earliest_deadline =
+            Some(self.next_deadline().map_or(write.deadline, |at| at.min(write.deadline)));
+        let later =
+            self.writes.iter().rev().take_while(|it| it.written.last_offset > write.written.last_offset);
+        self.writes.insert(self.writes.len() - later.count(), write);
+    }
+
+    pub(crate) fn remove(&mut self, ticket: Ticket) {
+        self.writes.retain(|it| it.ticket != ticket);
     }
 
     /// Takes the writes that end below the high watermark, in offset order.
-    pub(crate) fn take_below(&mut self, high_watermark: Offset) -> Vec<(Ticket, Written)> {
-        self.take_while(|it| {
-            it.by_last_offset.first().filter(|(last, _)| *last < high_watermark).map(|it| it.1)
-        })
+    pub(crate) fn take_below(&mut self, high_watermark: Offset) -> impl Iterator<Item = (Ticket, Written)> {
+        let count = self.writes.partition_point(|it| it.written.last_offset < high_watermark);
+        self.writes.drain(..count).map(|it| (it.ticket, it.written))
     }
 
     /// Takes the writes with acks=1 that end below `end`.
     pub(crate) fn take_synced(&mut self, end: Offset) -> Vec<(Ticket, Written)> {
-        self.take_while(|it| it.awaiting_sync.first().filter(|(last, _)| *last < end).map(|it| it.1))
+        self.take_if(|it| it.awaits_sync && it.written.last_offset < end)
     }
 
     pub(crate) fn take_expired(&mut self, now: Mono) -> Vec<(Ticket, Written)> {
-        self.take_while(|it| it.by_deadline.first().filter(|(deadline, _)| *deadline <= now).map(|it| it.1))
+        let expired = self.take_if(|it| it.deadline <= now);
+        self.earliest_deadline = self.writes.iter().map(|it| it.deadline).min();
+        expired
     }
 
     /// Takes all writes, in offset order.
     pub(crate) fn take_all(&mut self) -> Vec<(Ticket, Written)> {
-        self.take_while(|it| it.by_last_offset.first().map(|it| it.1))
+        self.take_if(|_| true)
     }
 
-    fn take_while(&mut self, next: impl Fn(&Purgatory) -> Option<Ticket>) -> Vec<(Ticket, Written)> {
-        let mut taken = Vec::new();
-        while let Some(ticket) = next(self) {
-            taken.push((ticket, self.remove(ticket).expect("the indexes list only waiting writes")));
-        }
+    fn take_if(&mut self, is_due: impl Fn(&WaitingWrite) -> bool) -> Vec<(Ticket, Written)> {
+        let taken = self.writes.iter().filter(|it| is_due(it)).map(|it| (it.ticket, it.written)).collect();
+        self.writes.retain(|it| !is_due(it));
         taken
     }
 
+    /// The earliest time at which a write may expire.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
-        self.by_deadline.first().map(|(deadline, _)| *deadline)
+        self.earliest_deadline.filter(|_| !self.writes.is_empty())
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.by_ticket.len()
+        self.writes.len()
     }
 }
 
@@ -98,8 +103,9 @@ mod tests {
         assert_eq!(purgatory.next_deadline(), Some(Mono(50)));
         let tickets = |taken: Vec<(Ticket, Written)>| taken.iter().map(|(t, _)| t.0).collect::<Vec<_>>();
         assert_eq!(tickets(purgatory.take_expired(Mono(50))), [3]);
-        assert_eq!(tickets(purgatory.take_below(Offset(4))), Vec::<u64>::new());
-        assert_eq!(tickets(purgatory.take_below(Offset(5))), [2]);
+        assert_eq!(purgatory.next_deadline(), Some(Mono(100)));
+        assert_eq!(tickets(purgatory.take_below(Offset(4)).collect()), Vec::<u64>::new());
+        assert_eq!(tickets(purgatory.take_below(Offset(5)).collect()), [2]);
         assert_eq!(tickets(purgatory.take_all()), [1]);
         assert_eq!((purgatory.len(), purgatory.next_deadline()), (0, None));
     }

@@ -39,7 +39,7 @@ impl Broker {
                     self.cx.send(client, Message::Leader(leader));
                 }
             }
-            Message::Produce { stream, write } => self.produce(client, stream, write),
+            Message::Produce { stream, ref writes } => self.produce(client, stream, writes),
             Message::ConsumeCommitted { at, position } => self.consume_committed(client, at, position),
             Message::Consume { at, position } => self.consume(client, at, position),
             Message::GroupRequest { stream, expires, ref request } if self.cx.now() < expires => {
@@ -49,29 +49,36 @@ impl Broker {
         }
     }
 
-    fn produce(&mut self, client: Node, stream: StreamId, write: Write) {
-        let (now, ticket, id) = (self.cx.clocks(), Ticket(self.cx.next_id()), write.id);
-        let respond = |result| self.cx.send(client, Message::Produced { stream, id, result });
-        let Some(handle) = self.rt.get(write.at) else {
-            return respond(Err((ErrorCode::NotLeaderOrFollower, None)));
+    fn produce(&mut self, client: Node, stream: StreamId, writes: &[Write]) {
+        let now = self.cx.clocks();
+        let respond = |id, result| self.cx.send(client, Message::Produced { stream, id, result });
+        let Some(handle) = self.rt.get(writes[0].at) else {
+            return writes.iter().for_each(|it| respond(it.id, Err((ErrorCode::NotLeaderOrFollower, None))));
         };
-        let batch = Batch::from_client(records::encode(id, write.timestamp, write.stamp))
-            .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
-        let produce = Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(ms(1000)) };
-        let (before, produced) =
-            self.rt.update(&handle, |it, out| (it.bounds(), it.produce(now, produce, out)));
-        let replica = handle.replica.borrow();
-        if !matches!(produced, Produced::Refused(_)) && before == replica.bounds() {
-            self.cx.count(Event::RetryDeduplicated);
-        }
-        match produced {
-            Produced::Done(written) => respond(Ok(written.base_offset)),
-            Produced::Waiting(_) => {
-                self.parked.insert(ticket, Parked::Write { client, stream, id });
+        let produce = |write: &Write| {
+            let batch = Batch::from_client(records::encode(write.id, write.timestamp, write.stamp))
+                .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
+            let ticket = Ticket(self.cx.next_id());
+            (ticket, Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(ms(1000)) })
+        };
+        let (tickets, produces): (Vec<_>, _) = writes.iter().map(produce).unzip();
+        let results = self.rt.update(&handle, |it, out| it.produce_all(now, produces, out));
+        for ((&Write { id, .. }, ticket), produced) in writes.iter().zip(tickets).zip(results) {
+            let produced = produced.expect("these producers use no transactions");
+            if let Produced::Done(written) | Produced::Waiting(written) = &produced
+                && written.duplicate
+            {
+                self.cx.count(Event::RetryDeduplicated);
             }
-            Produced::Refused(refusal) => {
-                let code = refusal_code(refusal);
-                respond(Err((code, replica.leader().map(|(_, epoch)| epoch))));
+            match produced {
+                Produced::Done(written) => respond(id, Ok(written.base_offset)),
+                Produced::Waiting(_) => {
+                    self.parked.insert(ticket, Parked::Write { client, stream, id });
+                }
+                Produced::Refused(refusal) => {
+                    let epoch = handle.replica.borrow().leader().map(|(_, epoch)| epoch);
+                    respond(id, Err((refusal_code(refusal), epoch)));
+                }
             }
         }
     }

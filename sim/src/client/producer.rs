@@ -85,10 +85,8 @@ impl Producer {
                 let (leader, stream) =
                     *self.connection.insert((Node::Broker(leader), StreamId(cx.next_id())));
                 self.last_progress = cx.now();
-                for (write, result) in &mut self.in_flight {
-                    *result = None;
-                    cx.send(leader, Message::Produce { stream, write: *write });
-                }
+                self.in_flight.iter_mut().for_each(|(_, result)| *result = None);
+                self.send_from(0, cx, leader, stream);
                 self.write(cx, at, leader, stream);
             }
             Input::Message(_, Message::Produced { stream, id, result }) if Some(stream) == current => {
@@ -105,7 +103,7 @@ impl Producer {
     }
 
     fn write(&mut self, cx: &Context, at: TopicPartition, leader: Node, stream: StreamId) {
-        let idempotent = self.next_stamp.is_some();
+        let (idempotent, sent) = (self.next_stamp.is_some(), self.in_flight.len());
         for _ in 0..if idempotent { cx.pick(&[1, 2, MAX_IN_FLIGHT]) } else { 1 } {
             // Like Kafka, a broker accepts any sequence from an unknown producer, so the first write goes alone.
             let first = self.in_flight.front().is_some_and(|(write, _)| write.id.sequence == 0);
@@ -114,7 +112,7 @@ impl Producer {
                 || self.remaining == 0
                 || cx.now() < self.idle_until
             {
-                return;
+                break;
             }
             let write = Write {
                 at,
@@ -133,7 +131,16 @@ impl Producer {
                 }
             }
             cx.observe(Observation::Client(at, ClientEvent::Sent { id: write.id, idempotent }));
-            cx.send(leader, Message::Produce { stream, write });
+        }
+        self.send_from(sent, cx, leader, stream);
+    }
+
+    /// Sends the writes from this position on. They arrive alone, in pairs or together.
+    fn send_from(&self, first: usize, cx: &Context, leader: Node, stream: StreamId) {
+        let writes: Vec<Write> = self.in_flight.range(first..).map(|(write, _)| *write).collect();
+        let together = if writes.len() > 1 { cx.pick(&[1, 2, MAX_IN_FLIGHT]) } else { 1 };
+        for writes in writes.chunks(together) {
+            cx.send(leader, Message::Produce { stream, writes: writes.to_vec() });
         }
     }
 

@@ -21,6 +21,7 @@ use crate::kafka::connection::{ConnectionEnd, RequestHandler, serve};
 use crate::kafka::connection_quota::ConnectionQuota;
 use crate::kafka::dispatch::KafkaApis;
 use crate::kafka::frame_reader::{FrameEnd, FrameReader};
+use crate::kafka::handlers::produce::Begun;
 use crate::kafka::intercept::Interceptor;
 use crate::kafka::offload::Work;
 use crate::kafka::reply::{CloseReason, Reply};
@@ -126,7 +127,7 @@ async fn exchange_sasl(
         })?;
         let (response, failure) = match session.receive(frame) {
             Ok(Step::Dispatch(frame)) => match apis.begin(client, frame).map_err(SessionError::from)? {
-                Reply::Now(response) => (response.to_bytes(), None),
+                Begun::Reply(Reply::Now(response)) => (response.to_bytes(), None),
                 _ => return Err(SessionError::Malformed.into()),
             },
             Ok(Step::Respond(response)) => (response.to_bytes(), None),
@@ -160,13 +161,13 @@ impl RequestHandler for Authenticated<'_> {
         self.apis.interceptor()
     }
 
-    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Reply, CloseReason> {
+    fn begin(&self, client: &mut Client, frame: Bytes) -> Result<Begun, CloseReason> {
         let Some(mut session) = self.session.as_ref().map(Mutex::lock) else {
             return self.apis.begin(client, frame);
         };
         match session.receive(frame).map_err(|error| unauthenticated(client, &error))? {
             Step::Dispatch(frame) => self.apis.begin(client, frame),
-            Step::Respond(response) => Ok(Reply::Now(response)),
+            Step::Respond(response) => Ok(Reply::Now(response).into()),
             // Re-authentication requires SaslHandshake v1.
             Step::BareToken(_) => Err(unauthenticated(client, &SessionError::Malformed)),
             Step::Reject(response, error) => {
@@ -175,7 +176,8 @@ impl RequestHandler for Authenticated<'_> {
                 Ok(Reply::Later(Box::pin(async move {
                     delay.await;
                     Ok(response)
-                })))
+                }))
+                .into())
             }
         }
     }

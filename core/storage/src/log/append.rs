@@ -172,6 +172,24 @@ impl Log {
         self.tail.discard_partial_write(&self.segments[self.segments.len() - 1])
     }
 
+    /// Whether these batches, at the offsets that follow the log end, would be appended with one write. With
+    /// `log_append_time`, their timestamps will be `now`.
+    pub fn fits_active_segment<'a>(
+        &self,
+        mut batches: impl Iterator<Item = &'a BatchHeader>,
+        log_append_time: bool,
+        now: WallMs,
+    ) -> bool {
+        let (mut bytes, mut base_offset) = (0, self.end);
+        batches.all(|header| {
+            let max_timestamp = if log_append_time { now.0 } else { header.max_timestamp };
+            let fits = !self.must_roll(&BatchHeader { base_offset, max_timestamp, ..*header }, bytes, now);
+            (bytes, base_offset) =
+                (bytes + header.size as u64, base_offset.plus(i64::from(header.last_offset_delta) + 1));
+            fits && bytes <= u64::from(self.config.segment_bytes)
+        })
+    }
+
     /// Whether the active segment must roll for this batch, given `before` bytes queued ahead of it.
     fn must_roll(&self, header: &BatchHeader, before: u64, now: WallMs) -> bool {
         let newest = self.newest();

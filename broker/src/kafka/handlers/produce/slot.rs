@@ -1,0 +1,79 @@
+//! The state of each partition of a Produce request.
+
+use bytes::Bytes;
+use minikafka_model::{ErrorCode, TopicPartition};
+use minikafka_replication::{ProduceDone, VerificationGuard};
+use tokio::sync::oneshot;
+
+use crate::error_code::HasErrorCode;
+use crate::replica_manager::{WriteOutcome, WriteStart};
+
+/// The progress of one partition.
+pub(super) struct Slot {
+    /// The position of its topic in the response.
+    pub(super) topic: usize,
+    pub(super) index: i32,
+    pub(super) at: Option<TopicPartition>,
+    pub(super) state: State,
+}
+
+pub(super) enum State {
+    /// Passed all checks so far.
+    Payload(Bytes, Option<VerificationGuard>),
+    Failed(ErrorCode, Option<String>),
+    Ended(WriteOutcome),
+    Waiting(oneshot::Receiver<ProduceDone>),
+}
+
+impl From<WriteStart> for State {
+    fn from(started: WriteStart) -> State {
+        match started {
+            WriteStart::Done(outcome) => State::Ended(outcome),
+            WriteStart::Waiting(waiting) => State::Waiting(waiting),
+        }
+    }
+}
+
+impl State {
+    pub(super) fn code(&self) -> ErrorCode {
+        match self {
+            State::Failed(code, _) => *code,
+            State::Ended(outcome) => outcome.code(),
+            State::Payload(..) | State::Waiting(_) => ErrorCode::None,
+        }
+    }
+
+    /// Describes the failure for logs and events.
+    pub(super) fn why(&self) -> String {
+        match self {
+            State::Failed(_, Some(message)) => message.clone(),
+            State::Failed(code, None) => reason(*code).to_owned(),
+            State::Ended(outcome) => outcome.to_string(),
+            State::Payload(..) | State::Waiting(_) => String::new(),
+        }
+    }
+}
+
+/// Describes a validation error that has no message on the wire.
+const fn reason(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
+            "there is no such topic or partition"
+        }
+        ErrorCode::InvalidTopicException => "clients cannot write to internal topics",
+        ErrorCode::TopicAuthorizationFailed => "the client has no Write permission on the topic",
+        ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
+        ErrorCode::InvalidRecord => "the payload is not exactly one v2 record batch",
+        ErrorCode::UnsupportedCompressionType => "zstd needs version 7 of Produce",
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            "a transactional batch needs a transactional id on which the client has Write"
+        }
+        ErrorCode::InvalidProducerIdMapping => "the producer id does not belong to the transactional id",
+        ErrorCode::InvalidProducerEpoch => "the producer was fenced, or its transaction has ended",
+        ErrorCode::TransactionAbortable => "the partition is not part of an ongoing transaction",
+        ErrorCode::ConcurrentTransactions => "the producer's previous transaction is still completing",
+        ErrorCode::NotLeaderOrFollower => "this broker does not lead the partition, or is stopping",
+        ErrorCode::KafkaStorageError => "the replica is offline",
+        _ => "the request is invalid",
+    }
+}

@@ -1,0 +1,173 @@
+//! Writes the responses of one connection in request order. Those that are ready together share a system call.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use futures::future::BoxFuture;
+use minikafka_wire::Frame;
+use tokio::io::AsyncWrite;
+use tokio_util::io::poll_write_buf;
+
+use super::reply::CloseReason;
+use crate::diagnostics::Activity;
+use crate::metrics::Stopwatch;
+
+/// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
+pub(super) const MAX_IN_FLIGHT: usize = 256;
+/// Maximum buffered response bytes per connection. At the limit no further request starts.
+const MAX_BUFFERED_BYTES: usize = 16 << 20;
+/// Responses are gathered into one write until they reach this size.
+const GATHER_BYTES: usize = 4 << 10;
+
+/// The response to a request that has started.
+pub(super) enum Response {
+    Ready(Frame),
+    Waiting(BoxFuture<'static, Result<Frame, CloseReason>>),
+    /// Closes the connection after the earlier responses.
+    Close(CloseReason),
+}
+
+/// Why no more responses can be written.
+pub(super) enum WriteEnd {
+    Closed(CloseReason),
+    Io(io::Error),
+}
+
+/// It has no task of its own, and makes progress whenever the connection waits in one of its methods.
+pub(super) struct ResponseWriter<'a, W> {
+    to: W,
+    queue: VecDeque<(Response, Stopwatch<'a>)>,
+    /// The responses that are being written, and the size and the stopwatch of each.
+    gathered: Frame,
+    writing: Vec<(usize, Stopwatch<'a>)>,
+    /// The bytes of the encoded responses of this connection, and of all connections.
+    buffered: usize,
+    unsent: &'a AtomicUsize,
+    activity: Activity,
+}
+
+impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
+    pub(super) fn new(to: W, unsent: &'a AtomicUsize, activity: Activity) -> Self {
+        let (queue, gathered, writing) = Default::default();
+        ResponseWriter { to, queue, gathered, writing, buffered: 0, unsent, activity }
+    }
+
+    pub(super) fn push(&mut self, response: Response, watch: Stopwatch<'a>) {
+        if let Response::Ready(frame) = &response {
+            self.count(frame.len());
+        }
+        self.queue.push_back((response, watch));
+    }
+
+    /// Whether another request may start, after `started` ones whose responses are not queued yet.
+    pub(super) fn has_capacity(&self, started: usize) -> bool {
+        self.queue.len() + started < MAX_IN_FLIGHT && self.buffered < MAX_BUFFERED_BYTES
+    }
+
+    /// Writes responses until another request may start.
+    pub(super) async fn until_capacity(&mut self) -> Result<(), WriteEnd> {
+        poll_fn(|context| match self.poll_write(context) {
+            Poll::Ready(end) => Poll::Ready(Err(end)),
+            Poll::Pending if self.has_capacity(0) => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
+        })
+        .await
+    }
+
+    /// Writes responses for as long as `work` waits.
+    pub(super) async fn until<T>(
+        &mut self,
+        mut work: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, WriteEnd> {
+        poll_fn(|context| match work.as_mut().poll(context) {
+            Poll::Ready(output) => Poll::Ready(Ok(output)),
+            Poll::Pending => self.poll_write(context).map(Err),
+        })
+        .await
+    }
+
+    /// Writes the queued responses, and then closes the connection.
+    pub(super) async fn close(&mut self, reason: CloseReason, watch: Stopwatch<'a>) -> WriteEnd {
+        self.push(Response::Close(reason), watch);
+        poll_fn(|context| self.poll_write(context)).await
+    }
+
+    fn count(&mut self, bytes: usize) {
+        self.buffered += bytes;
+        self.unsent.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Writes all that it can. It is ready only when the connection ends.
+    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<WriteEnd> {
+        loop {
+            if self.writing.is_empty() {
+                self.gather(context);
+            }
+            if self.writing.is_empty() {
+                let Some((Response::Close(reason), _)) = self.queue.front() else { return Poll::Pending };
+                // The client may be gone already. The close reason is the error worth reporting.
+                let _half_closed = ready!(Pin::new(&mut self.to).poll_shutdown(context));
+                return Poll::Ready(WriteEnd::Closed(reason.clone()));
+            }
+            if let Err(error) = ready!(self.poll_flush(context)) {
+                return Poll::Ready(WriteEnd::Io(error));
+            }
+            let now = Instant::now();
+            for (size, watch) in self.writing.drain(..) {
+                self.buffered -= size;
+                self.unsent.fetch_sub(size, Ordering::Relaxed);
+                watch.sent(now);
+            }
+        }
+    }
+
+    /// Moves the responses at the front of the queue that are ready to `gathered`.
+    fn gather(&mut self, context: &mut Context<'_>) {
+        while self.gathered.len() < GATHER_BYTES {
+            let frame = match self.queue.front_mut() {
+                None | Some((Response::Close(_), _)) => break,
+                Some((Response::Ready(frame), _)) => std::mem::take(frame),
+                Some((Response::Waiting(wait), _)) => match wait.as_mut().poll(context) {
+                    Poll::Pending => break,
+                    Poll::Ready(Err(reason)) => {
+                        self.queue[0].0 = Response::Close(reason);
+                        break;
+                    }
+                    Poll::Ready(Ok(frame)) => {
+                        self.count(frame.len());
+                        frame
+                    }
+                },
+            };
+            let (_, watch) = self.queue.pop_front().expect("the response came from the queue");
+            self.activity.responded(watch.api(), frame.len(), frame.error());
+            self.writing.push((frame.len(), watch));
+            self.gathered.append(frame);
+        }
+        if !self.writing.is_empty() {
+            let now = Instant::now();
+            self.writing.iter_mut().for_each(|(_, watch)| watch.end_remote(now));
+        }
+    }
+
+    /// Writes headers and record slices with vectored I/O, without copying them into one buffer.
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.gathered.is_empty() {
+            if ready!(poll_write_buf(Pin::new(&mut self.to), context, &mut self.gathered))? == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+        }
+        Pin::new(&mut self.to).poll_flush(context)
+    }
+}
+
+impl<W> Drop for ResponseWriter<'_, W> {
+    fn drop(&mut self) {
+        self.unsent.fetch_sub(self.buffered, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,168 @@
+//! Appending batches together must have the outcome of appending them one by one.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use minikafka_model::batch::{Batch, BatchBuilder, CheckRules, CompressionType, ProducerStamp};
+use minikafka_model::*;
+use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk};
+
+use crate::*;
+
+const NOW: Now = Now { mono: Mono(0), wall: WallMs(0) };
+/// Holds five batches.
+const SEGMENT_BYTES: u32 = 1000;
+
+/// The leader of two replicas, of which two must be in sync. The follower never fetches.
+fn leader(isr: &[i32]) -> (Replica, SimDisk) {
+    let sim = SimDisk::new();
+    let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+    let opening = Opening {
+        clean: false,
+        recovery_point: None,
+        start_offset: None,
+        high_watermark: None,
+        now: NOW.wall,
+    };
+    let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
+    let (log, _) = Log::open(&disk, Path::new("/t-0"), config, opening).unwrap();
+    let at = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
+    let config = ReplicaConfig { min_insync_replicas: 2, ..ReplicaConfig::default() };
+    let mut replica = Replica::new(at, BrokerId(1), log, None, config);
+    let metadata = PartitionMetadata {
+        adding: Default::default(),
+        replicas: vec![BrokerId(1), BrokerId(2)],
+        isr: isr.iter().copied().map(BrokerId).collect(),
+        leader: Some(BrokerId(isr[0])),
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: PartitionEpoch(0),
+        recovery: Recovery::Recovered,
+    };
+    replica.metadata(NOW, &metadata, &Brokers::new(), &mut Vec::new());
+    replica.epochs_written(NOW, LeaderEpoch(0), &mut Vec::new());
+    (replica, sim)
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Write {
+    Plain(Acks),
+    /// A producer id, an epoch and a sequence.
+    Idempotent(i64, i16, i32),
+    Transactional(i32),
+    Corrupt,
+    TooLarge,
+}
+
+impl Write {
+    fn produce(self, ticket: usize) -> Produce {
+        let stamp = |id, epoch, sequence| ProducerStamp {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(epoch),
+            sequence: Sequence(sequence),
+        };
+        let mut builder = BatchBuilder::new();
+        builder.push(0, None, Some(&vec![0; if let Write::TooLarge = self { 2000 } else { 120 }]), &[]);
+        let producer = match self {
+            Write::Idempotent(id, epoch, sequence) => Some(stamp(id, epoch, sequence)),
+            Write::Transactional(sequence) => {
+                builder.set_transactional();
+                Some(stamp(7, 0, sequence))
+            }
+            _ => None,
+        };
+        let mut bytes = builder.finish(CompressionType::None, producer).unwrap().to_vec();
+        bytes[100] ^= u8::from(matches!(self, Write::Corrupt));
+        let batch =
+            Batch::from_client(bytes.into()).and_then(|it| it.check(&CheckRules::default(), NOW.wall));
+        let acks = if let Write::Plain(acks) = self { acks } else { Acks::All };
+        Produce { batch, acks, ticket: Ticket(ticket as u64), deadline: Mono(1) }
+    }
+}
+
+fn produces(writes: &[Write]) -> Vec<Produce> {
+    writes.iter().enumerate().map(|(ticket, write)| write.produce(ticket)).collect()
+}
+
+/// `prepare` runs on both leaders first.
+fn assert_same_outcome(isr: &[i32], writes: &[Write], prepare: impl Fn(&mut Replica, &SimDisk)) {
+    let outcome = |together: bool| {
+        let ((mut replica, disk), out) = (leader(isr), &mut Vec::new());
+        prepare(&mut replica, &disk);
+        let results = if together {
+            replica.produce_all(NOW, produces(writes), out)
+        } else {
+            produces(writes).into_iter().map(|it| replica.produce_verified(NOW, it, None, out)).collect()
+        };
+        let segments =
+            disk.files().into_iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "log"));
+        let segments: Vec<_> = segments.map(|(path, _)| disk.content(&path).unwrap()).collect();
+        (results, segments, replica.log().unwrap().producers().clone(), replica.status().waiting_writes)
+    };
+    assert_eq!(outcome(true), outcome(false), "{writes:?} with the ISR {isr:?}");
+}
+
+fn append(replica: &mut Replica, write: Write, guard: Option<VerificationGuard>) {
+    let produced = replica.produce_verified(NOW, write.produce(9), guard, &mut Vec::new());
+    assert!(produced.is_ok(), "{produced:?}");
+}
+
+#[test]
+fn every_pair_of_writes_has_the_outcome_of_separate_appends() {
+    use Write::*;
+    let sequences = (0..3).flat_map(|it| [Idempotent(7, 0, it), Idempotent(7, 1, it), Idempotent(8, 0, it)]);
+    let others =
+        [Plain(Acks::All), Plain(Acks::Leader), Transactional(0), Transactional(1), Corrupt, TooLarge];
+    let all: Vec<Write> = sequences.chain(others).collect();
+    for pair in all.iter().flat_map(|first| all.iter().map(|second| [*first, *second])) {
+        for isr in [&[1, 2][..], &[1], &[2, 1]] {
+            assert_same_outcome(isr, &pair, |_, _| {});
+        }
+        assert_same_outcome(&[1, 2], &pair, |replica, _| {
+            append(replica, Idempotent(7, 0, 0), None);
+            append(replica, Idempotent(8, 0, 0), None);
+        });
+        assert_same_outcome(&[1, 2], &pair, |replica, _| {
+            let stamp = ProducerStamp { id: ProducerId(7), epoch: ProducerEpoch(0), sequence: Sequence(0) };
+            let guard = replica.begin_verification(stamp, false).ok();
+            append(replica, Transactional(0), guard);
+        });
+    }
+}
+
+#[test]
+fn a_disk_that_fills_after_a_roll_refuses_only_what_it_has_not_stored() {
+    assert_same_outcome(&[1, 2], &[Write::Plain(Acks::All); 6], |_, disk| {
+        disk.set_capacity(Some(disk.used() + u64::from(SEGMENT_BYTES)));
+    });
+}
+
+#[test]
+fn pipelined_batches_cost_the_disk_operations_of_one() {
+    let operations = |count: i32| {
+        let (mut replica, disk) = leader(&[1, 2]);
+        let writes: Vec<_> = (0..count).map(|sequence| Write::Idempotent(7, 0, sequence)).collect();
+        replica.produce_all(NOW, produces(&writes), &mut Vec::new());
+        assert_eq!(replica.bounds().unwrap().log_end, Offset(count.into()));
+        disk.ops()
+    };
+    assert_eq!(operations(5), operations(1));
+}
+
+#[test]
+fn a_full_disk_stores_none_of_a_shared_write_and_accepts_the_retry() {
+    let ((mut replica, disk), out) = (leader(&[1, 2]), &mut Vec::new());
+    let writes = [0, 1, 2].map(|sequence| Write::Idempotent(7, 0, sequence));
+    disk.set_capacity(Some(disk.used() + 300));
+    for result in replica.produce_all(NOW, produces(&writes), out) {
+        assert!(matches!(result, Ok(Produced::Refused(ProduceRefusal::NotWritten { .. }))), "{result:?}");
+    }
+    assert_eq!(replica.bounds().unwrap().log_end, Offset(0));
+    disk.set_capacity(None);
+    let overtaking = replica.produce_all(NOW, produces(&writes[1..]), out);
+    assert!(
+        matches!(overtaking[0], Ok(Produced::Refused(ProduceRefusal::Producer { .. }))),
+        "{overtaking:?}"
+    );
+    replica.produce_all(NOW, produces(&writes), out);
+    assert_eq!(replica.bounds().unwrap().log_end, Offset(3));
+}
