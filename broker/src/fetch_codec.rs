@@ -4,7 +4,7 @@
 //! replication factor 3. The bytes on the wire are the same as tonic's.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use minikafka_proto::replica::FetchResponse;
+use minikafka_proto::replica::{FetchRequest, FetchResponse};
 use minikafka_wire::Frame;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost::{DecodeError, Message};
@@ -47,6 +47,15 @@ pub(crate) fn encode(mut response: FetchResponse) -> Frame {
     }
     frame.push(buffer.freeze());
     frame
+}
+
+pub(crate) fn encode_request(request: &FetchRequest) -> Bytes {
+    let length = request.encoded_len();
+    let mut buffer = Vec::with_capacity(PREFIX_BYTES + length);
+    buffer.put_u8(0);
+    buffer.put_u32(u32::try_from(length).expect("a session has a limited number of partitions"));
+    request.encode_raw(&mut buffer);
+    buffer.into()
 }
 
 fn start_field(number: u32, length: usize, buffer: &mut BytesMut) {

@@ -51,19 +51,27 @@ pub async fn connect_with<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     let transport = transport.clone();
     let connector = service_fn(move |uri: Uri| {
         let (transport, wrap) = (transport.clone(), wrap.clone());
-        Box::pin(async move {
-            let mut tcp = HttpConnector::new();
-            tcp.set_nodelay(true);
-            tcp.set_connect_timeout(Some(limit));
-            let socket = tcp.oneshot(uri.clone()).await?.into_inner();
-            let stream = transport.connect(uri.host().unwrap_or_default(), socket).await?;
-            Ok::<_, BoxError>(TokioIo::new(wrap(stream)))
-        })
+        Box::pin(async move { open(uri, &transport, limit).await.map(wrap).map(TokioIo::new) })
     });
     // The endpoint's own timeout applies when the channel reconnects.
     let endpoint = endpoint.connect_timeout(limit);
     let connected = tokio::time::timeout(limit, endpoint.connect_with_connector(connector)).await;
     connected.map_err(|_| ConnectError::TimedOut(limit))?.map_err(ConnectError::Failed)
+}
+
+/// Connects to another node for a caller that speaks HTTP/2 itself. The error is its innermost cause.
+pub async fn connect_stream(address: &str, transport: &Transport, limit: Duration) -> Result<Stream, String> {
+    let uri = format!("http://{address}").parse().map_err(|error| format!("invalid address: {error}"))?;
+    let opened = tokio::time::timeout(limit, open(uri, transport, limit)).await;
+    opened.map_err(|_| ConnectError::TimedOut(limit).to_string())?.map_err(|error| root_cause(&*error))
+}
+
+async fn open(uri: Uri, transport: &Transport, limit: Duration) -> Result<Stream, BoxError> {
+    let mut tcp = HttpConnector::new();
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(limit));
+    let socket = tcp.oneshot(uri.clone()).await?.into_inner();
+    Ok(transport.connect(uri.host().unwrap_or_default(), socket).await?)
 }
 
 /// Adapts the connections that [`Transport::accept`] has authenticated to tonic's server.

@@ -118,8 +118,7 @@ impl Peers {
             .flat_map(|calls| stream::iter(split_if_large(calls)));
         let messages =
             stream::iter([first]).chain(calls.map(|calls| TransactionCalls { calls, ..Default::default() }));
-        let channel =
-            connect(&address, &context.transport, Arc::default()).await.map_err(Status::unavailable)?;
+        let channel = connect(&address, &context.transport).await.map_err(Status::unavailable)?;
         let mut results = TransactionsClient::new(channel).exchange(messages).await?.into_inner();
         while let Some(message) = results.message().await? {
             let mut links = self.links.lock();

@@ -1,74 +1,119 @@
-//! The `Fetch` call of a follower. It replaces the generated client method, which would copy every record.
+//! The `Fetch` call of a follower, directly on an HTTP/2 stream. The generated client would copy every record,
+//! and pass each message through two more tasks.
 
-use futures::StreamExt;
-use http_body_util::BodyExt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::{Ping, RecvStream, SendStream};
 use hyper::header::{self, HeaderMap};
 use minikafka_proto::replica::{FetchRequest, FetchResponse};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::body::Body;
-use tonic::codec::{Codec, EncodeBody};
-use tonic::transport::Channel;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
 use tonic::{Code, Status};
-use tonic_prost::ProstCodec;
-use tower::ServiceExt;
 
-use crate::fetch_codec::{CONTENT_TYPE, Decoder, FETCH_PATH};
+use crate::fetch_codec::{CONTENT_TYPE, CodecError, Decoder, FETCH_PATH, encode_request};
+use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, STREAM_WINDOW};
 
-/// The responses of an open call.
-pub(super) struct FetchResponses {
-    body: Body,
-    decoder: Decoder,
+/// The leader is pinged this often, so that a healthy connection always carries bytes.
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why a call has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    #[error(transparent)]
+    Http(#[from] h2::Error),
+    #[error("invalid address: {0}")]
+    Address(#[from] hyper::http::Error),
+    #[error("the peer responded with HTTP status {0}")]
+    NotGrpc(hyper::StatusCode),
+    /// The message of the leader's gRPC status.
+    #[error("{0}")]
+    Status(String),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error("it ended within a message")]
+    Truncated,
+    #[error("the leader closed it")]
+    Closed,
 }
 
-impl FetchResponses {
-    /// Starts a call that sends `requests`, and waits until the leader accepts it.
+/// An open call. Dropping it closes its connection.
+pub(super) struct FetchCall {
+    requests: SendStream<Bytes>,
+    responses: RecvStream,
+    decoder: Decoder,
+    _tasks: JoinSet<()>,
+}
+
+impl FetchCall {
+    /// Starts a call with its first request, and waits until the leader accepts it.
     pub(super) async fn open(
-        channel: Channel,
-        requests: mpsc::Receiver<FetchRequest>,
-    ) -> Result<FetchResponses, Status> {
-        let encoder = ProstCodec::<FetchRequest, FetchResponse>::default().encoder();
-        let body = EncodeBody::new_client(encoder, ReceiverStream::new(requests).map(Ok), None, None);
-        let request = hyper::Request::post(FETCH_PATH)
-            .version(hyper::Version::HTTP_2)
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        address: &str,
+        first: &FetchRequest,
+    ) -> Result<FetchCall, CallError> {
+        let (client, mut connection) = h2::client::Builder::new()
+            .initial_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            // The receiver sets the frame size. At the default of 16 KiB, a megabyte takes 64 reads.
+            .max_frame_size(FRAME)
+            .enable_push(false)
+            .handshake(stream)
+            .await?;
+        let (mut tasks, mut pings) = (JoinSet::new(), connection.ping_pong().expect("it is taken once"));
+        // The call reports the errors of its connection.
+        tasks.spawn(async move { drop(connection.await) });
+        tasks.spawn(async move {
+            while pings.ping(Ping::opaque()).await.is_ok() {
+                tokio::time::sleep(PING_INTERVAL).await;
+            }
+        });
+        let request = hyper::Request::post(format!("http://{address}{FETCH_PATH}"))
             .header(header::TE, "trailers")
             .header(header::CONTENT_TYPE, CONTENT_TYPE)
-            .body(Body::new(body))
-            .expect("the path and the headers are valid");
-        let response = channel.oneshot(request).await.map_err(|error| Status::from_error(error.into()))?;
+            .body(())?;
+        let (response, mut requests) = client.ready().await?.send_request(request, false)?;
+        requests.send_data(encode_request(first), false)?;
+        let response = response.await?;
         check_status(response.headers())?;
         if !response.status().is_success() {
-            return Err(Status::unknown(format!(
-                "the peer responded with HTTP status {}",
-                response.status()
-            )));
+            return Err(CallError::NotGrpc(response.status()));
         }
-        Ok(FetchResponses { body: response.into_body(), decoder: Decoder::default() })
+        Ok(FetchCall {
+            requests,
+            responses: response.into_body(),
+            decoder: Decoder::default(),
+            _tasks: tasks,
+        })
     }
 
-    /// Returns the next message, or `None` when the leader has ended the call. It is cancel safe.
-    pub(super) async fn message(&mut self) -> Result<Option<FetchResponse>, Status> {
+    /// Queues a request. The session limits how many are outstanding.
+    pub(super) fn send(&mut self, request: &FetchRequest) {
+        // If the call has ended, `message` tells why.
+        let _ended = self.requests.send_data(encode_request(request), false);
+    }
+
+    /// Returns the next message. It is cancel safe.
+    pub(super) async fn message(&mut self) -> Result<FetchResponse, CallError> {
         loop {
-            if let Some(message) =
-                self.decoder.decode().map_err(|error| Status::internal(error.to_string()))?
-            {
-                return Ok(Some(message));
+            if let Some(message) = self.decoder.decode()? {
+                return Ok(message);
             }
-            let frame = match self.body.frame().await {
-                Some(frame) => frame,
-                None if self.decoder.is_incomplete() => {
-                    return Err(Status::internal("it ended within a message"));
-                }
-                None => return Ok(None),
+            let Some(bytes) = self.responses.data().await.transpose()? else {
+                self.responses.trailers().await?.as_ref().map_or(Ok(()), check_status)?;
+                return Err(if self.decoder.is_incomplete() {
+                    CallError::Truncated
+                } else {
+                    CallError::Closed
+                });
             };
-            match frame?.into_data() {
-                Ok(bytes) => self.decoder.push(bytes),
-                Err(frame) => frame.trailers_ref().map_or(Ok(()), check_status)?,
-            }
+            self.responses.flow_control().release_capacity(bytes.len())?;
+            self.decoder.push(bytes);
         }
     }
 }
 
-fn check_status(headers: &HeaderMap) -> Result<(), Status> {
-    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok).map_or(Ok(()), Err)
+fn check_status(headers: &HeaderMap) -> Result<(), CallError> {
+    let failure = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok);
+    failure.map_or(Ok(()), |status| Err(CallError::Status(status.message().to_owned())))
 }

@@ -8,33 +8,29 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
 use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, Transport, net};
-use minikafka_proto::channel::connect_with;
+use minikafka_proto::channel::{connect_stream, connect_with};
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::{LeaderBounds, SessionRequest};
-use tokio::sync::mpsc;
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
-use super::call::FetchResponses;
+use super::call::{FetchCall, PING_INTERVAL};
 use super::inbox::Inbox;
 use super::messages::message;
 use super::state::Fetcher;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A quiet leader is pinged after this, so that a healthy connection always carries bytes.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection without traffic for this long is dead: a paused process leaves TCP open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request is lost if its response makes no progress for this long after the fetch wait.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes within [`STALL_TIMEOUT`] that count as progress of a response. Pings amount to far less.
 const MIN_PROGRESS: u64 = 16 << 10;
-/// Capacity of the outgoing request queue.
-const REQUESTS: usize = 4;
 
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
@@ -68,10 +64,8 @@ pub(super) enum Event {
 }
 
 pub(super) struct LeaderConnection {
-    client: ReplicaClient<Channel>,
-    hello: Hello,
-    requests: mpsc::Sender<FetchRequest>,
-    responses: FetchResponses,
+    call: FetchCall,
+    offsets: Arc<OffsetsClient>,
     /// In-flight requests for the leader's log start and end offsets.
     bounds: FuturesUnordered<Pin<Box<dyn Future<Output = Event> + Send>>>,
     /// The changes of the inbox and of the lab's faults.
@@ -110,29 +104,26 @@ impl LeaderConnection {
         pass_faults(fetcher, Direction::Out).await?;
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::new(Count::default());
-        let channel =
-            connect(&address, &fetcher.context.transport, Arc::clone(&received)).await.map_err(fail)?;
-        let client = ReplicaClient::new(channel.clone());
-        let (requests, queue) = mpsc::channel(REQUESTS);
-        // The leader responds to the call only after reading the first message, so queue it now.
+        let stream =
+            connect_stream(&address, &fetcher.context.transport, CONNECT_TIMEOUT).await.map_err(fail)?;
+        let stream = IdleTimeout::new(stream, IDLE_TIMEOUT).counting(Arc::clone(&received));
         let first = first_request().ok_or(StreamEnd::NothingToFetch)?;
         let first = FetchRequest { hello: Some(hello.clone()), ..message(&first) };
-        requests.try_send(first).map_err(|_| fail("the queue is full".to_owned()))?;
         let opened = tokio::select! {
-            opened = timeout(PEER_TIMEOUT, FetchResponses::open(channel, queue)) => opened,
+            opened = timeout(PEER_TIMEOUT, FetchCall::open(stream, &address, &first)) => opened,
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         };
-        let responses = match opened {
-            Ok(Ok(responses)) => responses,
-            Ok(Err(status)) => return Err(fail(status.message().to_owned())),
+        let call = match opened {
+            Ok(Ok(call)) => call,
+            Ok(Err(error)) => return Err(fail(error.to_string())),
             Err(_) => return Err(fail(format!("no response within {PEER_TIMEOUT:?}"))),
         };
+        let transport = fetcher.context.transport.clone();
+        let offsets = Arc::new(OffsetsClient { address, transport, hello, channel: OnceCell::new() });
         let progress = (Instant::now(), received.get());
         Ok(LeaderConnection {
-            client,
-            hello,
-            requests,
-            responses,
+            call,
+            offsets,
             bounds: FuturesUnordered::new(),
             changes: changes(fetcher),
             timer: LazyTimer::default(),
@@ -163,8 +154,7 @@ impl LeaderConnection {
     ) -> Result<(), StreamEnd> {
         fetcher.traffic.record_request(fetcher.context.clock.mono());
         pass_faults(fetcher, Direction::Out).await?;
-        let sent = self.requests.send(message(request)).await;
-        sent.map_err(|_| StreamEnd::Lost("the request channel is closed".to_owned()))?;
+        self.call.send(&message(request));
         fetcher.traffic.requests.one();
         Ok(())
     }
@@ -175,7 +165,7 @@ impl LeaderConnection {
         leader_epoch: LeaderEpoch,
         generation: u64,
     ) {
-        let bounds = list_offsets(self.client.clone(), self.hello.clone(), partition, leader_epoch);
+        let bounds = Arc::clone(&self.offsets).list_offsets(partition, leader_epoch);
         self.bounds
             .push(Box::pin(async move { Event::Bounds { partition, generation, bounds: bounds.await } }));
     }
@@ -191,12 +181,10 @@ impl LeaderConnection {
             biased;
             Some(change) = self.changes.next() => return Ok(change),
             Some(bounds) = self.bounds.next() => return Ok(bounds),
-            received = self.responses.message() => received,
+            received = self.call.message() => received,
             () = poll_fn(|context| self.timer.poll_until(context, wake)) => return Ok(Event::Timer),
         };
-        let response = received
-            .map_err(|status| StreamEnd::Lost(status.message().to_owned()))?
-            .ok_or_else(|| StreamEnd::Lost("the leader closed it".to_owned()))?;
+        let response = received.map_err(|error| StreamEnd::Lost(error.to_string()))?;
         pass_faults(fetcher, Direction::In).await?;
         fetcher.traffic.record_response();
         self.progress = (Instant::now(), self.received.get());
@@ -234,11 +222,8 @@ async fn pass_faults(fetcher: &Fetcher, direction: Direction) -> Result<(), Stre
     }
 }
 
-pub(crate) async fn connect(
-    address: &str,
-    transport: &Transport,
-    received: Arc<Count>,
-) -> Result<Channel, String> {
+/// Opens a channel to another broker.
+pub(crate) async fn connect(address: &str, transport: &Transport) -> Result<Channel, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("invalid address: {error}"))?
         .http2_keep_alive_interval(PING_INTERVAL)
@@ -246,35 +231,45 @@ pub(crate) async fn connect(
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        // The receiver sets the frame size. At the default of 16 KiB, a megabyte takes 64 reads.
         .max_frame_size(FRAME);
-    let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(received);
+    let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT);
     connect_with(endpoint, transport, CONNECT_TIMEOUT, watch).await.map_err(|error| error.to_string())
 }
 
-async fn list_offsets(
-    mut client: ReplicaClient<Channel>,
+/// Requests the leader's log bounds. That is rare, so it connects on first use.
+struct OffsetsClient {
+    address: String,
+    transport: Transport,
     hello: Hello,
-    partition: TopicPartition,
-    leader_epoch: LeaderEpoch,
-) -> Result<LeaderBounds, ErrorCode> {
-    let key = PartitionKey::from(partition);
-    let mut request = Request::new(ReplicaOffsetsRequest {
-        caller: Some(hello),
-        topic_id: key.topic_id,
-        partition: key.partition,
-        current_leader_epoch: leader_epoch.0,
-    });
-    request.set_timeout(PEER_TIMEOUT);
-    match client.list_offsets(request).await.map(tonic::Response::into_inner) {
-        Ok(response) if response.error_code == 0 => Ok(LeaderBounds {
-            log_start: Offset(response.log_start_offset),
-            log_end: Offset(response.log_end_offset),
-        }),
-        Ok(response) => {
-            let code = i16::try_from(response.error_code).ok().and_then(ErrorCode::from_code);
-            Err(code.unwrap_or(ErrorCode::UnknownServerError))
+    channel: OnceCell<Channel>,
+}
+
+impl OffsetsClient {
+    async fn list_offsets(
+        self: Arc<Self>,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<LeaderBounds, ErrorCode> {
+        let channel = self.channel.get_or_try_init(|| connect(&self.address, &self.transport)).await;
+        let mut client = ReplicaClient::new(channel.map_err(|_| ErrorCode::NetworkException)?.clone());
+        let key = PartitionKey::from(partition);
+        let mut request = Request::new(ReplicaOffsetsRequest {
+            caller: Some(self.hello.clone()),
+            topic_id: key.topic_id,
+            partition: key.partition,
+            current_leader_epoch: leader_epoch.0,
+        });
+        request.set_timeout(PEER_TIMEOUT);
+        match client.list_offsets(request).await.map(tonic::Response::into_inner) {
+            Ok(response) if response.error_code == 0 => Ok(LeaderBounds {
+                log_start: Offset(response.log_start_offset),
+                log_end: Offset(response.log_end_offset),
+            }),
+            Ok(response) => {
+                let code = i16::try_from(response.error_code).ok().and_then(ErrorCode::from_code);
+                Err(code.unwrap_or(ErrorCode::UnknownServerError))
+            }
+            Err(_) => Err(ErrorCode::NetworkException),
         }
-        Err(_) => Err(ErrorCode::NetworkException),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_broker::{Broker, BrokerSettings};
+use minikafka_model::TopicId;
 use minikafka_node::load_config_text;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -77,6 +78,18 @@ impl Cluster {
     /// Returns the address of a broker's Kafka listener.
     pub(crate) fn address(&self, id: i32) -> SocketAddr {
         self.broker(id).addresses().listeners["PLAINTEXT"]
+    }
+
+    /// Creates a topic with one partition.
+    pub(crate) async fn topic(&self, name: &str, replicas: &[i32]) -> TopicId {
+        let id = self.controller.create(name, &[replicas]);
+        until("every replica has taken its role", async || {
+            let taken = |it: serde_json::Value| it["takes_writes"] == true || it["role"] == "follower";
+            let known = |it: &serde_json::Value| !it["leader"].is_null();
+            replicas.iter().all(|broker| self.replica(*broker, name, 0).filter(known).is_some_and(taken))
+        })
+        .await;
+        id
     }
 
     /// Connects to a broker.

@@ -5,6 +5,7 @@ mod cluster;
 mod controller;
 mod listener;
 mod panics;
+mod pipelining;
 mod replication;
 mod transactions;
 mod usage;

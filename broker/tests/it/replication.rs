@@ -59,17 +59,6 @@ async fn fetch(client: &mut Client, topic: TopicId, offset: i64, max_wait_ms: i3
     client.call(17, &request).await.responses[0].partitions[0].clone()
 }
 
-pub(crate) async fn topic(cluster: &Cluster, name: &str, replicas: &[i32]) -> TopicId {
-    let id = cluster.controller.create(name, &[replicas]);
-    until("every replica has taken its role", async || {
-        let taken = |it: serde_json::Value| it["takes_writes"] == true || it["role"] == "follower";
-        let known = |it: &serde_json::Value| !it["leader"].is_null();
-        replicas.iter().all(|broker| cluster.replica(*broker, name, 0).filter(known).is_some_and(taken))
-    })
-    .await;
-    id
-}
-
 pub(crate) fn first(topic: TopicId) -> TopicPartition {
     TopicPartition { topic, partition: PartitionIndex(0) }
 }
@@ -77,7 +66,7 @@ pub(crate) fn first(topic: TopicId) -> TopicPartition {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicated_records_are_acknowledged_and_readable() {
     let cluster = Cluster::start(3).await;
-    let id = topic(&cluster, "t", &[1, 2, 3]).await;
+    let id = cluster.topic("t", &[1, 2, 3]).await;
     let mut client = cluster.client(1).await;
     for n in 0..20 {
         let response = produce(&mut client, id, -1, 5000, batch(&["one", "two"])).await;
@@ -104,7 +93,7 @@ async fn replicated_records_are_acknowledged_and_readable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_fetch_is_woken_by_a_write() {
     let cluster = Cluster::start(2).await;
-    let id = topic(&cluster, "t", &[1, 2]).await;
+    let id = cluster.topic("t", &[1, 2]).await;
     let mut reader = cluster.client(1).await;
     // Its wait would outlast the client's timeout.
     let reading = tokio::spawn(async move { fetch(&mut reader, id, 0, 3_600_000).await });
@@ -118,7 +107,7 @@ async fn a_waiting_fetch_is_woken_by_a_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_follower_leaves_the_isr_and_comes_back() {
     let cluster = Cluster::start(2).await;
-    let id = topic(&cluster, "t", &[1, 2]).await;
+    let id = cluster.topic("t", &[1, 2]).await;
     let stop = minikafka_node::FaultSpec {
         kind: minikafka_node::FaultKind::Fetching,
         peer: "*".to_owned(),
@@ -147,7 +136,7 @@ async fn a_slow_follower_leaves_the_isr_and_comes_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreplicated_records_are_truncated_after_a_leader_change() {
     let cluster = Cluster::start(2).await;
-    let id = topic(&cluster, "t", &[1, 2]).await;
+    let id = cluster.topic("t", &[1, 2]).await;
     let (mut one, mut two) = (cluster.client(1).await, cluster.client(2).await);
     assert_eq!(produce(&mut one, id, -1, 5000, batch(&["both"])).await.error_code, 0);
     let drop_fetches = minikafka_node::FaultSpec {
@@ -181,7 +170,7 @@ async fn unreplicated_records_are_truncated_after_a_leader_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_was_stopped_comes_back_and_catches_up() {
     let mut cluster = Cluster::start(2).await;
-    let id = topic(&cluster, "t", &[1, 2]).await;
+    let id = cluster.topic("t", &[1, 2]).await;
     let mut client = cluster.client(1).await;
     assert_eq!(produce(&mut client, id, -1, 5000, batch(&["x"])).await.error_code, 0);
     cluster.stop(2).await;

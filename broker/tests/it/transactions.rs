@@ -11,7 +11,7 @@ use tonic::Streaming;
 
 use crate::cluster::Cluster;
 use crate::controller::CLUSTER;
-use crate::replication::{first, topic};
+use crate::replication::first;
 
 struct Stream(mpsc::UnboundedSender<TransactionCalls>, Streaming<TransactionResults>);
 
@@ -44,7 +44,7 @@ impl Stream {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_marker_needs_the_current_stream_and_leader_epoch() {
     let cluster = Cluster::start(1).await;
-    let at = first(topic(&cluster, "t", &[1]).await);
+    let at = first(cluster.topic("t", &[1]).await);
     assert!(Stream::open(&cluster, "another", 1).await.is_none());
     let mut old = Stream::open(&cluster, CLUSTER, 1).await.expect("accepted");
     assert_eq!(old.write_marker(at, 0).await, Some(ErrorCode::None));
