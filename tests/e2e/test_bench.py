@@ -1,6 +1,7 @@
 """The measurements run from end to end and tell figures that can be right. What the figures are is docs/performance.md's business."""
 import json, os, subprocess
 
+import pytest
 from cluster import BINARY, ROOT, Cluster, eventually
 
 
@@ -91,6 +92,19 @@ def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     assert "| consuming a backlog, MB/s |" in subprocess.check_output([BINARY, "bench", "report", saved], text=True)
 
 
+def test_a_comparison_names_its_storage_and_commit_and_the_cost_of_a_batch(tmp_path):
+    small = "--systems minikafka --workloads 64-producers,16k --repeat 1 --duration 300ms --segment-mib 4"
+    found = bench("compare", *small.split(), "--data-dir", "/dev/shm")
+    assert found["storage"] == {"kind": "tmpfs"}
+    assert f"commit {found['machine']['commit']}," in subprocess.check_output([BINARY, "--version"], text=True)
+    runs = found["systems"]["minikafka"]["runs"]
+    [unbatched], [batched] = runs["1 KiB records, one per batch, 64 producers"], runs["1 KiB records, batches of 16 KiB"]
+    assert unbatched["per_batch"]["records"] == 1 and 1 < batched["per_batch"]["records"] <= 16
+    assert unbatched["per_batch"]["brokers_cpu_us"] == pytest.approx(1.024 * unbatched["cpu_s_per_gb"]["brokers"])
+    missing = subprocess.run([BINARY, "bench", "compare", "--data-dir", tmp_path / "missing"], capture_output=True, text=True)
+    assert missing.returncode == 2 and "not a writable directory" in missing.stderr
+
+
 def test_the_comparison_runs_over_tls(tmp_path):
     small = "--tls --systems minikafka --workloads 64k --repeat 1 --duration 100ms --segment-mib 1"
     found = bench("compare", *small.split(), "--save", tmp_path / "tls.json")
@@ -112,7 +126,7 @@ def test_the_cost_of_a_setting_is_measured_in_pairs(tmp_path):
 
 
 def test_the_page_on_performance_is_made_of_its_json(tmp_path):
-    found = sorted(map(str, (ROOT / "docs" / "performance").glob("*.json")))
+    found = sorted(map(str, (ROOT / "docs" / "performance").glob("*.json"))) + [ROOT / "docs" / "performance" / "summary.md"]
     told = subprocess.run([BINARY, "bench", "report", "--plots", tmp_path, *found], capture_output=True, text=True, check=True).stdout
     assert told == (ROOT / "docs" / "performance.md").read_text(), "written by hand? tests/performance/run writes it"
     drawn, published = ({plot.name: plot.read_text() for plot in d.glob("*.svg")} for d in [tmp_path, ROOT / "docs" / "performance"])

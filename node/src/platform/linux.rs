@@ -66,6 +66,12 @@ pub(crate) fn allocate_ahead(file: &File, range: std::ops::Range<u64>) {
     }
 }
 
+/// Whether a path is on a file system in memory.
+pub fn is_tmpfs(path: &Path) -> bool {
+    const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+    rustix::fs::statfs(path).is_ok_and(|it| it.f_type == TMPFS_MAGIC)
+}
+
 /// Syncs every file on the file system of `file`. Returns `None` if the system cannot do that.
 pub(crate) fn sync_file_system(file: &File) -> Option<io::Result<()>> {
     Some(rustix::fs::syncfs(file).map_err(Into::into))

@@ -40,6 +40,12 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
 
+/// Returns false: POSIX does not tell the type of a file system.
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+pub fn is_tmpfs(_path: &std::path::Path) -> bool {
+    false
+}
+
 /// Returns `None`: POSIX `sync` neither waits for the writes nor reports their errors.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn sync_file_system(_file: &File) -> Option<io::Result<()>> {

@@ -473,8 +473,8 @@ pub struct Compare {
     /// Run only the workloads whose name contains this text
     #[arg(long, value_name = "TEXT")]
     pub(crate) only: Option<String>,
-    /// Workloads to run, in order [default: lz4, java, backlog, 256k, 100b, 64k, half-rate, 16k, end-to-end,
-    /// single] [others: 100b-16k, single-acks1, 50mb, 100mb]
+    /// Workloads to run, in order [default: lz4, java, java-defaults, backlog, 256k, 100b, 64k, half-rate, 16k,
+    /// one-record, 64-producers, end-to-end, single] [others: 100b-16k, single-acks1, 50mb, 100mb]
     #[arg(long, value_name = "ID,..", value_delimiter = ',', conflicts_with = "only")]
     pub(crate) workloads: Vec<String>,
     /// Instead of two systems, compare minikafka with and without these settings
@@ -515,6 +515,10 @@ pub struct Compare {
     /// Encrypt the traffic of clients, replication and controllers
     #[arg(long, conflicts_with = "costs")]
     pub(crate) tls: bool,
+    /// Keep the clusters' data below this directory; on tmpfs, such as /dev/shm, no disk limits the rates
+    /// [default: the temporary directory]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
     /// Write the JSON results so far to this file after each workload
     #[arg(long, value_name = "FILE")]
     pub(crate) save: Option<PathBuf>,
@@ -604,7 +608,7 @@ pub struct Transactions {
 #[command(after_help = "Example:
   minikafka bench report --plots docs/performance docs/performance/*.json > docs/performance.md")]
 pub struct Report {
-    /// JSON result files
+    /// JSON result files, and Markdown files (.md) with which the page opens
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     /// Write the SVG plots and fetchers.html to this directory; the report links to them under performance/

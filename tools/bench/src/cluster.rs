@@ -49,7 +49,7 @@ impl BenchCluster {
             program: std::env::current_exe().map_err(Failure::error)?,
             shape,
             base_port: ports.base(),
-            data_dir: std::env::temp_dir().join(name),
+            data_dir: tempfile::env::temp_dir().join(name),
             fresh: true,
             settings: settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
             environment: Environment::Isolated,

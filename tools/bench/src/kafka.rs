@@ -56,7 +56,7 @@ impl Kafka {
     ) -> Outcome<Kafka> {
         let ports = PortRange::reserve(Shape { brokers: 3, controllers, combined: false })?;
         let base = ports.base();
-        let directory = std::env::temp_dir().join(format!("apache-kafka-{}-{base}", std::process::id()));
+        let directory = tempfile::env::temp_dir().join(format!("apache-kafka-{}-{base}", std::process::id()));
         let bootstrap: Vec<String> = (0..3).map(|i| format!("127.0.0.1:{}", base + 2 * i)).collect();
         let mut kafka = Kafka {
             processes: BTreeMap::new(),

@@ -38,9 +38,17 @@ pub(crate) fn describe(watch: CpuBaseline) -> Value {
         "memory_gib": memory,
         "kernel": machine.kernel.unwrap_or_default(),
         "version": env!("CARGO_PKG_VERSION"),
+        "commit": commit(),
         "stolen_percent": watch.stolen_percent(),
         "at": minikafka_node::log_time(std::time::SystemTime::now()),
     })
+}
+
+/// The commit that `--version` of the measured program shows.
+fn commit() -> Option<String> {
+    let output = std::process::Command::new(std::env::current_exe().ok()?).arg("--version").output().ok()?;
+    let version = String::from_utf8(output.stdout).ok()?;
+    Some(version.split_once("commit ")?.1.split_once(',')?.0.to_owned())
 }
 
 /// Returns this process's command line without the flags that only direct its output.

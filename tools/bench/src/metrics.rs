@@ -58,6 +58,16 @@ pub(crate) struct Metrics {
     pub(crate) latency_ms: Option<LatencyMs>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cpu_s_per_gb: Option<CpuPerGb>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) per_batch: Option<PerBatch>,
+}
+
+/// The mean size of a batch, and the CPU microseconds that it costs.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct PerBatch {
+    records: f64,
+    client_cpu_us: f64,
+    brokers_cpu_us: f64,
 }
 
 impl Metrics {
@@ -71,7 +81,18 @@ impl Metrics {
             mb_per_s: bytes as f64 / 1e6 / seconds,
             latency_ms: None,
             cpu_s_per_gb: None,
+            per_batch: None,
         }
+    }
+
+    pub(crate) fn set_records_per_batch(&mut self, records: f64) {
+        let kilobytes = records * self.bytes as f64 / self.records.max(1) as f64 / 1e3;
+        // One second for each gigabyte is one microsecond for each kilobyte.
+        self.per_batch = self.cpu_s_per_gb.as_ref().map(|cpu| PerBatch {
+            records,
+            client_cpu_us: cpu.client * kilobytes,
+            brokers_cpu_us: cpu.brokers * kilobytes,
+        });
     }
 }
 

@@ -21,7 +21,11 @@ pub(crate) struct PageReserve {
 impl PageReserve {
     /// Creates an empty reserve for a log of up to `capacity` bytes.
     pub(crate) fn new(capacity: u64) -> Outcome<PageReserve> {
-        Ok(PageReserve { file: tempfile::tempfile().map_err(Failure::error)?, capacity })
+        // Not beside the data: on tmpfs, reading a sparse file takes no memory.
+        Ok(PageReserve {
+            file: tempfile::tempfile_in(std::env::temp_dir()).map_err(Failure::error)?,
+            capacity,
+        })
     }
 
     /// Takes back as much memory as was released.

@@ -10,9 +10,7 @@ use crate::paired::Summary;
 use crate::table::{Table, optional};
 use crate::{chart, compare, fetchers, groups, transactions};
 
-const HEAD: &str = "# Performance
-
-Figures are medians, with the range in parentheses. Two sides run alternately and each pair of runs gives one
+const HEAD: &str = "Figures are medians, with the range in parentheses. Two sides run alternately and each pair of runs gives one
 ratio; against Kafka, a ratio above 1 favours minikafka. A ratio is inconclusive (`?`) if a pair is more than
 25 % from the median, or if the pairs disagree on the winner by more than 5 %. Clients, brokers and
 controllers share one machine, so ratios and CPU time say more than absolute rates. 1 MB is 10^6 bytes.
@@ -39,6 +37,7 @@ const KINDS: [&str; 9] = [
 
 #[derive(Default)]
 struct Page {
+    summary: String,
     sections: Vec<String>,
     /// The rows of all failover results, which share one table.
     failover: Vec<Vec<String>>,
@@ -52,19 +51,22 @@ const MAX_RESULT_BYTES: usize = 2 << 20;
 
 /// Reads the files, writes the plots and prints the page.
 pub(crate) fn report(args: &Report) -> Outcome {
-    let mut files = Vec::new();
+    let (mut files, mut page) = (Vec::new(), Page::default());
     for path in &args.files {
         let named = |error: String| Failure::usage(format!("{}: {error}", path.display()));
         let text = read_text(path).map_err(|error| named(error.to_string()))?;
         if text.len() > MAX_RESULT_BYTES {
             return Err(named(format!("a result file has at most {} MiB", MAX_RESULT_BYTES >> 20)));
         }
+        if path.extension().is_some_and(|it| it == "md") {
+            page.summary += &format!("{}\n\n", text.trim());
+            continue;
+        }
         files.push((path, serde_json::from_str::<Value>(&text).map_err(|error| named(error.to_string()))?));
     }
     files.sort_by_key(|(path, results)| {
         (KINDS.iter().position(|it| results["bench"] == *it), path.file_stem())
     });
-    let mut page = Page::default();
     for (path, results) in &files {
         let expected =
             "expected the --json output of bench compare, failover, fetchers, groups or transactions";
@@ -86,8 +88,13 @@ impl Page {
         match kind {
             "compare" => {
                 let results = compare::Results::deserialize(results).ok()?;
-                let plot = self.plot(kind, "Ratios by workload", &results.plot());
-                self.sections.push(results.markdown(&plot));
+                // The method is described once.
+                if results.is_on_tmpfs() && !self.sections.is_empty() {
+                    self.sections.push(results.tmpfs_markdown());
+                } else {
+                    let plot = self.plot(kind, "Ratios by workload", &results.plot());
+                    self.sections.push(results.markdown(&plot));
+                }
             }
             "compare-tls" => self.sections.push(compare::Results::deserialize(results).ok()?.tls_markdown()),
             "costs" => self.sections.push(compare::costs::Results::deserialize(results).ok()?.markdown()),
@@ -169,20 +176,26 @@ impl Page {
             ));
         }
         let commands = Table { header: vec!["command", "measured on"], rows: self.commands };
-        format!("{HEAD}\n{}\n{COMMANDS}\n{}", self.sections.join("\n"), commands.markdown())
+        format!(
+            "# Performance\n\n{}{HEAD}\n{}\n{COMMANDS}\n{}",
+            self.summary,
+            self.sections.join("\n"),
+            commands.markdown()
+        )
     }
 }
 
 fn machine(machine: &Value) -> String {
     let text = |name: &str| machine[name].to_string().replace('"', "");
     format!(
-        "{}, {} cores, {} GiB, kernel {}, {} % CPU steal; minikafka {}; {}",
+        "{}, {} cores, {} GiB, kernel {}, {} % CPU steal; minikafka {}{}; {}",
         text("processor"),
         text("cores"),
         text("memory_gib"),
         text("kernel"),
         text("stolen_percent"),
         text("version"),
+        machine["commit"].as_str().map(|commit| format!(" at `{commit}`")).unwrap_or_default(),
         text("at").split(' ').next().unwrap_or_default()
     )
 }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use minikafka_command::{Failure, Outcome, errln, explained, print_line};
+use minikafka_node::platform;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -38,6 +39,8 @@ pub(crate) struct Results {
     command: String,
     machine: Value,
     volume_mb: u64,
+    #[serde(default)]
+    tmpfs: bool,
     metrics: Vec<Metric>,
 }
 
@@ -59,6 +62,7 @@ pub(super) fn costs(args: &Compare) -> Outcome {
         command: machine::command_line(),
         machine: machine::describe(baseline),
         volume_mb: args.volume,
+        tmpfs: platform::is_tmpfs(&tempfile::env::temp_dir()),
         metrics,
     };
     print_line(&if args.json {
@@ -169,11 +173,12 @@ impl Results {
 
     pub(crate) fn markdown(&self) -> String {
         format!(
-            "## Cost of settings\n\n\
+            "## Cost of settings{}\n\n\
              Each throughput run writes {} MB in full batches to a new minikafka cluster, \
              without retention.\n\
              The baseline has six partitions and does not sync. It is measured again beside each setting,\n\
              so compare figures only within a row.\n\n{}",
+            if self.tmpfs { ", on tmpfs" } else { "" },
             self.volume_mb,
             self.table().markdown()
         )

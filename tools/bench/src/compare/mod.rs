@@ -3,6 +3,7 @@
 pub(crate) mod costs;
 mod java;
 mod results;
+mod storage;
 mod subject;
 mod tls;
 mod workload;
@@ -15,6 +16,7 @@ use crate::args::{Compare, System};
 use crate::metrics::{Metrics, spread};
 use crate::{cluster, kafka, machine, paired};
 pub(crate) use results::Results;
+use storage::Storage;
 use subject::Subject;
 use workload::{DEFAULT, Mode, SINGLE, SMALL_BATCHES, TOP_RATE, WORKLOADS, Workload};
 
@@ -22,6 +24,7 @@ use workload::{DEFAULT, Mode, SINGLE, SMALL_BATCHES, TOP_RATE, WORKLOADS, Worklo
 const HALF_RATE_FACTOR: u32 = 4;
 
 pub(crate) fn compare(args: &Compare) -> Outcome {
+    args.data_dir.as_deref().map_or(Ok(()), Storage::select)?;
     if !args.costs.is_empty() {
         return costs::costs(args);
     }
@@ -30,7 +33,7 @@ pub(crate) fn compare(args: &Compare) -> Outcome {
     print_line(&if args.json {
         serde_json::to_string(&results).map_err(Failure::error)?
     } else {
-        results.table().text()
+        results.text()
     })
 }
 
@@ -46,7 +49,7 @@ fn select(args: &Compare) -> Outcome<Vec<Workload>> {
     }
     if args.workloads.is_empty() {
         let has_java = args.systems.contains(&System::Kafka);
-        return DEFAULT.into_iter().filter(|id| has_java || *id != "java").map(find).collect();
+        return DEFAULT.into_iter().filter(|id| has_java || !id.starts_with("java")).map(find).collect();
     }
     args.workloads.iter().map(|id| find(id)).collect()
 }
@@ -62,6 +65,7 @@ async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
         segment_mib: Some(args.segment_mib),
         producers: Some(args.producers),
         warmup_seconds: Some(args.warmup.as_secs_f64()),
+        storage: Some(Storage::measure(args.segment_mib, args.duration / 3)?),
         kafka_version: kafka::VERSION.to_owned(),
         ..Results::default()
     };

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::storage::Storage;
 use super::tls::CIPHER_SUITE;
-use super::workload::{Mode, WORKLOADS};
+use super::workload::{Mode, WORKLOADS, Workload};
 use crate::args::System;
 use crate::chart;
 use crate::paired::{Ratio, Summary};
@@ -31,6 +32,7 @@ pub(crate) struct Results {
     /// Absent from results with one producer.
     pub(super) producers: Option<u16>,
     pub(super) warmup_seconds: Option<f64>,
+    pub(super) storage: Option<Storage>,
     pub(super) kafka_version: String,
     pub(super) systems: BTreeMap<String, SystemResults>,
 }
@@ -51,7 +53,7 @@ pub(super) struct Row {
     name: String,
     figures: [String; 2],
     ratio: Option<Ratio>,
-    cpu: [String; 2],
+    cpu: [String; 3],
 }
 
 impl Row {
@@ -90,11 +92,25 @@ impl Results {
             }
         };
         let p99 = row("p99 ms", "/latency_ms/p99", false);
-        match WORKLOADS.iter().find(|it| it.name == name).map_or(Mode::FullSpeed, |it| it.mode) {
-            Mode::FullSpeed | Mode::JavaProducer | Mode::Backlog => {
-                let cpu = ["/cpu_s_per_gb/brokers", "/cpu_s_per_gb/client"]
-                    .map(|path| medians(path).map(|seconds| optional(seconds, 1)).join(" / "));
-                vec![Row { cpu, ..row("MB/s", "/mb_per_s", true) }]
+        let workload = WORKLOADS.iter().find(|it| it.name == name);
+        match workload.map_or(Mode::FullSpeed, |it| it.mode) {
+            mode @ (Mode::FullSpeed | Mode::Producers(_) | Mode::JavaProducer | Mode::Backlog) => {
+                let cpu = [
+                    ("/cpu_s_per_gb/brokers", 1),
+                    ("/per_batch/brokers_cpu_us", 0),
+                    ("/cpu_s_per_gb/client", 1),
+                ]
+                .map(|(path, digits)| medians(path).map(|time| optional(time, digits)).join(" / "));
+                let mut row = Row { cpu, ..row("MB/s", "/mb_per_s", true) };
+                let stores_all = mode != Mode::Backlog && !workload.is_some_and(Workload::is_compressed);
+                for (figure, rate) in row.figures.iter_mut().zip(medians("/mb_per_s")) {
+                    if stores_all
+                        && self.storage.zip(rate).is_some_and(|(storage, rate)| storage.limits(rate))
+                    {
+                        figure.push_str(", disk-bound");
+                    }
+                }
+                vec![row]
             }
             Mode::OneAtATime | Mode::EndToEnd => vec![row("p50 ms", "/latency_ms/p50", false), p99],
             Mode::Paced(_) | Mode::HalfRate => {
@@ -142,10 +158,30 @@ impl Results {
                 "Apache Kafka",
                 "ratio",
                 "broker CPU s/GB",
+                "broker CPU µs/batch",
                 "client CPU s/GB",
             ],
             rows: self.workload_rows().chain(startup).map(Row::cells).collect(),
         }
+    }
+
+    pub(super) fn text(&self) -> String {
+        let storage = self.storage.map(|it| format!("\n{}", it.describe()));
+        self.table().text() + &storage.unwrap_or_default()
+    }
+
+    pub(crate) fn is_on_tmpfs(&self) -> bool {
+        matches!(self.storage, Some(Storage::Tmpfs))
+    }
+
+    /// A section that refers to the method of the comparison on disk.
+    pub(crate) fn tmpfs_markdown(&self) -> String {
+        let Results { repeat, seconds, kafka_version, .. } = self;
+        format!(
+            "## Compared with Apache Kafka {kafka_version}, on tmpfs\n\n{}\n\
+             No disk limits these rates. Each workload has {repeat} pairs of {seconds} s runs.\n",
+            self.table().markdown()
+        )
     }
 
     pub(crate) fn plot(&self) -> String {
@@ -196,8 +232,9 @@ impl Results {
              - Each cluster has three controllers and three brokers. The topic has six partitions, \
              three\n  replicas and min.insync.replicas=2. Writes use acks=all, from {producers}. \
              CPU time is given as minikafka / Kafka.\n\
-             {method}\n",
-            self.table().markdown()
+             {method}\n{}",
+            self.table().markdown(),
+            self.storage.map(|it| format!("- {}\n", it.describe())).unwrap_or_default()
         )
     }
 }
@@ -224,6 +261,22 @@ mod tests {
         let rates = [[100.0, 300.0, 400.0], [50.0, 150.0, 100.0]];
         assert_eq!(cells("any", rates, true)[3], "2.00 (2.00-4.00), inconclusive");
         assert_eq!(cells("any", rates, false)[1..4], ["300 (100-400)", "100 (50-150)", "3.00"]);
+    }
+
+    #[test]
+    fn a_rate_near_the_disks_own_is_marked_unless_less_is_stored() {
+        let on = |storage, workload: &str| {
+            let mut results = Results { storage: Some(storage), ..Results::default() };
+            for (system, rate) in SYSTEMS.into_iter().zip([270.0, 260.0]) {
+                results.system(system).rows.insert(workload.to_owned(), spread(&[json!({"mb_per_s": rate})]));
+            }
+            results.table().rows.remove(0)[1..3].to_vec()
+        };
+        let disk = Storage::Disk { mb_per_s: 1000.0 };
+        assert_eq!(on(disk, "any"), ["270, disk-bound", "260"]);
+        assert_eq!(on(Storage::Tmpfs, "any"), ["270", "260"]);
+        assert_eq!(on(disk, "consuming a backlog"), ["270", "260"]);
+        assert_eq!(on(disk, "1 KiB records of text, lz4"), ["270", "260"]);
     }
 
     #[test]

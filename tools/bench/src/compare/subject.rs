@@ -5,10 +5,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use minikafka_client::{Client, Producer, Record, Start};
 use minikafka_command::{Failure, Kind, Outcome, explained};
+use minikafka_node::Clock;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::java;
+use super::storage::records_per_batch;
 use super::tls::Tls;
 use super::workload::{Mode, TOP_RATE, Workload};
 use crate::args::{Compare, System, TopicShape, borrow_keys};
@@ -106,7 +108,9 @@ impl Subject {
     pub(super) async fn run(&self, workload: &Workload, time: Duration) -> Outcome<Metrics> {
         let (client, bootstrap) = (self.client(workload)?, self.running.bootstrap());
         let load = Load::new(TOPIC, workload.values(), Amount::For(time));
+        let started = Clock::new().wall();
         let measured = match workload.mode {
+            Mode::Producers(count) => self.write(workload, count, &load).await,
             Mode::FullSpeed | Mode::HalfRate => self.write(workload, self.producers, &load).await,
             Mode::OneAtATime => self.write(workload, 1, &Load { window: Some(1), ..load }).await,
             Mode::Paced(rate) => self.write(workload, 1, &Load { rate: Some(rate), ..load }).await,
@@ -114,12 +118,22 @@ impl Subject {
             Mode::Backlog => self.read_backlog(&client, time).await,
             Mode::EndToEnd => self.end_to_end(&client, workload, time).await,
         };
-        explained(measured, bootstrap).await
+        let mut metrics = explained(measured, bootstrap).await?;
+        let partition = self.running.log_dir(1)?.join(format!("{TOPIC}-0"));
+        if workload.mode != Mode::Backlog
+            && let Some(records) = records_per_batch(&partition, started)
+        {
+            metrics.set_records_per_batch(records);
+        }
+        Ok(metrics)
     }
 
     /// Writes with `count` producers, which have their own connections and share the default buffer memory.
     async fn write(&self, workload: &Workload, count: u16, load: &Load) -> Outcome<Metrics> {
-        let memory = (BUFFER_MEMORY / usize::from(count)).to_string();
+        // A run lasts until the buffers are empty, which would take Kafka many seconds without batching.
+        let is_unbatched = workload.client.contains(&("batch.size", "1"));
+        let memory = if is_unbatched { BUFFER_MEMORY / 8 } else { BUFFER_MEMORY };
+        let memory = (memory / usize::from(count)).to_string();
         let settings = [workload.client, &[("buffer.memory", &memory)]].concat();
         let client = client(self.running.bootstrap(), &self.tls.client(&settings))?;
         let producers: Vec<Producer> = (0..count).map(|_| client.producer()).collect();

@@ -11,6 +11,8 @@ use crate::load::Values;
 pub(super) enum Mode {
     /// Writes as fast as the cluster acknowledges.
     FullSpeed,
+    /// The same, from this many producers whatever `--producers` says.
+    Producers(u16),
     /// The same, with Kafka's `ProducerPerformance` as the generator.
     JavaProducer,
     /// Reads a topic from its beginning, repeatedly.
@@ -45,6 +47,7 @@ const BATCH_256K: Settings = &[("batch.size", "262144"), ("linger.ms", "5")];
 const LZ4: Settings = &[("batch.size", "65536"), ("linger.ms", "5"), ("compression.type", "lz4")];
 /// Near the end of a pass, a long poll for a finished partition would delay the broker's other partition.
 const BACKLOG: Settings = &[("batch.size", "65536"), ("linger.ms", "5"), ("fetch.max.wait.ms", "10")];
+const UNBATCHED: Settings = &[("batch.size", "1"), ("linger.ms", "0")];
 const NO_LINGER: Settings = &[("linger.ms", "0")];
 const LEADER_ACK: Settings = &[("linger.ms", "0"), ("acks", "1")];
 const PACED: Settings = &[("linger.ms", "1")];
@@ -72,10 +75,13 @@ pub(super) const WORKLOADS: &[Workload] = &[
     SMALL_BATCHES,
     TOP_RATE,
     row("256k", "1 KiB records, batches of 256 KiB", Mode::FullSpeed, 1024, BATCH_256K),
+    row("one-record", "1 KiB records, one per batch", Mode::FullSpeed, 1024, UNBATCHED),
+    row("64-producers", "1 KiB records, one per batch, 64 producers", Mode::Producers(64), 1024, UNBATCHED),
     row("100b-16k", "100 B records, batches of 16 KiB", Mode::FullSpeed, 100, BATCH_16K),
     row("100b", "100 B records, batches of 64 KiB", Mode::FullSpeed, 100, BATCH_64K),
     row("lz4", "1 KiB records of text, lz4", Mode::FullSpeed, 1024, LZ4),
     row("java", "Kafka's ProducerPerformance", Mode::JavaProducer, 1024, BATCH_64K),
+    row("java-defaults", "the Java client with its default settings", Mode::JavaProducer, 1024, &[]),
     row("backlog", "consuming a backlog", Mode::Backlog, 1024, BACKLOG),
     SINGLE,
     row("single-acks1", "one 1 KiB record at a time, acks=1", Mode::OneAtATime, 1024, LEADER_ACK),
@@ -86,12 +92,29 @@ pub(super) const WORKLOADS: &[Workload] = &[
 ];
 
 /// The default run. Workloads with many small requests gain most from JIT compilation, so they come last.
-pub(super) const DEFAULT: [&str; 10] =
-    ["lz4", "java", "backlog", "256k", "100b", "64k", "half-rate", "16k", "end-to-end", "single"];
+pub(super) const DEFAULT: [&str; 13] = [
+    "lz4",
+    "java",
+    "java-defaults",
+    "backlog",
+    "256k",
+    "100b",
+    "64k",
+    "half-rate",
+    "16k",
+    "one-record",
+    "64-producers",
+    "end-to-end",
+    "single",
+];
 
 impl Workload {
+    pub(super) fn is_compressed(&self) -> bool {
+        self.client.iter().any(|(key, _)| *key == "compression.type")
+    }
+
     pub(super) fn values(&self) -> Values {
-        if !self.client.iter().any(|(key, _)| *key == "compression.type") {
+        if !self.is_compressed() {
             return Values::filler(self.record_bytes);
         }
         let mut rng = StdRng::seed_from_u64(0);
