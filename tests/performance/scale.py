@@ -6,7 +6,7 @@ memory. Needs Linux, and uses target/release/minikafka unless MINIKAFKA_BIN is s
 With --growth it instead compares partitions, data and connections with a tenth of each, on new clusters and
 in alternating order, and prints one JSON document. `seconds` includes this script's own work and polling;
 `cpu_seconds` is that of the brokers alone. `peak_mb` is the largest broker's peak memory, and `added_mb` its
-excess over the new cluster's.
+excess over the new cluster's. The data is below TMPDIR.
 """
 
 import argparse
@@ -17,19 +17,23 @@ import pathlib
 import re
 import resource
 import statistics
+import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "e2e"))
 from clients import ask, codec
-from cluster import Cluster, Node, eventually, probe
+from cluster import BINARY, Cluster, Node, eventually, probe
 
 TOPICS = [f"scale{n}" for n in range(10)]
 TIMEOUT = 600
 GROWTH = 10
 REQUESTS_PER_CONNECTION = 20
+# How far the memory that a page reserve has freed runs ahead of the logs.
+HEADROOM_BYTES = 96 << 20
 
 # The figures of one run, by name.
 Sample = dict[str, float]
@@ -196,6 +200,22 @@ def measure_partitions(cluster: Cluster, partitions: int) -> Sample:
     return check.sample()
 
 
+@contextlib.contextmanager
+def page_reserve(capacity: int) -> Iterator[Callable[[int], None]]:
+    """Holds page cache, and yields a function that frees enough of it for this many bytes of logs.
+
+    A virtual machine returns free memory to its host, and the first touch then costs several writes. Without
+    the reserve, a small run gets the pages that the previous cluster has just freed, and a large one does not.
+    """
+    # Reading a sparse file takes no memory on tmpfs, where TMPDIR may be.
+    with tempfile.TemporaryFile(dir="/var/tmp", buffering=0) as file:
+        file.truncate(capacity)
+        buffer = bytearray(1 << 20)
+        while file.readinto(buffer):
+            pass
+        yield lambda written: os.ftruncate(file.fileno(), max(0, capacity - written - HEADROOM_BYTES))
+
+
 def measure_data(cluster: Cluster, megabytes: int) -> Sample:
     """Writes and reads one partition in batches of 250 KB, then kills and restarts a follower."""
     check = Check(cluster, 0, quiet=True)
@@ -204,9 +224,11 @@ def measure_data(cluster: Cluster, megabytes: int) -> Sample:
     data = [{"Name": topic, "PartitionData": [{"Index": 0, "Records": batch}]}]
     produce = {"TransactionalId": None, "Acks": -1, "TimeoutMs": 29000, "TopicData": data}
     connection = probe.Conn(cluster.brokers[1].address(), 30)
-    with connection.s:
+    with connection.s, page_reserve(3 * batches * len(batch) + HEADROOM_BYTES) as release:
         with check.step("write"):
             for offset in range(batches):
+                if offset % 32 == 0:
+                    release(3 * offset * len(batch))
                 [result] = connection.call("Produce", 8, produce)["Responses"][0]["PartitionResponses"]
                 assert (result["ErrorCode"], result["BaseOffset"]) == (0, offset), result
         with check.step("read"):
@@ -274,6 +296,7 @@ def growth(sizes: dict[str, int], config: dict[str, Any], repeat: int, seconds: 
         if (time.monotonic() - started) * (rounds + 1) / rounds > seconds:
             break
     report: dict[str, Any] = {"schema": 1, "bench": "growth", "rounds": rounds}
+    report["version"] = subprocess.check_output([BINARY, "--version"], text=True).strip()
     for name, size in sizes.items():
         smaller, larger = samples[name, size // GROWTH], samples[name, size]
         figures = {key: compare([it[key] for it in smaller], [it[key] for it in larger]) for key in larger[0]}
@@ -293,7 +316,7 @@ def main() -> None:
     group.add_argument(
         "--growth", nargs="*", choices=list(MEASUREMENTS), help="what to compare; by default all"
     )
-    group.add_argument("--data", type=int, default=500, help="megabytes, a multiple of 10")
+    group.add_argument("--data", type=int, default=2000, help="megabytes, a multiple of 10")
     group.add_argument("--connections", type=int, default=2000, help="a multiple of 10")
     group.add_argument("--repeat", type=int, default=5, help="the most rounds")
     group.add_argument("--seconds", type=float, default=240, help="start no round that would end after this")

@@ -232,8 +232,9 @@ fn growth(results: &Value) -> Option<String> {
          `tests/performance/scale.py --growth` ran each size {} times on new clusters, with three replicas\n\
          and at most 4,096 open files. It creates, writes, reads, fails over, recovers and deletes the\n\
          partitions. It writes and reads the records, and recovers them after a crash. The connections send\n\
-         Metadata requests.\n\n{}",
+         Metadata requests.{}\n\n{}",
         results["rounds"],
+        results["version"].as_str().map(|it| format!(" Measured with {it}.")).unwrap_or_default(),
         Table { header: vec!["size", "seconds", "broker CPU seconds", "peak MB of a broker"], rows }
             .markdown()
     ))
