@@ -1,9 +1,12 @@
-//! Encodes and decodes the gRPC messages of a fetch stream's responses without copying their records.
+//! Encodes and decodes the gRPC messages of a fetch stream without copying their records.
 //!
 //! tonic copies each message into one buffer at both ends, which is four copies of every record at
 //! replication factor 3. The bytes on the wire are the same as tonic's.
 
+use std::task::{Context, Poll, ready};
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use h2::RecvStream;
 use minikafka_proto::replica::{FetchRequest, FetchResponse};
 use minikafka_wire::Frame;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -70,31 +73,73 @@ pub(crate) enum CodecError {
     Compressed(u8),
     #[error(transparent)]
     Protobuf(#[from] DecodeError),
+    #[error("a message has {length} bytes, more than {limit}")]
+    TooLarge { length: usize, limit: usize },
+    #[error("it ended within a message")]
+    Truncated,
+    #[error(transparent)]
+    Http(#[from] h2::Error),
+}
+
+/// The messages of one direction of a call.
+#[derive(Debug)]
+pub(crate) struct MessageReader {
+    pub(crate) body: RecvStream,
+    decoder: Decoder,
+    limit: usize,
+}
+
+impl MessageReader {
+    /// `limit` is the maximum size of a message. Memory grows only as bytes arrive.
+    pub(crate) fn new(body: RecvStream, limit: usize) -> MessageReader {
+        MessageReader { body, decoder: Decoder::default(), limit }
+    }
+
+    /// Returns the next message, or `None` after the last.
+    pub(crate) fn poll_message<M: Message + Default>(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<M>, CodecError>> {
+        loop {
+            if let Some(message) = self.decoder.decode()? {
+                return Poll::Ready(Ok(Some(message)));
+            }
+            if let Some(length) = self.decoder.length.filter(|length| *length > self.limit) {
+                return Poll::Ready(Err(CodecError::TooLarge { length, limit: self.limit }));
+            }
+            let Some(bytes) = ready!(self.body.poll_data(context)).transpose()? else {
+                return Poll::Ready(if self.decoder.is_incomplete() {
+                    Err(CodecError::Truncated)
+                } else {
+                    Ok(None)
+                });
+            };
+            self.body.flow_control().release_capacity(bytes.len())?;
+            self.decoder.push(bytes);
+        }
+    }
 }
 
 /// Splits received bytes into messages, whose batches are slices of those bytes.
-///
-/// There is no size limit: a follower must copy whatever its leader has stored, and a batch of up to 2 GiB
-/// may have been written under an earlier configuration. Memory grows only as bytes arrive.
 #[derive(Debug, Default)]
-pub(crate) struct Decoder {
+struct Decoder {
     received: Frame,
     /// The length of the message whose prefix has been consumed.
     length: Option<usize>,
 }
 
 impl Decoder {
-    pub(crate) fn push(&mut self, bytes: Bytes) {
+    fn push(&mut self, bytes: Bytes) {
         self.received.push(bytes);
     }
 
     /// Whether part of a message has been received.
-    pub(crate) fn is_incomplete(&self) -> bool {
+    fn is_incomplete(&self) -> bool {
         self.length.is_some() || !self.received.is_empty()
     }
 
     /// Returns the next message if it is complete.
-    pub(crate) fn decode(&mut self) -> Result<Option<FetchResponse>, CodecError> {
+    fn decode<M: Message + Default>(&mut self) -> Result<Option<M>, CodecError> {
         if self.length.is_none() && self.received.len() >= PREFIX_BYTES {
             match self.received.get_u8() {
                 0 => self.length = Some(self.received.get_u32() as usize),
@@ -106,9 +151,9 @@ impl Decoder {
         };
         // Nearly every message is one part, which is faster to decode.
         Ok(Some(if length <= self.received.chunk().len() {
-            FetchResponse::decode(self.received.copy_to_bytes(length))?
+            M::decode(self.received.copy_to_bytes(length))?
         } else {
-            FetchResponse::decode((&mut self.received).take(length))?
+            M::decode((&mut self.received).take(length))?
         }))
     }
 }
@@ -181,6 +226,6 @@ mod tests {
         let mut decoder = Decoder::default();
         assert!(!decoder.is_incomplete());
         decoder.push(Bytes::from_static(&[0, 255, 255, 255, 255]));
-        assert!(matches!(decoder.decode(), Ok(None)) && decoder.is_incomplete());
+        assert!(matches!(decoder.decode::<FetchResponse>(), Ok(None)) && decoder.is_incomplete());
     }
 }

@@ -1,17 +1,18 @@
 //! The `Fetch` call of a follower, directly on an HTTP/2 stream. The generated client would copy every record,
 //! and pass each message through two more tasks.
 
+use std::future::poll_fn;
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::{Ping, RecvStream, SendStream};
+use h2::{Ping, SendStream};
 use hyper::header::{self, HeaderMap};
 use minikafka_proto::replica::{FetchRequest, FetchResponse};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
-use crate::fetch_codec::{CONTENT_TYPE, CodecError, Decoder, FETCH_PATH, encode_request};
+use crate::fetch_codec::{CONTENT_TYPE, CodecError, FETCH_PATH, MessageReader, encode_request};
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, STREAM_WINDOW};
 
 /// The leader is pinged this often, so that a healthy connection always carries bytes.
@@ -31,8 +32,6 @@ pub(super) enum CallError {
     Status(String),
     #[error(transparent)]
     Codec(#[from] CodecError),
-    #[error("it ended within a message")]
-    Truncated,
     #[error("the leader closed it")]
     Closed,
 }
@@ -40,8 +39,7 @@ pub(super) enum CallError {
 /// An open call. Dropping it closes its connection.
 pub(super) struct FetchCall {
     requests: SendStream<Bytes>,
-    responses: RecvStream,
-    decoder: Decoder,
+    responses: MessageReader,
     _tasks: JoinSet<()>,
 }
 
@@ -79,12 +77,10 @@ impl FetchCall {
         if !response.status().is_success() {
             return Err(CallError::NotGrpc(response.status()));
         }
-        Ok(FetchCall {
-            requests,
-            responses: response.into_body(),
-            decoder: Decoder::default(),
-            _tasks: tasks,
-        })
+        // A follower must copy whatever its leader has stored, and a batch of up to 2 GiB may have been written
+        // under an earlier configuration.
+        let responses = MessageReader::new(response.into_body(), usize::MAX);
+        Ok(FetchCall { requests, responses, _tasks: tasks })
     }
 
     /// Queues a request. The session limits how many are outstanding.
@@ -95,21 +91,11 @@ impl FetchCall {
 
     /// Returns the next message. It is cancel safe.
     pub(super) async fn message(&mut self) -> Result<FetchResponse, CallError> {
-        loop {
-            if let Some(message) = self.decoder.decode()? {
-                return Ok(message);
-            }
-            let Some(bytes) = self.responses.data().await.transpose()? else {
-                self.responses.trailers().await?.as_ref().map_or(Ok(()), check_status)?;
-                return Err(if self.decoder.is_incomplete() {
-                    CallError::Truncated
-                } else {
-                    CallError::Closed
-                });
-            };
-            self.responses.flow_control().release_capacity(bytes.len())?;
-            self.decoder.push(bytes);
+        if let Some(message) = poll_fn(|context| self.responses.poll_message(context)).await? {
+            return Ok(message);
         }
+        self.responses.body.trailers().await?.as_ref().map_or(Ok(()), check_status)?;
+        Err(CallError::Closed)
     }
 }
 

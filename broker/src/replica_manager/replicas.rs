@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use minikafka_model::{Mono, TopicPartition};
 use minikafka_node::{Clock, Faults, Shutdown};
 use minikafka_replication::{Effect, Replica};
+use minikafka_storage::Log;
 use tokio::sync::Notify;
 use tokio::time::sleep_until;
 
@@ -102,6 +103,7 @@ impl ReplicaManager {
         let mut effects = Vec::new();
         let mut core = hosted.lock();
         let locked = Instant::now();
+        let log_end = core.replica.log().map(Log::end_offset);
         let result = input(&mut core.replica, &mut effects);
         self.isr_queue.absorb(hosted.at, &mut effects);
         let wake = core.replica.next_wake();
@@ -115,8 +117,8 @@ impl ReplicaManager {
             self.timers.arm(hosted.at, core.armed, wake);
             core.armed = wake;
         }
-        let next_segment =
-            core.replica.writable_log().is_some_and(minikafka_storage::Log::needs_next_segment);
+        let appended = core.replica.writable_log().filter(|log| Some(log.end_offset()) != log_end);
+        let next_segment = appended.is_some_and(Log::needs_next_segment);
         let watched =
             self.diagnostics.tracer.any().then(|| core.replica.bounds().map(|bounds| bounds.high_watermark));
         drop(core);

@@ -1,52 +1,55 @@
-//! The route of the `Fetch` call. It replaces the generated one, which would copy every record.
+//! The route of the `Fetch` call. It replaces the generated one, which would copy every record and pass each
+//! message through another task.
 
-use futures::{Stream, StreamExt, stream};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame as BodyFrame, Incoming};
-use hyper::header::{self, HeaderMap, HeaderValue};
-use hyper::{Request, Response};
-use minikafka_proto::replica::replica_server::Replica;
-use minikafka_proto::replica::{FetchRequest, FetchResponse};
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use h2::RecvStream;
+use h2::server::SendResponse;
+use hyper::Response;
+use hyper::header::{self, HeaderValue};
+use minikafka_proto::PeerBroker;
+use minikafka_proto::replica::FetchRequest;
 use minikafka_wire::Frame;
-use tonic::codec::Codec;
-use tonic::{Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::Status;
 
 use super::replica_service::ReplicaService;
-use crate::fetch_codec::{CONTENT_TYPE, encode};
-
-/// A response body whose data has several parts, which hyper sends with one vectored write.
-pub(super) type ResponseBody = UnsyncBoxBody<Frame, Status>;
+use super::stream::FollowerStream;
+use crate::fetch_codec::{CONTENT_TYPE, MessageReader};
+use crate::grpc_limits::PEER_TIMEOUT;
 
 /// Serves one call. `limit` is the maximum size of a request message.
 pub(super) async fn fetch(
     service: &ReplicaService,
-    request: Request<Incoming>,
+    requests: RecvStream,
+    mut respond: SendResponse<Frame>,
     limit: usize,
-) -> Response<ResponseBody> {
-    let decoder = ProstCodec::<FetchResponse, FetchRequest>::default().decoder();
-    let requests = Streaming::new_request(decoder, request.into_body(), None, Some(limit));
-    match service.fetch(tonic::Request::new(requests)).await {
-        Ok(accepted) => {
-            let mut response = Response::new(body(accepted.into_inner()));
-            response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
-            response
-        }
-        Err(refusal) => refusal.into_http(),
-    }
+) -> Result<(), h2::Error> {
+    let mut requests = MessageReader::new(requests, limit);
+    let (peer, first) = match accept(service, &mut requests).await {
+        Ok(accepted) => accepted,
+        Err(refusal) => return respond.send_response(refusal.into_http(), true).map(drop),
+    };
+    let mut response = Response::new(());
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
+    let stream =
+        FollowerStream::open(Arc::clone(&service.leader), &peer, respond.send_response(response, false)?);
+    service.leader.diagnostics.disk.isolate(stream.serve(first, requests)).await
 }
 
-/// Sends the messages up to the first error, and then the status as trailers.
-fn body(messages: impl Stream<Item = Result<FetchResponse, Status>> + Send + 'static) -> ResponseBody {
-    let ended = stream::iter([Err(Status::ok(""))]);
-    let frames = messages.chain(ended).map(|message| match message {
-        Ok(message) => Ok(BodyFrame::data(encode(message))),
-        Err(status) => {
-            let mut trailers = HeaderMap::new();
-            status.add_header(&mut trailers).map(|()| BodyFrame::trailers(trailers))
-        }
-    });
-    // hyper stops polling a body after its trailers.
-    StreamBody::new(frames).boxed_unsync()
+/// Reads the first request, and checks the follower that it introduces.
+async fn accept(
+    service: &ReplicaService,
+    requests: &mut MessageReader,
+) -> Result<(PeerBroker, FetchRequest), Status> {
+    let first: FetchRequest =
+        tokio::time::timeout(PEER_TIMEOUT, poll_fn(|context| requests.poll_message(context)))
+            .await
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the first message"))?
+            .map_err(|error| Status::invalid_argument(error.to_string()))?
+            .ok_or_else(|| Status::invalid_argument("the stream has no messages"))?;
+    let hello =
+        first.hello.as_ref().ok_or_else(|| Status::invalid_argument("the first message has no hello"))?;
+    let peer = service.check_peer(hello).map_err(|reason| service.refuse(hello.broker_id, reason))?;
+    Ok((peer, first))
 }

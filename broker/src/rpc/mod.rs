@@ -3,6 +3,7 @@
 mod chunks;
 mod fetch_route;
 mod replica_service;
+mod response_body;
 mod server;
 mod stream;
 mod transaction_service;

@@ -1,4 +1,4 @@
-//! The `Replica` gRPC service. It checks the follower's handshake and spawns one task per stream.
+//! The `Replica` gRPC service. It checks its callers. `fetch_route.rs` serves its `Fetch` method.
 
 use std::sync::Arc;
 
@@ -9,19 +9,14 @@ use minikafka_proto::replica::{
 };
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::NotServed;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::stream;
 use crate::coordinator::TransactionCoordinator;
 use crate::error_code::HasErrorCode;
 use crate::event::NodeEvent;
-use crate::grpc_limits::PEER_TIMEOUT;
 use crate::metadata_cache::MetadataCache;
 
-/// Capacity of a stream's outgoing queue.
-const RESPONSE_QUEUE: usize = 8;
 /// Serves followers.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaService {
@@ -70,24 +65,13 @@ impl ReplicaService {
 
 #[tonic::async_trait]
 impl Replica for ReplicaService {
-    type FetchStream = ReceiverStream<Result<FetchResponse, Status>>;
+    type FetchStream = futures::stream::Empty<Result<FetchResponse, Status>>;
 
     async fn fetch(
         &self,
-        request: Request<Streaming<FetchRequest>>,
+        _: Request<Streaming<FetchRequest>>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        let mut requests = request.into_inner();
-        let first = tokio::time::timeout(PEER_TIMEOUT, requests.message())
-            .await
-            .map_err(|_| Status::deadline_exceeded("timed out waiting for the first message"))??;
-        let first = first.ok_or_else(|| Status::invalid_argument("the stream has no messages"))?;
-        let hello =
-            first.hello.as_ref().ok_or_else(|| Status::invalid_argument("the first message has no hello"))?;
-        let peer = self.check_peer(hello).map_err(|reason| self.refuse(hello.broker_id, reason))?;
-        let (responses, receiver) = mpsc::channel(RESPONSE_QUEUE);
-        let stream = stream::FollowerStream::open(Arc::clone(&self.leader), &peer, responses);
-        tokio::spawn(self.leader.diagnostics.disk.isolate(stream.serve(first, requests)));
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        Err(Status::internal("the server routes this call past the generated service"))
     }
 
     async fn list_offsets(

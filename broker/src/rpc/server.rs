@@ -1,16 +1,17 @@
 //! Runs the gRPC services on the connections that the inter-broker listener hands over.
 //!
-//! hyper serves the connections directly, because tonic's server takes only contiguous response buffers.
+//! h2 serves the connections directly, because tonic's server takes only contiguous response buffers.
 
-use std::convert::Infallible;
+use std::future::poll_fn;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
-use hyper::server::conn::http2;
-use hyper::service::service_fn;
+use futures::stream;
+use h2::server::SendResponse;
+use h2::{Ping, Reason, RecvStream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Body, Frame as BodyFrame};
 use hyper::{Request, Response};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use minikafka_node::Shutdown;
 use minikafka_proto::replica::replica_server::ReplicaServer;
 use minikafka_proto::replica::transactions_server::TransactionsServer;
@@ -18,11 +19,14 @@ use minikafka_proto::witness::witness_server::WitnessServer;
 use minikafka_security::Stream;
 use minikafka_wire::Frame;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
 use tower::ServiceExt;
 
-use super::fetch_route::{self, ResponseBody};
+use super::fetch_route;
 use super::replica_service::ReplicaService;
+use super::response_body::send;
 use super::transaction_service::TransactionService;
 use crate::explain::Explainer;
 use crate::fetch_codec::FETCH_PATH;
@@ -30,10 +34,11 @@ use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 /// Capacity of the queue of accepted gRPC connections.
 pub(crate) const CONNECTIONS: usize = 64;
-/// How long a peer may be silent before it is pinged.
+/// How often a peer is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum request size. Requests are small, because they list only changes.
 const REQUEST_LIMIT: usize = 16 << 20;
+const HEADER_LIMIT: u32 = 16 << 10;
 
 /// Serves `connections` until `stop` is requested.
 pub(crate) async fn serve_grpc(
@@ -47,53 +52,88 @@ pub(crate) async fn serve_grpc(
         .add_service(ReplicaServer::new(replica.clone()).max_decoding_message_size(REQUEST_LIMIT))
         .add_service(WitnessServer::new(explainer))
         .prepare();
+    // Dropping the set closes the connections.
+    let mut open = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = connections.recv() => accepted,
+            Some(_) = open.join_next() => continue,
             () = stop.wait() => None,
         };
         let Some(stream) = accepted else { return };
-        tokio::spawn(serve_connection(stream, replica.clone(), routes.clone(), stop.clone()));
+        let serving = serve_connection(stream, replica.clone(), routes.clone());
+        open.spawn(async {
+            serving.await.inspect_err(|error| tracing::debug!("a gRPC connection ended: {error}"))
+        });
     }
 }
 
-async fn serve_connection(stream: Stream, replica: ReplicaService, routes: Routes, stop: Shutdown) {
-    let service = service_fn(move |request| route(replica.clone(), routes.clone(), request));
-    let connection = http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(STREAM_WINDOW)
+async fn serve_connection(stream: Stream, replica: ReplicaService, routes: Routes) -> Result<(), h2::Error> {
+    let handshake = h2::server::Builder::new()
+        .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(FRAME)
-        .max_concurrent_streams(None)
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PEER_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut connection = Box::pin(connection);
-    let ended = tokio::select! {
-        ended = &mut connection => ended,
-        () = stop.wait() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+        .max_header_list_size(HEADER_LIMIT)
+        // A stream takes acknowledgements again as soon as its response is queued.
+        .max_send_buffer_size(STREAM_WINDOW as usize)
+        .handshake(stream);
+    let mut connection =
+        Box::pin(timeout(PEER_TIMEOUT, handshake)).await.map_err(|_| Reason::SETTINGS_TIMEOUT)??;
+    let (mut tasks, mut pings) = (JoinSet::new(), connection.ping_pong().expect("it is taken once"));
+    tasks.spawn(async move {
+        while let Some((request, respond)) = connection.accept().await.transpose()? {
+            tokio::spawn(route(replica.clone(), routes.clone(), request, respond));
         }
-    };
-    if let Err(error) = ended {
-        tracing::debug!("a gRPC connection ended: {error}");
-    }
+        Ok(())
+    });
+    tasks.spawn(async move {
+        loop {
+            sleep(PING_INTERVAL).await;
+            timeout(PEER_TIMEOUT, pings.ping(Ping::opaque())).await.map_err(|_| Reason::CANCEL)??;
+        }
+    });
+    tasks.join_next().await.and_then(Result::ok).unwrap_or(Ok(()))
 }
 
+/// Serves one call. An error means that its caller is gone.
 async fn route(
     replica: ReplicaService,
     routes: Routes,
-    request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, Infallible> {
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Frame>,
+) -> Result<(), h2::Error> {
     if request.uri().path() == FETCH_PATH {
-        return Ok(fetch_route::fetch(&replica, request, REQUEST_LIMIT).await);
+        return fetch_route::fetch(&replica, request.into_body(), respond, REQUEST_LIMIT).await;
     }
-    let one_part = |bytes| {
-        let mut frame = Frame::default();
-        frame.push(bytes);
-        frame
+    let Ok(response) = tokio::select! {
+        response = routes.oneshot(request.map(request_body)) => response,
+        _ = poll_fn(|context| respond.poll_reset(context)) => return Ok(()),
     };
-    let response = routes.oneshot(request).await?;
-    Ok(response.map(|body| body.map_frame(move |frame| frame.map_data(one_part)).boxed_unsync()))
+    let (head, mut body) = response.into_parts();
+    let mut to = respond.send_response(Response::from_parts(head, ()), body.is_end_stream())?;
+    while !body.is_end_stream() {
+        let frame = tokio::select! {
+            frame = body.frame() => frame,
+            _ = poll_fn(|context| to.poll_reset(context)) => break,
+        };
+        // A gRPC response ends with trailers. Dropping the stream without them resets it.
+        let Some(Ok(frame)) = frame else { break };
+        match frame.into_data() {
+            Ok(bytes) => {
+                let mut data = Frame::default();
+                data.push(bytes);
+                send(&mut to, data).await?;
+            }
+            Err(frame) => return to.send_trailers(frame.into_trailers().unwrap_or_default()),
+        }
+    }
+    Ok(())
+}
+
+fn request_body(mut from: RecvStream) -> impl Body<Data = bytes::Bytes, Error = h2::Error> {
+    StreamBody::new(stream::poll_fn(move |context| {
+        let data = ready!(from.poll_data(context));
+        let release = |bytes: bytes::Bytes| from.flow_control().release_capacity(bytes.len()).map(|()| bytes);
+        Poll::Ready(data.map(|data| data.and_then(release).map(BodyFrame::data)))
+    }))
 }

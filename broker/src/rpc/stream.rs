@@ -5,21 +5,24 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::StreamExt;
+use h2::SendStream;
+use hyper::HeaderMap;
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_node::{Clock, Direction, FaultKind, Faults, LazyTimer};
-use minikafka_proto::replica::{Diverging, FetchRequest, FetchResponse, PartitionData};
+use minikafka_proto::replica::{Diverging, FetchRequest, PartitionData};
 use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
 use minikafka_replication::{
     Bounds, FetchState, FollowerFetch, FollowerFetchResult, LeaderSession, NotServed, Served, SessionError,
     SessionRequest, StreamId,
 };
-use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use minikafka_wire::Frame;
+use tonic::Status;
 
 use super::chunks::messages;
+use super::response_body::send;
 use crate::diagnostics::{Diagnostics, StreamTimes};
 use crate::error_code::HasErrorCode;
+use crate::fetch_codec::{CodecError, MessageReader, encode};
 use crate::replica_manager::{ReplicaManager, StreamWakes, THROTTLE_INTERVAL};
 
 /// What all follower streams on this broker share.
@@ -44,7 +47,7 @@ pub(super) struct FollowerStream {
     times: Arc<StreamTimes>,
     /// When to retry the partitions that the leader throttle has delayed, and those partitions in order.
     delayed: Option<(Mono, Vec<TopicPartition>)>,
-    responses: mpsc::Sender<Result<FetchResponse, Status>>,
+    responses: SendStream<Frame>,
 }
 
 /// Why a stream ends.
@@ -53,7 +56,7 @@ enum StreamEnd {
     #[error("the follower closed its stream")]
     Closed,
     #[error("{0}")]
-    Transport(#[from] Box<Status>),
+    Codec(#[from] CodecError),
     #[error("{0}")]
     Session(#[from] SessionError),
     #[error("{0}")]
@@ -66,8 +69,7 @@ impl FollowerStream {
     pub(super) fn open(
         context: Arc<LeaderContext>,
         peer: &PeerBroker,
-
-        responses: mpsc::Sender<Result<FetchResponse, Status>>,
+        responses: SendStream<Frame>,
     ) -> FollowerStream {
         let (stream, wakes) = context.replicas.purgatory.open_stream();
         let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, context.max_outstanding);
@@ -76,29 +78,32 @@ impl FollowerStream {
     }
 
     /// Serves until either end closes.
-    pub(super) async fn serve(mut self, first: FetchRequest, mut requests: Streaming<FetchRequest>) {
+    pub(super) async fn serve(
+        mut self,
+        first: FetchRequest,
+        mut requests: MessageReader,
+    ) -> Result<(), h2::Error> {
         let end = match self.run(first, &mut requests).await {
             Ok(never) => match never {},
             Err(end) => end,
         };
         tracing::debug!("fetch stream of broker {}: {end}", self.session.follower());
-        let last = match end {
-            StreamEnd::Session(_) | StreamEnd::Malformed(_) => {
-                Some(Status::invalid_argument(end.to_string()))
+        let status = match end {
+            StreamEnd::Session(_) | StreamEnd::Malformed(_) | StreamEnd::Codec(_) => {
+                Status::invalid_argument(end.to_string())
             }
-            StreamEnd::Blocked => Some(Status::unavailable(end.to_string())),
-            StreamEnd::Closed | StreamEnd::Transport(_) => None,
+            StreamEnd::Blocked => Status::unavailable(end.to_string()),
+            StreamEnd::Closed => Status::ok(""),
         };
-        if let Some(status) = last {
-            // The follower may be gone already.
-            let _gone = self.responses.send(Err(status)).await;
-        }
+        let mut trailers = HeaderMap::new();
+        status.add_header(&mut trailers).map_err(|_| h2::Reason::INTERNAL_ERROR)?;
+        self.responses.send_trailers(trailers)
     }
 
     async fn run(
         &mut self,
         first: FetchRequest,
-        requests: &mut Streaming<FetchRequest>,
+        requests: &mut MessageReader,
     ) -> Result<std::convert::Infallible, StreamEnd> {
         self.take(first).await?;
         let mut timer = LazyTimer::default();
@@ -110,15 +115,15 @@ impl FollowerStream {
             // One turn takes everything that has happened, so that one response covers it.
             let request = poll_fn(|context| {
                 let woken = self.wakes.poll_take(context, |partition| self.session.wake(partition));
-                if let Poll::Ready(request) = requests.poll_next_unpin(context) {
-                    return Poll::Ready(request.ok_or(StreamEnd::Closed).map(Some));
+                if let Poll::Ready(request) = requests.poll_message(context) {
+                    return Poll::Ready(request?.ok_or(StreamEnd::Closed).map(Some));
                 }
                 let is_due =
                     woken.is_ready() || due.is_some_and(|at| timer.poll_until(context, at).is_ready());
                 if is_due { Poll::Ready(Ok(None)) } else { Poll::Pending }
             });
             if let Some(request) = request.await? {
-                self.take(request.map_err(Box::new)?).await?;
+                self.take(request).await?;
             }
             if let Some((_, delayed)) = self.delayed.take_if(|(at, _)| *at <= self.context.clock.mono()) {
                 delayed.into_iter().for_each(|partition| self.session.wake(partition));
@@ -190,7 +195,7 @@ impl FollowerStream {
             self.times.record_response(self.context.clock.mono());
             self.pass(Direction::Out).await?;
             for message in messages(sequence, responses) {
-                self.responses.send(Ok(message)).await.map_err(|_| StreamEnd::Closed)?;
+                send(&mut self.responses, encode(message)).await.map_err(|_| StreamEnd::Closed)?;
             }
         }
     }

@@ -94,7 +94,7 @@ pub(super) fn records_per_batch(partition: &Path, since: WallMs) -> Option<f64> 
     for segment in segments.iter().rev().take(2).filter_map(|path| File::open(path).ok()) {
         let (mut position, mut bytes) = (0, [0; HEADER_BYTES]);
         while segment.read_exact_at(&mut bytes, position).is_ok()
-            && let Ok(header) = BatchHeader::parse(&bytes)
+            && let Ok(header) = BatchHeader::parse_prefix(&bytes)
         {
             position += header.size as u64;
             if header.max_timestamp >= since.0 {

@@ -1,0 +1,15 @@
+//! The sending half of a call, with HTTP/2 flow control.
+
+use std::future::poll_fn;
+
+use h2::{Reason, SendStream};
+use minikafka_wire::Frame;
+
+/// Queues data once the peer can take more. Its parts are sent with one vectored write.
+pub(super) async fn send(body: &mut SendStream<Frame>, data: Frame) -> Result<(), h2::Error> {
+    body.reserve_capacity(1);
+    while body.capacity() == 0 {
+        poll_fn(|context| body.poll_capacity(context)).await.ok_or(Reason::CANCEL)??;
+    }
+    body.send_data(data, false)
+}
