@@ -88,6 +88,11 @@ impl Setup {
         self.has_operator() && self.seed.is_multiple_of(7)
     }
 
+    /// Whether pipelined writes may reach a broker together, as with six of eleven seeds.
+    pub(crate) fn gathers_writes(&self) -> bool {
+        (1..=6).contains(&(self.seed % 11))
+    }
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {

@@ -2,14 +2,15 @@
 
 import argparse
 import contextlib
+import itertools
 import json
+import math
 import os
 import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -22,6 +23,7 @@ from playwright.sync_api import Browser, sync_playwright
 BINARY = os.environ.get("MINIKAFKA_BIN", str(Path(__file__).parents[2] / "target/release/minikafka"))
 # Longer than the server keeps polling after its last viewer.
 IDLE_SECONDS = 4
+TICKS = os.sysconf("SC_CLK_TCK")
 # Each page with an element of its content.
 PAGES = {
     "": ".lane",
@@ -76,56 +78,67 @@ def viewer(browser: Browser, url: str) -> Iterator[None]:
         yield
 
 
-@contextlib.contextmanager
-def stream_reader(url: str) -> Iterator[None]:
-    """Costs the cluster what a page does, like a browser on another machine."""
-    done = threading.Event()
-    with urlopen(f"{url}v1/live") as stream:
-
-        def read() -> None:
-            while not done.is_set():
-                stream.readline()
-
-        reader = threading.Thread(target=read)
-        reader.start()
-        try:
-            yield
-        finally:
-            done.set()
-            reader.join()
-
-
-def busy_percent(seconds: int) -> float:
-    """The share of all cores that this machine uses in the next seconds."""
-
-    def idle() -> float:
-        return float(Path("/proc/uptime").read_text().split()[1])
-
-    time.sleep(IDLE_SECONDS)
-    before = idle()
-    time.sleep(seconds)
-    return 100 - 100 * (idle() - before) / seconds / (os.cpu_count() or 1)
+def cpu_seconds(nodes: list[int]) -> tuple[float, float]:
+    """The CPU time of the whole machine, and of all that serves a page: this script with its browser, the UI
+    server and the nodes' HTTP threads."""
+    stats = {}
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            stats[int(process.name)] = (process / "stat").read_text().rsplit(")", 1)[1].split()
+    family = {os.getpid()}
+    while children := {pid for pid, fields in stats.items() if int(fields[1]) in family} - family:
+        family |= children
+    viewing = [stats[pid] for pid in family | {int(stats[nodes[0]][1])}]
+    for thread in (it for pid in nodes for it in Path(f"/proc/{pid}/task").iterdir()):
+        with contextlib.suppress(OSError):
+            name, fields = (thread / "stat").read_text().rsplit(")", 1)
+            viewing += [fields.split()] if name.endswith("(http") else []
+    user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
+    ticks = sum(int(fields[11]) + int(fields[12]) for fields in viewing)
+    return (user + nice + system + irq + softirq) / TICKS, ticks / TICKS
 
 
-def throughput(bootstrap: str, seconds: int) -> float:
-    time.sleep(IDLE_SECONDS)
-    flags = ["--warmup", "--duration", f"{seconds}s", "--record-size", "1024", "--json"]
-    [run] = json.loads(minikafka("bench", "produce", "-b", bootstrap, *flags))["runs"]
+def throughput(bootstrap: str, *flags: str) -> float:
+    words = ["bench", "produce", "load", "-b", bootstrap, "--keep", "--record-size", "1024", "--json"]
+    [run] = json.loads(minikafka(*words, *flags))["runs"]
     return float(run["records"] / run["seconds"])
 
 
-def losses(
-    watch: Callable[[], contextlib.AbstractContextManager[None]], bootstrap: str, pairs: int, seconds: int
-) -> list[float]:
-    """The percentage of throughput that is lost to a viewer, in each pair of runs."""
-    found = []
-    for pair in range(pairs):
-        rates = {}
-        for watched in (False, True) if pair % 2 else (True, False):
-            with watch() if watched else contextlib.nullcontext():
-                rates[watched] = throughput(bootstrap, seconds)
-        found.append(round(100 * (1 - rates[True] / rates[False]), 1))
-    return sorted(found)
+def cost(
+    watch: Callable[[], contextlib.AbstractContextManager[None]],
+    bootstrap: str,
+    nodes: list[int],
+    pairs: int,
+    seconds: int,
+) -> dict[str, float]:
+    """The percentages of throughput and of the busy CPU time that an open page takes.
+
+    The runs go without, with, with, without and so on. The mean of the pairs counts, because a median would
+    hide the work that only some runs contain.
+    """
+    rates: dict[bool, list[float]] = {False: [], True: []}
+    busy = viewing = 0.0
+    throughput(bootstrap, "--warmup", "--duration", "1s")
+    for watched, runs in itertools.groupby(index % 4 in (1, 2) for index in range(2 * pairs)):
+        with watch() if watched else contextlib.nullcontext():
+            time.sleep(IDLE_SECONDS)
+            # The first run after a pause is slower.
+            throughput(bootstrap, "--duration", "500ms")
+            before = cpu_seconds(nodes)
+            rates[watched] += [throughput(bootstrap, "--duration", f"{seconds}s") for _ in runs]
+            if watched:
+                after = cpu_seconds(nodes)
+                busy, viewing = busy + after[0] - before[0], viewing + after[1] - before[1]
+    losses = [100 * math.log(alone / watched) for alone, watched in zip(*rates.values(), strict=True)]
+    figures = {
+        "loss_percent": statistics.mean(losses),
+        "standard_error": statistics.stdev(losses) / math.sqrt(pairs),
+        "median": statistics.median(losses),
+        "min": min(losses),
+        "max": max(losses),
+        "cpu_percent": 100 * viewing / busy,
+    }
+    return {name: round(value, 1) for name, value in figures.items()}
 
 
 def idle_polls(nodes: list[str]) -> int:
@@ -140,8 +153,8 @@ def idle_polls(nodes: list[str]) -> int:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pairs", type=int, default=5, help="runs with and without a viewer")
-    parser.add_argument("--seconds", type=int, default=4)
+    parser.add_argument("--pairs", type=int, default=30, help="runs with and without a viewer")
+    parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--topics", type=int, default=100, help="of 100 partitions each")
     parser.add_argument("--groups", type=int, default=1000)
     parser.add_argument("--records", type=int, default=10_000_000)
@@ -157,16 +170,12 @@ def main() -> int:
         with sync_playwright() as playwright:
             browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
             times = {page: content_ms(browser, f"{url}#/{page}", it) for page, it in PAGES.items()}
-            cpu = -busy_percent(15)
-            with viewer(browser, url):
-                cpu += busy_percent(15)
-            local = losses(lambda: viewer(browser, url), bootstrap, args.pairs, args.seconds)
-        remote = losses(lambda: stream_reader(url), bootstrap, args.pairs, args.seconds)
+            nodes = [process["pid"] for process in ready["processes"]]
+            costs = cost(lambda: viewer(browser, url), bootstrap, nodes, args.pairs, args.seconds)
         polls = idle_polls([process["http"] for process in ready["processes"]])
-    loss = max(statistics.median(local), statistics.median(remote))
-    result = {"content_ms": times, "cpu_percent": round(cpu, 1), "loss_percent": loss, "pairs": local}
-    print(json.dumps(result | {"pairs_without_browser": remote, "idle_polls": polls}))
-    return 0 if max(map(statistics.median, times.values())) <= 1000 and loss <= 3 and polls == 0 else 1
+    print(json.dumps({"content_ms": times, **costs, "idle_polls": polls}))
+    is_cheap = max(costs["loss_percent"], costs["cpu_percent"]) <= 3 and polls == 0
+    return 0 if is_cheap and max(map(statistics.median, times.values())) <= 1000 else 1
 
 
 if __name__ == "__main__":

@@ -138,7 +138,8 @@ impl Producer {
     /// Sends the writes from this position on. They arrive alone, in pairs or together.
     fn send_from(&self, first: usize, cx: &Context, leader: Node, stream: StreamId) {
         let writes: Vec<Write> = self.in_flight.range(first..).map(|(write, _)| *write).collect();
-        let together = if writes.len() > 1 { cx.pick(&[1, 2, MAX_IN_FLIGHT]) } else { 1 };
+        let together =
+            if writes.len() > 1 && cx.setup.gathers_writes() { cx.pick(&[1, 2, MAX_IN_FLIGHT]) } else { 1 };
         for writes in writes.chunks(together) {
             cx.send(leader, Message::Produce { stream, writes: writes.to_vec() });
         }
