@@ -101,6 +101,11 @@ def test_a_comparison_names_its_storage_and_commit_and_the_cost_of_a_batch(tmp_p
     [unbatched], [batched] = runs["1 KiB records, one per batch, 64 producers"], runs["1 KiB records, batches of 16 KiB"]
     assert unbatched["per_batch"]["records"] == 1 and 1 < batched["per_batch"]["records"] <= 16
     assert unbatched["per_batch"]["brokers_cpu_us"] == pytest.approx(1.024 * unbatched["cpu_s_per_gb"]["brokers"])
+    (tmp_path / "found.json").write_text(json.dumps(found))
+    page = subprocess.check_output([BINARY, "bench", "report", tmp_path / "found.json"], text=True)
+    assert "## minikafka alone" in page and "tmpfs" in page and "Apache Kafka" not in page and ".svg" not in page
+    unsaved = subprocess.run([BINARY, "bench", "compare", "--save", tmp_path / "no" / "x"], capture_output=True, text=True)
+    assert unsaved.returncode == 2 and "starting" not in unsaved.stderr
     missing = subprocess.run([BINARY, "bench", "compare", "--data-dir", tmp_path / "missing"], capture_output=True, text=True)
     assert missing.returncode == 2 and "not a writable directory" in missing.stderr
 

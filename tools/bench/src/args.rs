@@ -474,7 +474,8 @@ pub struct Compare {
     #[arg(long, value_name = "TEXT")]
     pub(crate) only: Option<String>,
     /// Workloads to run, in order [default: lz4, java, java-defaults, backlog, 256k, 100b, 64k, half-rate, 16k,
-    /// one-record, 64-producers, end-to-end, single] [others: 100b-16k, single-acks1, 50mb, 100mb]
+    /// one-record, 64-producers, end-to-end, single] [others: 100b-16k, single-acks1, 50mb, 100mb]. one-record and 64-producers send
+    /// one record per batch at full speed; single waits for each record
     #[arg(long, value_name = "ID,..", value_delimiter = ',', conflicts_with = "only")]
     pub(crate) workloads: Vec<String>,
     /// Instead of two systems, compare minikafka with and without these settings
@@ -486,7 +487,7 @@ pub struct Compare {
         conflicts_with_all = ["systems", "only", "workloads", "segment_mib", "producers", "warmup", "save"]
     )]
     pub(crate) costs: Vec<Cost>,
-    /// Concurrent producers at full speed; Kafka serves one request at a time per connection, so it is
+    /// Concurrent producers at full speed, up to 32, except in 64-producers; Kafka serves one request at a time per connection, so it is
     /// slower with one
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=32))]
     pub(crate) producers: u16,
@@ -515,7 +516,7 @@ pub struct Compare {
     /// Encrypt the traffic of clients, replication and controllers
     #[arg(long, conflicts_with = "costs")]
     pub(crate) tls: bool,
-    /// Keep the clusters' data below this directory; on tmpfs, such as /dev/shm, no disk limits the rates
+    /// Put the clusters' temporary data below this directory; on tmpfs, such as /dev/shm, no disk limits the rates
     /// [default: the temporary directory]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,

@@ -58,6 +58,7 @@ pub(crate) fn command_line() -> String {
     while let Some(word) = words.next() {
         match word.as_str() {
             "--json" => {}
+            _ if word.starts_with("--save=") || word.starts_with("--html=") => {}
             "--save" | "--html" => drop(words.next()),
             _ if word.contains(' ') => line.push_str(&format!(" {word:?}")),
             _ => line.push_str(&format!(" {word}")),

@@ -18,8 +18,8 @@ controllers share one machine, so ratios and CPU time say more than absolute rat
 
 const COMMANDS: &str = "## Commands and hardware
 
-`tests/performance/run` repeats these commands. `minikafka bench report` then generates this page from their
-results in [performance/](performance/).
+`minikafka bench report` generates this page from the JSON results of these commands. `tests/performance/run`
+repeats the project's own, whose results are in [performance/](performance/).
 ";
 
 /// The kinds of results, in the order of their sections.
@@ -85,7 +85,11 @@ pub(crate) fn report(args: &Report) -> Outcome {
 impl Page {
     fn add(&mut self, results: &Value) -> Option<()> {
         let kind = results["bench"].as_str()?;
+        let alone = kind
+            .starts_with("compare")
+            .then(|| compare::Results::deserialize(results).ok()?.single_system_markdown());
         match kind {
+            _ if let Some(Some(section)) = alone => self.sections.push(section),
             "compare" => {
                 let results = compare::Results::deserialize(results).ok()?;
                 // The method is described once.

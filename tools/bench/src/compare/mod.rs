@@ -29,6 +29,10 @@ pub(crate) fn compare(args: &Compare) -> Outcome {
         return costs::costs(args);
     }
     let workloads = select(args)?;
+    if let Some(path) = &args.save {
+        let opened = std::fs::File::options().append(true).create(true).open(path);
+        opened.map_err(|error| Failure::usage(format!("--save {}: {error}", path.display())))?;
+    }
     let results = cluster::run(Box::pin(measure(args, &workloads)))?;
     print_line(&if args.json {
         serde_json::to_string(&results).map_err(Failure::error)?

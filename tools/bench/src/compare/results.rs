@@ -17,6 +17,7 @@ use crate::table::{Table, optional};
 const SYSTEMS: [System; 2] = [System::Minikafka, System::Kafka];
 /// A system that is slower by this factor has not sustained a fixed rate, so its latency is meaningless.
 const BEHIND: f64 = 1.1;
+const CPU_NOTE: &str = "Broker CPU time is the sum of all three.";
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -100,7 +101,11 @@ impl Results {
                     ("/per_batch/brokers_cpu_us", 0),
                     ("/cpu_s_per_gb/client", 1),
                 ]
-                .map(|(path, digits)| medians(path).map(|time| optional(time, digits)).join(" / "));
+                .map(|(path, digits)| {
+                    let time =
+                        |system| optional(self.summary(system, name, path).map(|it| it.median), digits);
+                    self.measured().into_iter().map(time).collect::<Vec<_>>().join(" / ")
+                });
                 let mut row = Row { cpu, ..row("MB/s", "/mb_per_s", true) };
                 let stores_all = mode != Mode::Backlog && !workload.is_some_and(Workload::is_compressed);
                 for (figure, rate) in row.figures.iter_mut().zip(medians("/mb_per_s")) {
@@ -151,7 +156,7 @@ impl Results {
             self.startup_row("start to the first acknowledged write, s", "first_write_s", 2),
             self.startup_row("memory of an idle broker, MB", "idle_broker_mb", 0),
         ];
-        Table {
+        let mut table = Table {
             header: vec![
                 "workload",
                 "minikafka",
@@ -162,12 +167,37 @@ impl Results {
                 "client CPU s/GB",
             ],
             rows: self.workload_rows().chain(startup).map(Row::cells).collect(),
+        };
+        if let [only] = self.measured()[..] {
+            // The other system's column goes, and the ratio.
+            let other = if only == System::Minikafka { 2 } else { 1 };
+            for column in [3, other] {
+                table.header.remove(column);
+                table.rows.iter_mut().for_each(|row| drop(row.remove(column)));
+            }
         }
+        table
+    }
+
+    fn measured(&self) -> Vec<System> {
+        SYSTEMS.into_iter().filter(|system| self.systems.contains_key(system.name())).collect()
+    }
+
+    /// The section of a run with only one of the systems.
+    pub(crate) fn single_system_markdown(&self) -> Option<String> {
+        let [system] = self.measured()[..] else { return None };
+        let (Results { repeat, seconds, .. }, name) = (self, system.to_text());
+        let tls = if self.bench == "compare-tls" { ", with TLS" } else { "" };
+        Some(format!(
+            "## {name} alone{tls}\n\n{}\nRuns of each workload: {repeat}, of {seconds} s. {CPU_NOTE}\n{}",
+            self.table().markdown(),
+            self.storage.map(|it| it.describe() + "\n").unwrap_or_default()
+        ))
     }
 
     pub(super) fn text(&self) -> String {
         let storage = self.storage.map(|it| format!("\n{}", it.describe()));
-        self.table().text() + &storage.unwrap_or_default()
+        format!("{}\n{CPU_NOTE}{}", self.table().text(), storage.unwrap_or_default())
     }
 
     pub(crate) fn is_on_tmpfs(&self) -> bool {
@@ -203,7 +233,9 @@ impl Results {
         let Results { repeat, seconds, kafka_version, .. } = self;
         let producers = match self.producers {
             None | Some(1) => "one producer".to_owned(),
-            Some(count) => format!("{count} producers at full speed and\n  from one otherwise"),
+            Some(count) => format!(
+                "{count} producers at full speed and\n  from one otherwise, unless a row names their number"
+            ),
         };
         let warmup = self.warmup_seconds.map_or(String::new(), |seconds| format!("for {seconds} s "));
         let method = match self.segment_mib {
@@ -227,12 +259,13 @@ impl Results {
             ),
         };
         format!(
-            "## Compared with Apache Kafka {kafka_version}\n\n\
+            "## Compared with Apache Kafka {kafka_version}{}\n\n\
              {plot}\n{}\n\
              - Each cluster has three controllers and three brokers. The topic has six partitions, \
              three\n  replicas and min.insync.replicas=2. Writes use acks=all, from {producers}. \
-             CPU time is given as minikafka / Kafka.\n\
+             CPU time is given as minikafka / Kafka. {CPU_NOTE}\n\
              {method}\n{}",
+            if self.is_on_tmpfs() { ", on tmpfs" } else { "" },
             self.table().markdown(),
             self.storage.map(|it| format!("- {}\n", it.describe())).unwrap_or_default()
         )

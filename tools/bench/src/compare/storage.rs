@@ -73,9 +73,9 @@ impl Storage {
         match self {
             Storage::Tmpfs => "The data is on tmpfs.".to_owned(),
             Storage::Disk { mb_per_s } => format!(
-                "The disk alone takes {mb_per_s:.0} MB/s of synced segments. A rate is disk-bound if its three \
-                 copies reach {:.0} % of that.",
-                100.0 * BOUND_SHARE
+                "The disk alone writes and syncs {mb_per_s:.0} MB/s. Each record is stored three times, so rates \
+                 from {:.0} MB/s up are marked disk-bound.",
+                BOUND_SHARE * mb_per_s / f64::from(REPLICAS)
             ),
         }
     }
