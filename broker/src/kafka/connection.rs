@@ -144,10 +144,12 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         if is_produce && handler.interceptor().is_none() && handler.work(&frame).is_none() {
             let reply = match handler.begin(self.client, frame) {
                 Ok(Begun::Produce(appends)) => {
+                    // A failure with acks=0 closes the connection, and no later request may have been applied.
+                    let is_last = !appends.has_response();
                     self.gathered.push(appends);
                     self.gathered_watches.push(watch);
                     self.gathered_bytes += size;
-                    return if self.gathered_bytes < GATHER_BYTES {
+                    return if self.gathered_bytes < GATHER_BYTES && !is_last {
                         Ok(())
                     } else {
                         self.append_gathered().await
@@ -176,9 +178,15 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
             return Ok(());
         }
         self.gathered_bytes = 0;
+        let mut busy_since = Instant::now();
         append_together(&mut self.gathered);
         for (appends, watch) in self.gathered.drain(..).zip(self.gathered_watches.drain(..)) {
             respond(&mut self.responses, appends.start(&self.client.offload), watch).await?;
+            if busy_since.elapsed() >= TIME_SLICE {
+                // On a slow disk, neither this response nor other connections wait for the remaining appends.
+                self.responses.until(pin!(tokio::task::yield_now())).await?;
+                busy_since = Instant::now();
+            }
         }
         Ok(())
     }

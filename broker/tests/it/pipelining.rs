@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use minikafka_model::batch::{BatchBuilder, CompressionType, ProducerStamp};
 use minikafka_model::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TopicId};
+use minikafka_node::{Action, Direction, FaultKind, FaultSpec};
 use minikafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use minikafka_wire::produce::{PartitionData, ProduceRequest, TopicData};
 use minikafka_wire::{Request, encode_request};
@@ -42,11 +43,14 @@ async fn duplicates_gaps_and_expensive_batches_keep_their_place() {
 async fn a_later_request_sees_the_writes_and_closing_loses_none() {
     let cluster = Cluster::start(1).await;
     let (topic, mut client) = (cluster.topic("t", &[1]).await, cluster.client(1).await);
-    let write = |sequence| produce(topic, 0, sequence, CompressionType::None, 10);
+    let write = |sequence| produce(topic, 1, sequence, CompressionType::None, 10);
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..ListOffsetsPartition::default() }];
     let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
     let latest = encoded(2, &ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() });
     client.raw(&[write(0), write(1), latest].concat()).await;
+    for _ in 0..2 {
+        client.response::<ProduceRequest>(0, 13).await;
+    }
     assert_eq!(client.response::<ListOffsetsRequest>(0, 2).await.topics[0].partitions[0].offset, 2);
 
     // A negative length ends the connection.
@@ -56,4 +60,36 @@ async fn a_later_request_sees_the_writes_and_closing_loses_none() {
         cluster.replica(1, "t", 0).is_some_and(|it| it["log_end_offset"] == 4)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_applied_after_a_failed_write_with_acks_zero() {
+    let cluster = Cluster::start(1).await;
+    let (topic, mut client) = (cluster.topic("t", &[1]).await, cluster.client(1).await);
+    client
+        .raw(&[0, 5, 1].map(|sequence| produce(topic, 0, sequence, CompressionType::None, 10)).concat())
+        .await;
+    assert_eq!(client.frame().await, None);
+    assert_eq!(cluster.replica(1, "t", 0).expect("a replica")["log_end_offset"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_does_not_wait_for_the_slow_appends_of_later_requests() {
+    let (cluster, mut requests) = (Cluster::start(1).await, Vec::new());
+    for name in 0..20 {
+        requests.push(produce(cluster.topic(&name.to_string(), &[1]).await, 1, 0, CompressionType::None, 10));
+    }
+    let slow = FaultSpec {
+        kind: FaultKind::Disk,
+        peer: "*".to_owned(),
+        direction: Direction::Both,
+        action: Action::Slow,
+        delay_ms: 500,
+        for_ms: 60_000,
+    };
+    cluster.broker(1).faults().set(slow).expect("a valid fault");
+    let mut client = cluster.client(1).await;
+    client.raw(&requests.concat()).await;
+    client.response::<ProduceRequest>(0, 13).await;
+    assert_eq!(cluster.replica(1, "19", 0).expect("a replica")["log_end_offset"], 0);
 }

@@ -1,7 +1,7 @@
 //! Appends the batches that a producer has pipelined with one write.
 //!
-//! This changes no outcome. Batches share a write only if `produce.rs` would accept each of them in turn, and
-//! otherwise take that path one by one.
+//! Batches share a write only if `produce.rs` would accept each of them in turn, and otherwise take that path
+//! one by one. So the outcomes are the same, except that a full disk refuses all of them if one does not fit.
 
 use minikafka_model::Now;
 use minikafka_model::batch::BatchHeader;

@@ -77,6 +77,10 @@ impl Appends {
         Appends { slots, next: 0, acks, timeout, budget, builder }
     }
 
+    pub(crate) fn has_response(&self) -> bool {
+        self.acks != Some(Acks::None)
+    }
+
     /// Appends what is cheap, and leaves the network thread for the rest.
     pub(crate) fn start(mut self, offload: &Offload) -> Result<Reply, CloseReason> {
         if self.append_for_one_slice(true) {
@@ -146,9 +150,10 @@ impl Appends {
     }
 
     fn finish(self) -> Result<Reply, CloseReason> {
-        let Appends { slots, acks, builder, .. } = self;
+        let has_response = self.has_response();
+        let Appends { slots, builder, .. } = self;
         let responder = builder.responder;
-        if acks == Some(Acks::None) {
+        if !has_response {
             return builder.finish_without_response(&slots);
         }
         if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
