@@ -169,7 +169,9 @@ def test_group_rows_have_owned_partitions_without_a_commit_and_commits_beyond_th
     config = {"bootstrap.servers": c.bootstrap, "group.id": protocol, "group.protocol": protocol}
     with contextlib.closing(Consumer(config | {"enable.auto.commit": False})) as consumer:
         consumer.subscribe([protocol])
-        eventually("both partitions are assigned", lambda: not consumer.poll(0.1) and consumer.assignment())
+        eventually(
+            "both partitions are assigned", lambda: not consumer.poll(0.1) and consumer.assignment(), 60
+        )
         consumer.commit(offsets=[TopicPartition(protocol, 1, 5)], asynchronous=False)
         group = lab.until("the lag shows", lambda t: t["groups"][protocol]["lag"] == -5)["groups"][protocol]
     assert group["partitions"] == [

@@ -8,11 +8,17 @@ import { authorization, ui, update } from "./store.js";
 
 const SILENCE_MS = 4000;
 const RETRY_MS = 1000;
+/** A cluster with more partitions draws only every second routine update, and so on. */
+const PARTITIONS_PER_REDRAW = 4000;
+const MAX_SKIPPED = 2;
+/** A change of health or leadership also changes another table. */
+const ROUTINE_TABLES = new Set(["nodes", "partitions", "details", "groups"]);
 
 /** @type {AbortController | null} */
 let source = null;
 let timer = 0;
 let clusterId = "";
+let skipped = 0;
 
 /** Opens the stream for the chosen partitions, or closes it while it is not needed, so that the server idles. */
 export function connect() {
@@ -76,10 +82,12 @@ function followCluster() {
 function receive(line) {
   clearTimeout(timer);
   timer = setTimeout(retry, SILENCE_MS);
+  let isRoutine;
   try {
     const record = parse(line);
     if (!record) return;
     ui.live.append(record, line.length);
+    isRoutine = Object.keys(record.tables).every((name) => ROUTINE_TABLES.has(name));
   } catch (error) {
     update({ streamError: t("error.stream", { problem: /** @type {Error} */ (error).message }) });
     return retry();
@@ -88,6 +96,9 @@ function receive(line) {
   ui.live.trim();
   if (ui.live.entries.length === 1) loadHistory();
   if (ui.connection !== "live") loadScenarios();
+  const size = Math.floor(ui.live.latest.partitions.size / PARTITIONS_PER_REDRAW);
+  if (isRoutine && ui.connection === "live" && skipped++ < Math.min(size, MAX_SKIPPED)) return;
+  skipped = 0;
   update({ connection: "live", streamError: null });
 }
 

@@ -56,6 +56,7 @@ impl WatchRequest {
 
 /// A node's response. Its HTTP server supplies all fields but `roles`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(from = "FlatReport")]
 pub struct Report {
     /// Differs for each start of the node.
     pub incarnation: u64,
@@ -64,6 +65,24 @@ pub struct Report {
     pub faults: Vec<Fault>,
     #[serde(flatten)]
     pub roles: Roles,
+}
+
+/// A [`Report`] as it is sent. To read a flattened field, serde would first copy all of its content.
+#[derive(Deserialize)]
+struct FlatReport {
+    incarnation: u64,
+    not_ready: Vec<String>,
+    events: Vec<Map<String, Value>>,
+    faults: Vec<Fault>,
+    broker: Option<BrokerReport>,
+    controller: Option<ControllerReport>,
+}
+
+impl From<FlatReport> for Report {
+    fn from(report: FlatReport) -> Report {
+        let FlatReport { incarnation, not_ready, events, faults, broker, controller } = report;
+        Report { incarnation, not_ready, events, faults, roles: Roles { broker, controller } }
+    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
