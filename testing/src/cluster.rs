@@ -246,8 +246,8 @@ impl TestCluster {
     }
 
     /// Starts a fault rule for client requests to an API; see [`Then`](crate::Then).
-    pub fn when(&self, api: ApiKey) -> When<'_> {
-        When::new(&self.rules, api)
+    pub fn when(&self, api: impl Into<ApiKey>) -> When<'_> {
+        When::new(&self.rules, api.into())
     }
 
     /// Removes all rules added with [`TestCluster::when`].

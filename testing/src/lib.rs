@@ -34,5 +34,5 @@ mod script;
 pub use cluster::{ClusterBuilder, NodePanic, StartError, TestCluster};
 pub use minikafka_model::ErrorCode;
 pub use minikafka_node::{Action, Direction, FaultKind, FaultSpec, Faults};
-pub use minikafka_wire::ApiKey;
+pub use minikafka_wire::{KafkaApi, ReleasedApiKey as ApiKey};
 pub use script::{Planned, Then, When};

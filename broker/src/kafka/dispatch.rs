@@ -259,6 +259,14 @@ impl KafkaApis {
                 call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller(), groups))
             }
 
+            ApiKey::ShareGroupHeartbeat
+            | ApiKey::ShareGroupDescribe
+            | ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
+            | ApiKey::DescribeShareGroupOffsets
+            | ApiKey::AlterShareGroupOffsets
+            | ApiKey::DeleteShareGroupOffsets => Err(CloseReason::NotServed(key.to_string())),
+
             // Forwarded to the active controller.
             ApiKey::CreateTopics => {
                 call.read_limited()?.later(|it| create_topics::handle(it, forwarder.clone()))
@@ -309,6 +317,13 @@ impl KafkaApis {
                 let listener = names.into_iter().next().unwrap_or_default();
                 call.read_limited()?.later(|it| describe_quorum::handle(it, listener, forwarder.clone()))
             }
+            ApiKey::AlterReplicaLogDirs
+            | ApiKey::CreateDelegationToken
+            | ApiKey::RenewDelegationToken
+            | ApiKey::ExpireDelegationToken
+            | ApiKey::DescribeDelegationToken
+            | ApiKey::DescribeClientQuotas
+            | ApiKey::AlterClientQuotas => Err(CloseReason::NotServed(key.to_string())),
             ApiKey::CreateAcls => {
                 call.read_limited()?.later(|it| acls::create(it, access.is_some(), forwarder.clone()))
             }

@@ -39,8 +39,8 @@ impl OfferedVersions {
     }
 
     /// Returns the supported versions of an API.
-    pub fn of(&self, api: ApiKey) -> Option<Versions> {
-        self.apis.get(&api.code()).copied()
+    pub fn of(&self, api: impl Into<ApiKey>) -> Option<Versions> {
+        self.apis.get(&api.into().code()).copied()
     }
 
     /// Iterates over all API keys and their versions, including APIs unknown to this client.

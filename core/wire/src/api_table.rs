@@ -5,13 +5,19 @@ use std::fmt;
 use crate::Versions;
 use crate::codec::Codec;
 use crate::messages::security::{
-    alter_user_scram_credentials, create_acls, delete_acls, describe_acls, describe_user_scram_credentials,
-    sasl_authenticate, sasl_handshake,
+    alter_user_scram_credentials, create_acls, create_delegation_token, delete_acls, describe_acls,
+    describe_delegation_token, describe_user_scram_credentials, expire_delegation_token,
+    renew_delegation_token, sasl_authenticate, sasl_handshake,
+};
+use crate::messages::share::{
+    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_acknowledge,
+    share_fetch, share_group_describe, share_group_heartbeat,
 };
 use crate::messages::{
-    add_offsets_to_txn, add_partitions_to_txn, alter_configs, alter_partition_reassignments, api_versions,
-    consumer_group_describe, consumer_group_heartbeat, create_partitions, create_topics, delete_groups,
-    delete_records, delete_topics, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
+    add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
+    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
+    describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
     describe_producers, describe_quorum, describe_topic_partitions, describe_transactions, elect_leaders,
     end_txn, fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
     leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
@@ -68,6 +74,20 @@ macro_rules! apis {
             #[doc = concat!("Key ", stringify!($code), ".")]
             $name = $code,
         )*}
+
+        /// An API of the Kafka protocol. Later releases add variants.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum KafkaApi {$(
+            #[doc = concat!("Key ", stringify!($code), ".")]
+            $name,
+        )*}
+
+        impl From<KafkaApi> for ApiKey {
+            fn from(api: KafkaApi) -> ApiKey {
+                match api { $(KafkaApi::$name => ApiKey::$name,)* }
+            }
+        }
 
         /// Every API, in the order of the keys.
         pub const APIS: &[Api] = &[$(Api {
@@ -169,12 +189,22 @@ apis! {
     DescribeConfigs = 32, 1-4, flexible(4+), served,
         describe_configs::DescribeConfigsRequest => DescribeConfigsResponse;
     AlterConfigs = 33, 0-2, flexible(2+), served, alter_configs::AlterConfigsRequest => AlterConfigsResponse;
+    AlterReplicaLogDirs = 34, 1-2, flexible(2+), later,
+        alter_replica_log_dirs::AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
     DescribeLogDirs = 35, 1-5, flexible(2+), served,
         describe_log_dirs::DescribeLogDirsRequest => DescribeLogDirsResponse;
     SaslAuthenticate = 36, 0-2, flexible(2+), served,
         sasl_authenticate::SaslAuthenticateRequest => SaslAuthenticateResponse;
     CreatePartitions = 37, 0-3, flexible(2+), served,
         create_partitions::CreatePartitionsRequest => CreatePartitionsResponse;
+    CreateDelegationToken = 38, 1-3, flexible(2+), later,
+        create_delegation_token::CreateDelegationTokenRequest => CreateDelegationTokenResponse;
+    RenewDelegationToken = 39, 1-2, flexible(2+), later,
+        renew_delegation_token::RenewDelegationTokenRequest => RenewDelegationTokenResponse;
+    ExpireDelegationToken = 40, 1-2, flexible(2+), later,
+        expire_delegation_token::ExpireDelegationTokenRequest => ExpireDelegationTokenResponse;
+    DescribeDelegationToken = 41, 1-3, flexible(2+), later,
+        describe_delegation_token::DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
     DeleteGroups = 42, 0-3, flexible(2+), served, delete_groups::DeleteGroupsRequest => DeleteGroupsResponse;
     ElectLeaders = 43, 0-2, flexible(2+), served, elect_leaders::ElectLeadersRequest => ElectLeadersResponse;
     IncrementalAlterConfigs = 44, 0-1, flexible(1+), served,
@@ -184,6 +214,10 @@ apis! {
     ListPartitionReassignments = 46, 0-0, flexible(0+), served,
         list_partition_reassignments::ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
     OffsetDelete = 47, 0-0, flexible(), served, offset_delete::OffsetDeleteRequest => OffsetDeleteResponse;
+    DescribeClientQuotas = 48, 0-1, flexible(1+), later,
+        describe_client_quotas::DescribeClientQuotasRequest => DescribeClientQuotasResponse;
+    AlterClientQuotas = 49, 0-1, flexible(1+), later,
+        alter_client_quotas::AlterClientQuotasRequest => AlterClientQuotasResponse;
     DescribeUserScramCredentials = 50, 0-0, flexible(0+), served,
         describe_user_scram_credentials::DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;
     AlterUserScramCredentials = 51, 0-0, flexible(0+), served,
@@ -210,6 +244,20 @@ apis! {
         list_config_resources::ListConfigResourcesRequest => ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, 0-0, flexible(0+), served,
         describe_topic_partitions::DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
+    ShareGroupHeartbeat = 76, 1-1, flexible(0+), later,
+        share_group_heartbeat::ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
+    ShareGroupDescribe = 77, 1-1, flexible(0+), later,
+        share_group_describe::ShareGroupDescribeRequest => ShareGroupDescribeResponse;
+    ShareFetch = 78, 1-2, flexible(0+), later,
+        share_fetch::ShareFetchRequest => ShareFetchResponse;
+    ShareAcknowledge = 79, 1-2, flexible(0+), later,
+        share_acknowledge::ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    DescribeShareGroupOffsets = 90, 0-1, flexible(0+), later,
+        describe_share_group_offsets::DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsets = 91, 0-0, flexible(0+), later,
+        alter_share_group_offsets::AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets = 92, 0-0, flexible(0+), later,
+        delete_share_group_offsets::DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
 }
 
 /// Whether a message is a request or a response.

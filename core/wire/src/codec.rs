@@ -78,6 +78,44 @@ numbers! {
     Uuid, Uuid, uuid;
 }
 
+/// A `float64` field. It compares by its bits, so that messages are `Eq`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Float64(u64);
+
+impl From<f64> for Float64 {
+    fn from(value: f64) -> Float64 {
+        Float64(value.to_bits())
+    }
+}
+
+impl From<Float64> for f64 {
+    fn from(value: Float64) -> f64 {
+        f64::from_bits(value.0)
+    }
+}
+
+impl std::fmt::Debug for Float64 {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f64::from(*self).fmt(f)
+    }
+}
+
+impl Codec for Float64 {
+    const TYPE: Type = Type::Float64;
+
+    fn least_size(_version: i16, _flexible: bool) -> usize {
+        size_of::<f64>()
+    }
+
+    fn write(&self, to: &mut Writer, _nullable: bool) {
+        to.int64(self.0.cast_signed());
+    }
+
+    fn read(from: &mut Reader<'_>, _nullable: bool) -> Result<Self, WireError> {
+        Ok(Float64(from.int64()?.cast_unsigned()))
+    }
+}
+
 impl Codec for bool {
     const TYPE: Type = Type::Bool;
 

@@ -26,12 +26,14 @@ mod message;
 mod messages;
 mod reader;
 mod records;
+mod released;
 pub mod seed;
 pub mod table;
 mod versions;
 mod writer;
 
-pub use api::{APIS, Api, ApiKey, Direction, Request, Response};
+pub use api::{APIS, Api, ApiKey, Direction, KafkaApi, Request, Response};
+pub use codec::Float64;
 pub use error::{Problem, WireError};
 pub use frame::Frame;
 pub use message::{
@@ -39,21 +41,28 @@ pub use message::{
     encode_request, encode_response, peek_correlation_id,
 };
 pub use messages::security::{
-    alter_user_scram_credentials, create_acls, delete_acls, describe_acls, describe_user_scram_credentials,
-    sasl_authenticate, sasl_handshake,
+    alter_user_scram_credentials, create_acls, create_delegation_token, delete_acls, describe_acls,
+    describe_delegation_token, describe_user_scram_credentials, expire_delegation_token,
+    renew_delegation_token, sasl_authenticate, sasl_handshake,
+};
+pub use messages::share::{
+    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_acknowledge,
+    share_fetch, share_group_describe, share_group_heartbeat,
 };
 pub use messages::{
-    add_offsets_to_txn, add_partitions_to_txn, alter_configs, alter_partition_reassignments, api_versions,
-    consumer_group_describe, consumer_group_heartbeat, consumer_offsets, consumer_protocol,
-    create_partitions, create_topics, delete_groups, delete_records, delete_topics, describe_cluster,
-    describe_configs, describe_groups, describe_log_dirs, describe_producers, describe_quorum,
-    describe_topic_partitions, describe_transactions, elect_leaders, end_txn, fetch, find_coordinator,
-    heartbeat, incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources,
-    list_groups, list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit,
-    offset_delete, offset_fetch, offset_for_leader_epoch, produce, sync_group, transaction_state,
-    txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
+    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, consumer_offsets, consumer_protocol, create_partitions, create_topics,
+    delete_groups, delete_records, delete_topics, describe_client_quotas, describe_cluster, describe_configs,
+    describe_groups, describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_transactions, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
+    incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
+    list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
+    offset_fetch, offset_for_leader_epoch, produce, sync_group, transaction_state, txn_offset_commit,
+    unregister_broker, update_features, write_txn_markers,
 };
 pub use reader::{MEMORY_FLOOR, MEMORY_PER_BYTE, Reader};
 pub use records::Records;
+pub use released::ReleasedApiKey;
 pub use versions::Versions;
 pub use writer::{INLINE_RECORDS, Writer};

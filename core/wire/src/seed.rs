@@ -99,7 +99,7 @@ impl Generator {
             Type::Int8 => to.put_u8(biased_number(&mut self.rng) as u8),
             Type::Int16 | Type::Uint16 => to.put_u16(biased_number(&mut self.rng) as u16),
             Type::Int32 => to.put_u32(biased_number(&mut self.rng) as u32),
-            Type::Int64 => to.put_u64(biased_number(&mut self.rng)),
+            Type::Int64 | Type::Float64 => to.put_u64(biased_number(&mut self.rng)),
             Type::Uuid => {
                 to.put_u64(self.rng.u64(..));
                 to.put_u64(self.rng.u64(..));
@@ -151,7 +151,7 @@ impl Generator {
             Type::Int8 => to.put_i8(number as i8),
             Type::Int16 | Type::Uint16 => to.put_i16(number as i16),
             Type::Int32 => to.put_i32(number as i32),
-            Type::Int64 => to.put_i64(number),
+            Type::Int64 | Type::Float64 => to.put_i64(number),
             Type::Uuid => to.put_u128(0),
             _ if field.default == Some("null") => self.null(&field.kind, to),
             Type::String => self.length(0, 2, to),

@@ -20,6 +20,8 @@ pub enum Type {
     Int32,
     /// Eight bytes, signed.
     Int64,
+    /// Eight bytes, IEEE 754.
+    Float64,
     /// Sixteen bytes.
     Uuid,
     /// Text with a length before it.
@@ -70,6 +72,7 @@ impl fmt::Display for Type {
             Type::Uint16 => f.write_str("uint16"),
             Type::Int32 => f.write_str("int32"),
             Type::Int64 => f.write_str("int64"),
+            Type::Float64 => f.write_str("float64"),
             Type::Uuid => f.write_str("uuid"),
             Type::String => f.write_str("string"),
             Type::Bytes => f.write_str("bytes"),

@@ -5,12 +5,14 @@ mod cluster;
 mod data;
 mod groups;
 pub(crate) mod security;
+pub(crate) mod share;
 mod topics;
 mod transactions;
 
 pub use cluster::{
-    alter_configs, api_versions, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
-    incremental_alter_configs, list_config_resources, unregister_broker, update_features,
+    alter_client_quotas, alter_configs, alter_replica_log_dirs, api_versions, describe_client_quotas,
+    describe_cluster, describe_configs, describe_log_dirs, describe_quorum, incremental_alter_configs,
+    list_config_resources, unregister_broker, update_features,
 };
 pub use data::{delete_records, fetch, init_producer_id, list_offsets, offset_for_leader_epoch, produce};
 pub use groups::{

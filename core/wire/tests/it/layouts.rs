@@ -40,7 +40,7 @@ fn compare(path: &str, table: &Table, layout: &Value, differences: &mut Vec<Stri
     }
     for (field, layout) in table.fields.iter().zip(theirs) {
         let path = format!("{path}.{}", field.name);
-        if snake(field.name) != field.rust_name {
+        if snake(field.name) != field.rust_name.trim_start_matches("r#") {
             differences.push(format!("{path}: called {}", field.rust_name));
         }
         let optional = |versions: Versions| (!versions.is_empty()).then(|| versions.to_string());

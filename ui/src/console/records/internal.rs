@@ -101,6 +101,7 @@ fn read_value(from: &mut Reader, kind: Type, nullable: bool) -> Option<Value> {
         Type::Uint16 => json!(from.uint16().ok()?),
         Type::Int32 => json!(from.int32().ok()?),
         Type::Int64 => json!(from.int64().ok()?),
+        Type::Float64 => json!(f64::from_bits(from.int64().ok()?.cast_unsigned())),
         Type::Uuid => json!(from.uuid().ok()?.to_string()),
         Type::String => json!(from.string().ok()?),
         Type::Bytes | Type::Records => json!(from.bytes().ok()?.map(|it| it.escape_ascii().to_string())),

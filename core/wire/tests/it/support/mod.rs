@@ -67,6 +67,20 @@ macro_rules! each_api {
             UnregisterBroker unregister_broker UnregisterBrokerRequest UnregisterBrokerResponse,
             ListConfigResources list_config_resources ListConfigResourcesRequest ListConfigResourcesResponse,
             DescribeTopicPartitions describe_topic_partitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
+            AlterReplicaLogDirs alter_replica_log_dirs AlterReplicaLogDirsRequest AlterReplicaLogDirsResponse,
+            CreateDelegationToken create_delegation_token CreateDelegationTokenRequest CreateDelegationTokenResponse,
+            RenewDelegationToken renew_delegation_token RenewDelegationTokenRequest RenewDelegationTokenResponse,
+            ExpireDelegationToken expire_delegation_token ExpireDelegationTokenRequest ExpireDelegationTokenResponse,
+            DescribeDelegationToken describe_delegation_token DescribeDelegationTokenRequest DescribeDelegationTokenResponse,
+            DescribeClientQuotas describe_client_quotas DescribeClientQuotasRequest DescribeClientQuotasResponse,
+            AlterClientQuotas alter_client_quotas AlterClientQuotasRequest AlterClientQuotasResponse,
+            ShareGroupHeartbeat share_group_heartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
+            ShareGroupDescribe share_group_describe ShareGroupDescribeRequest ShareGroupDescribeResponse,
+            ShareFetch share_fetch ShareFetchRequest ShareFetchResponse,
+            ShareAcknowledge share_acknowledge ShareAcknowledgeRequest ShareAcknowledgeResponse,
+            DescribeShareGroupOffsets describe_share_group_offsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
+            AlterShareGroupOffsets alter_share_group_offsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
+            DeleteShareGroupOffsets delete_share_group_offsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
         }
     };
 }
@@ -179,6 +193,7 @@ fn value(kind: &Type, from: &mut Reader<'_>) -> Value {
         Type::Uint16 => json!(from.uint16().expect("uint16")),
         Type::Int32 => json!(from.int32().expect("int32")),
         Type::Int64 => json!(from.int64().expect("int64")),
+        Type::Float64 => json!(f64::from_bits(from.int64().expect("float64").cast_unsigned())),
         Type::Uuid => {
             let digits = hex(&from.uuid().expect("uuid").to_bytes());
             let cut = [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]];

@@ -1,0 +1,18 @@
+//! RenewDelegationToken (39): extends the life of a delegation token.
+
+use bytes::Bytes;
+
+wire_structs! {
+    /// The token, and the period to add.
+    pub struct RenewDelegationTokenRequest {
+        hmac: Bytes = Hmac(0+),
+        renew_period_ms: i64 = RenewPeriodMs(0+),
+    }
+
+    /// The new expiry time.
+    pub struct RenewDelegationTokenResponse {
+        error_code: i16 = ErrorCode(0+),
+        expiry_timestamp_ms: i64 = ExpiryTimestampMs(0+),
+        throttle_time_ms: i32 = ThrottleTimeMs(0+),
+    }
+}
