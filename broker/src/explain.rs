@@ -149,6 +149,7 @@ impl Explainer {
                 .filter_map(|at| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
                 .collect(),
             failed_writes: self.diagnostics.clients.failed_writes(Some(&query.topic)),
+            throttled_producers: self.diagnostics.clients.throttled_producers(&query.topic),
             auto_creation: self.auto_creation(&image, query),
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
         }

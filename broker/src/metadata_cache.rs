@@ -1,6 +1,7 @@
 //! The broker's copy of the cluster metadata. Readers never block.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
@@ -9,12 +10,18 @@ use minikafka_metadata::Image;
 pub(crate) struct MetadataCache {
     latest: ArcSwap<Image>,
     for_clients: ArcSwap<Image>,
+    has_client_quotas: AtomicBool,
 }
 
 impl MetadataCache {
     pub(crate) fn new(image: Image) -> MetadataCache {
+        let has_client_quotas = AtomicBool::new(!image.client_quotas().is_empty());
         let image = Arc::new(image);
-        MetadataCache { latest: ArcSwap::from(Arc::clone(&image)), for_clients: ArcSwap::from(image) }
+        MetadataCache {
+            latest: ArcSwap::from(Arc::clone(&image)),
+            for_clients: ArcSwap::from(image),
+            has_client_quotas,
+        }
     }
 
     /// Returns the latest image.
@@ -33,8 +40,14 @@ impl MetadataCache {
         self.for_clients.load_full()
     }
 
+    /// Whether the latest image has a client quota. Cheap enough for every request.
+    pub(crate) fn has_client_quotas(&self) -> bool {
+        self.has_client_quotas.load(Ordering::Relaxed)
+    }
+
     /// Replaces the latest image, without changing Metadata responses yet.
     pub(crate) fn update(&self, image: &Image) {
+        self.has_client_quotas.store(!image.client_quotas().is_empty(), Ordering::Relaxed);
         self.latest.store(Arc::new(image.clone()));
     }
 

@@ -48,9 +48,9 @@ pub use admin::{
     ActiveProducer, Admin, ClusterDescription, ClusterNode, ConfigChange, ConfigEntry, ConfigResource,
     ConfigSource, ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange,
     FeatureUpdate, FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica,
-    MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, Reassignment,
-    ResetTo, ScramCredentialInfo, TopicDescription, TransactionDescription, TransactionFilter,
-    TransactionListing, VoterEndpoint,
+    MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, QuotaEntity,
+    QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, TopicDescription, TransactionDescription,
+    TransactionFilter, TransactionListing, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
 pub use config::{

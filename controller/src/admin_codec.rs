@@ -1,12 +1,13 @@
 //! Converts admin commands and their results to and from protobuf.
 
 use minikafka_control::{
-    AlterConfigs, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions, CreateTopics, CreatedTopic,
-    DeleteTopics, DeletedTopic, ElectLeaders, ElectedPartition, ElectionKind, FeatureUpdate,
-    IncrementalAlterConfigs, NamedResource, NewPartitions, NewTopic, OngoingReassignment, PartitionName,
-    ReassignPartitions, Reassignment, Refusal, Response, ScramChange, TopicResult, TopicSelector,
-    UpdateFeatures, UpgradeType,
+    AlterClientQuotas, AlterConfigs, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions,
+    CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic, ElectLeaders, ElectedPartition, ElectionKind,
+    FeatureUpdate, IncrementalAlterConfigs, NamedResource, NewPartitions, NewTopic, OngoingReassignment,
+    PartitionName, QuotaAlteration, QuotaClient, ReassignPartitions, Reassignment, Refusal, Response,
+    ScramChange, TopicResult, TopicSelector, UpdateFeatures, UpgradeType,
 };
+use minikafka_metadata::quota::QuotaValue;
 use minikafka_model::acl::{Acl, AclFilter, RawAcl};
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
@@ -40,9 +41,29 @@ pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Re
         Request::AlterScramCredentials(it) => {
             Command::AlterScramCredentials(it.changes.into_iter().map(scram_change).collect())
         }
+        Request::AlterClientQuotas(it) => Command::AlterClientQuotas(AlterClientQuotas {
+            entries: it.entries.into_iter().map(quota_alteration).collect(),
+            validate_only: it.validate_only,
+        }),
         Request::DescribeQuorum(_) => return Ok(None),
     };
     Ok(Some(command))
+}
+
+/// Subjects a command to the mutation quota of its client.
+pub(crate) fn on_behalf_of(client: Option<wire::QuotaClient>, command: Command) -> Command {
+    let Some(wire::QuotaClient { user, client_id, strict }) = client else { return command };
+    Command::OnBehalfOf { client: QuotaClient { user, client_id, strict }, command: Box::new(command) }
+}
+
+/// Separates a response from its throttle time in milliseconds.
+pub(crate) fn without_throttle_time(it: Response) -> (Response, i32) {
+    match it {
+        Response::Throttled { time, response } => {
+            (*response, i32::try_from(time.as_millis()).unwrap_or(i32::MAX))
+        }
+        other => (other, 0),
+    }
 }
 
 /// Wraps an admin response in its envelope. Any other response is returned unchanged.
@@ -73,13 +94,14 @@ pub(crate) fn response(it: Response) -> Result<admin_response::Answer, Response>
             outcomes(resources.into_iter().map(|it| outcome(it.outcome)).collect())
         }
         Response::Unregistered | Response::UpdatedFeatures(_) => outcomes(Vec::new()),
-        Response::CreatedAcls(results) | Response::AlteredScramCredentials(results) => {
-            outcomes(results.into_iter().map(outcome).collect())
-        }
+        Response::CreatedAcls(results)
+        | Response::AlteredScramCredentials(results)
+        | Response::AlteredClientQuotas(results) => outcomes(results.into_iter().map(outcome).collect()),
         Response::DeletedAcls(filters) => {
             Reply::DeletedAcls(wire::DeletedAcls { filters: filters.into_iter().map(deleted_acls).collect() })
         }
         other @ (Response::Refused(_)
+        | Response::Throttled { .. }
         | Response::Registered(_)
         | Response::Heartbeat(_)
         | Response::AlteredPartitions(_)
@@ -291,5 +313,12 @@ fn scram_change(it: wire::ScramChange) -> ScramChange {
             server_key: it.server_key.into(),
             iterations: it.iterations,
         }),
+    }
+}
+
+fn quota_alteration(it: wire::QuotaAlteration) -> QuotaAlteration {
+    QuotaAlteration {
+        entity: it.entity.into_iter().map(|it| (it.entity_type, it.name)).collect(),
+        ops: it.ops.into_iter().map(|it| (it.key, it.value.map(QuotaValue))).collect(),
     }
 }

@@ -201,20 +201,23 @@ impl ClusterService {
         }
     }
 
+    /// Returns the result and the client's throttle time in milliseconds.
     async fn carry_out(
         &self,
         it: wire::AdminRequest,
         request_id: Option<u64>,
-    ) -> Result<admin_response::Answer, Refused> {
+    ) -> Result<(admin_response::Answer, i32), Refused> {
         self.welcome(it.caller.as_ref())?;
         let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
         let Some(command) = admin_codec::command(command, request_id).map_err(|bad| self.bad(&bad))? else {
-            return self.quorum().map(admin_response::Answer::QuorumState);
+            return Ok((admin_response::Answer::QuorumState(self.quorum()?), 0));
         };
-        let response = self.ask(command, wait_of(it.timeout_ms)).await?;
+        let response =
+            self.ask(admin_codec::on_behalf_of(it.client, command), wait_of(it.timeout_ms)).await?;
+        let (response, throttle_time_ms) = admin_codec::without_throttle_time(response);
         // A client that has created a topic may query any broker for it next.
         self.shared.known_everywhere(KNOWN_WITHIN).await;
-        admin_codec::response(response).map_err(|other| self.unexpected(&other))
+        Ok((admin_codec::response(response).map_err(|other| self.unexpected(&other))?, throttle_time_ms))
     }
 
     fn quorum(&self) -> Result<wire::QuorumState, Refused> {
@@ -338,8 +341,10 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::AdminResponse>, Status> {
         let request_id = header(&request, REQUEST_ID_HEADER);
         Ok(Response::new(match self.carry_out(request.into_inner(), request_id).await {
-            Ok(response) => wire::AdminResponse { status: self.fine(), answer: Some(response) },
-            Err(refused) => wire::AdminResponse { status: Some(refused), answer: None },
+            Ok((response, throttle_time_ms)) => {
+                wire::AdminResponse { status: self.fine(), throttle_time_ms, answer: Some(response) }
+            }
+            Err(refused) => wire::AdminResponse { status: Some(refused), ..Default::default() },
         }))
     }
 

@@ -1,8 +1,8 @@
 //! The admin commands that brokers forward to the controller, each with its response type.
 
 use crate::cluster::{
-    AlterConfigs, AlterScramCredentials, CreateAcls, CreatePartitions, CreateTopics, CreatedTopics,
-    DeleteAcls, DeleteTopics, DeletedAcls, DeletedTopics, DescribeQuorum, ElectLeaders,
+    AlterClientQuotas, AlterConfigs, AlterScramCredentials, CreateAcls, CreatePartitions, CreateTopics,
+    CreatedTopics, DeleteAcls, DeleteTopics, DeletedAcls, DeletedTopics, DescribeQuorum, ElectLeaders,
     IncrementalAlterConfigs, ListReassignments, Outcomes, PartitionOutcomes, QuorumState, ReassignPartitions,
     Reassignments, TopicOutcomes, UnregisterBroker, UpdateFeatures, admin_request, admin_response,
 };
@@ -56,4 +56,5 @@ admin_commands! {
     CreateAcls => Outcomes;
     DeleteAcls => DeletedAcls;
     AlterScramCredentials => Outcomes;
+    AlterClientQuotas => Outcomes;
 }

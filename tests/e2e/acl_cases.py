@@ -23,10 +23,10 @@ sys.path.insert(0, str(ORACLE / "probe"))
 import codec
 
 RECORDED = ORACLE / "acls-kafka-4.4.json"
-TYPES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5}
+TYPES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "User": 7}
 OPERATIONS = {
     "All": 2, "Read": 3, "Write": 4, "Create": 5, "Delete": 6, "Alter": 7, "Describe": 8, "ClusterAction": 9,
-    "DescribeConfigs": 10, "AlterConfigs": 11, "IdempotentWrite": 12,
+    "DescribeConfigs": 10, "AlterConfigs": 11, "IdempotentWrite": 12, "CreateTokens": 13,
 }  # fmt: skip
 ANY, MATCH, LITERAL, PREFIXED = 1, 2, 3, 4
 DENY, ALLOW = 2, 3
@@ -113,6 +113,7 @@ def normalized(value, key=None):
 def acl(user, permission, kind=ALLOW, name="a", **fields):
     """Builds an ACL from text such as `Read Topic`. It covers the names that start with `name`."""
     operation, resource = permission.split()
+    name = f"User:{name}" if resource == "User" else name
     literal = resource == "Cluster" or name == "*"
     return {
         "ResourceType": TYPES[resource],
@@ -259,6 +260,19 @@ def rows(ids):
     row("AlterUserScramCredentials", [0], "Alter Cluster", Upsertions=[upsertion("bob")],
         Deletions=[{"Name": "nobody", "Mechanism": 1}])
     row("DescribeUserScramCredentials", [0], "Describe Cluster", Users=[{"Name": "bob"}])
+
+    app = [{"EntityType": "client-id", "EntityName": "a"}]
+    row("AlterClientQuotas", [1], "AlterConfigs Cluster",
+        Entries=[{"Entity": app, "Ops": [{"Key": "producer_byte_rate", "Value": 1000}]}])
+    row("DescribeClientQuotas", [1], "DescribeConfigs Cluster")
+    row("AlterReplicaLogDirs", [2], "Alter Cluster",
+        Dirs=[{"Path": "/missing", "Topics": [{"Name": "a", "Partitions": [0]}]}])
+    row("CreateDelegationToken", [1, 3], "")
+    row("CreateDelegationToken for a group", [3], "", Renewers=[{"PrincipalType": "Group", "PrincipalName": "g"}])
+    row("CreateDelegationToken for another user", [3], "CreateTokens User", OwnerPrincipalType="User",
+        OwnerPrincipalName="a")
+    for api in ("RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"):
+        row(api, [2], "")
 
     write = "Write TransactionalId"
     producer = {"TransactionalId": "a", "ProducerId": 999999}
@@ -452,6 +466,26 @@ configs --describe --user u
 configs --alter --user u --delete-config SCRAM-SHA-256
 configs --describe --entity-type users --entity-name u
 configs --describe --user nobody
+configs --alter --user u --add-config producer_byte_rate=10485760,request_percentage=12.5
+configs --user u --describe
+configs --alter --user u --add-config consumer_byte_rate=1024,controller_mutation_rate=0.0001
+configs --entity-type users --entity-name u --describe
+configs --alter --user u --delete-config request_percentage
+configs --describe --user=u
+configs --alter --user u --delete-config producer_byte_rate,request_percentage
+configs --alter --user u --client c --add-config producer_byte_rate=1
+configs --alter --entity-type users --entity-default --entity-type clients --entity-name d --add-config consumer_byte_rate=2
+configs --describe --user u --client c
+configs --describe --entity-type users --entity-name u --entity-type clients
+configs --describe --entity-type clients --entity-name d --entity-type users
+configs --alter --client-defaults --add-config producer_byte_rate=1e9
+configs --describe --client-defaults
+configs --describe --client nobody
+configs --describe --entity-type ips
+configs --alter --entity-type users --entity-name u --entity-type clients --add-config producer_byte_rate=1
+configs --alter --client c --add-config retention.ms=1
+configs --alter --user u --delete-config retention.ms
+configs --alter --client c --add-config producer_byte_rate=fast
 """.strip().splitlines()
 
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{ErrorCode, NOT_EXECUTED};
-use minikafka_proto::cluster::{AdminRequest, AdminResponse, Status, admin_request};
+use minikafka_proto::cluster::{AdminRequest, AdminResponse, QuotaClient, Status, admin_request};
 use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -44,6 +44,7 @@ pub(crate) struct Forward {
     command: admin_request::Command,
     /// Replaces `command` once an attempt may have taken effect.
     retry: Option<admin_request::Command>,
+    client: Option<QuotaClient>,
     within: Duration,
     reply: oneshot::Sender<Result<Forwarded<AdminResponse>, CallError>>,
 }
@@ -54,6 +55,8 @@ pub(crate) struct Forwarded<T> {
     pub(crate) response: T,
     /// An earlier attempt may have taken effect. A redirect to the active controller does not count.
     pub(crate) resent: bool,
+    /// How long the client must wait for its `controller_mutation_rate`.
+    pub(crate) throttle_time_ms: i32,
 }
 
 /// The sending side of the queue, used by request handlers.
@@ -61,6 +64,7 @@ pub(crate) struct Forwarded<T> {
 pub(crate) struct Forwarder {
     queue: mpsc::Sender<Forward>,
     max_timeout: Duration,
+    client: Option<QuotaClient>,
 }
 
 /// The receiving side of the queue, used by the link thread.
@@ -70,7 +74,12 @@ impl Forwarder {
     /// Creates the queue. Timeouts are capped at `request_timeout` or one minute, whichever is longer.
     pub(crate) fn pair(request_timeout: Duration) -> (Forwarder, ForwardQueue) {
         let (queue, receiver) = mpsc::channel(QUEUE);
-        (Forwarder { queue, max_timeout: request_timeout.max(MINUTE) }, receiver)
+        (Forwarder { queue, max_timeout: request_timeout.max(MINUTE), client: None }, receiver)
+    }
+
+    /// Returns a forwarder whose commands count towards the client's `controller_mutation_rate`.
+    pub(crate) fn on_behalf_of(&self, client: QuotaClient) -> Forwarder {
+        Forwarder { client: Some(client), ..self.clone() }
     }
 
     /// Runs a command on the active controller within the client's timeout.
@@ -114,10 +123,12 @@ impl Forwarder {
             name: C::NAME,
             command: command.wrap(),
             retry: retry.map(C::wrap),
+            client: self.client.clone(),
             within,
             reply,
         })?;
-        let Forwarded { response, resent } = receiver.await.map_err(|_| CallError::Stopping)??;
+        let Forwarded { response, resent, throttle_time_ms } =
+            receiver.await.map_err(|_| CallError::Stopping)??;
         if let Some((code, message)) = response_error(response.status.as_ref()) {
             return Err(ForwardError::Refused { code, message });
         }
@@ -125,14 +136,21 @@ impl Forwarder {
             code: ErrorCode::UnknownServerError,
             message: format!("the active controller sent the wrong response type for {}", C::NAME),
         })?;
-        Ok(Forwarded { response, resent })
+        Ok(Forwarded { response, resent, throttle_time_ms })
     }
 
     /// Sends a command without waiting for its result, as automatic topic creation does.
     pub(crate) fn forward_detached<C: AdminCommand>(&self, command: C, within: Duration) {
         let (reply, _receiver) = oneshot::channel();
         // If the queue is full, the client's next request triggers the command again.
-        let _full = self.send(Forward { name: C::NAME, command: command.wrap(), retry: None, within, reply });
+        let _full = self.send(Forward {
+            name: C::NAME,
+            command: command.wrap(),
+            retry: None,
+            client: self.client.clone(),
+            within,
+            reply,
+        });
     }
 
     fn send(&self, forward: Forward) -> Result<(), CallError> {
@@ -153,7 +171,7 @@ pub(crate) async fn forward_all(
 }
 
 async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnostics) {
-    let Forward { name, command, retry, within, reply } = it;
+    let Forward { name, command, retry, client: quota_client, within, reply } = it;
     let timeout_ms = i64::try_from(within.as_millis()).unwrap_or(i64::MAX);
     let request_id = rand::random::<u64>();
     // Whether any attempt so far, and any attempt before the latest one, may have taken effect.
@@ -161,7 +179,8 @@ async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnosti
     let call = async |mut client: Client| {
         resent.set(executed.get());
         let command = Some(retry.as_ref().filter(|_| resent.get()).unwrap_or(&command).clone());
-        let message = AdminRequest { caller: controllers.caller(), timeout_ms, command };
+        let message =
+            AdminRequest { caller: controllers.caller(), timeout_ms, client: quota_client.clone(), command };
         let mut request = with_deadline(message, within);
         request.metadata_mut().insert(REQUEST_ID_HEADER, request_id.into());
         let response = client.administer(request).await.or_else(refuse_oversized);
@@ -173,7 +192,12 @@ async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnosti
     if let Err(CallError::TimedOut { last }) = &outcome {
         diagnostics.emit(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
     }
-    let _client_gone = reply.send(outcome.map(|response| Forwarded { response, resent: resent.get() }));
+    let forwarded = |response: AdminResponse| Forwarded {
+        throttle_time_ms: response.throttle_time_ms,
+        response,
+        resent: resent.get(),
+    };
+    let _client_gone = reply.send(outcome.map(forwarded));
 }
 
 /// Turns a message that exceeds the gRPC limit into a refusal. A retry would fail too, and would drop the
@@ -187,7 +211,7 @@ fn refuse_oversized(error: tonic::Status) -> Result<tonic::Response<AdminRespons
         message: "The request or its result is too large. It may have been applied. Split it.".to_owned(),
         ..Status::default()
     };
-    Ok(tonic::Response::new(AdminResponse { status: Some(status), answer: None }))
+    Ok(tonic::Response::new(AdminResponse { status: Some(status), ..AdminResponse::default() }))
 }
 
 impl HasErrorCode for ForwardError {

@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use minikafka_explain::{BrokerClients, ClientActivity, ClientError, ClientIdentity, FailedWrites, Rates};
+use minikafka_explain::{
+    BrokerClients, ClientActivity, ClientError, ClientIdentity, FailedWrites, Rates, Throttling,
+};
+use minikafka_metadata::quota::{Quota, QuotaType};
 use minikafka_model::{BrokerId, ErrorCode, Mono};
 use minikafka_node::Clock;
 use minikafka_wire::ApiKey;
@@ -20,7 +23,9 @@ const MAX_ITEMS: usize = 16;
 const MAX_NAME_BYTES: usize = 249;
 /// How long a client without a connection is listed.
 const RETENTION: Duration = Duration::from_secs(15 * 60);
-/// Rates cover this many seconds, and a failed write counts as current for as long.
+/// How long a client is listed as throttled after its last throttle time.
+const THROTTLING_RETENTION: Duration = Duration::from_secs(60);
+/// Rates cover this many seconds. A failed write and a throttle time count as current for as long.
 const WINDOW_SECONDS: u64 = 10;
 
 #[derive(Debug)]
@@ -45,6 +50,8 @@ struct State {
     seconds: [(u64, Rates); WINDOW_SECONDS as usize],
     errors: BTreeMap<(ApiKey, ErrorCode), (u64, Mono)>,
     failed_writes: Vec<(FailedWrites, Mono)>,
+    /// Each with the end of its last throttle time.
+    throttled: BTreeMap<QuotaType, (Throttling, Mono)>,
 }
 
 /// One connection's handle to its client's entry. It records nothing until the client is identified.
@@ -132,6 +139,19 @@ impl Clients {
         found.truncate(MAX_ITEMS);
         found
     }
+
+    /// The producers of a topic that a quota throttles at present, with their client ids.
+    pub(crate) fn throttled_producers(&self, topic: &str) -> Vec<(String, Throttling)> {
+        let (now, entries) = (self.clock.mono(), self.entries.lock());
+        let throttled = entries.iter().filter_map(|(identity, entry)| {
+            let state = entry.state.lock();
+            let mut current = state.throttling(now, Duration::from_secs(WINDOW_SECONDS));
+            let (_, throttling) =
+                current.find(|(kind, _)| matches!(kind, QuotaType::Produce | QuotaType::Request))?;
+            state.activity.produces_to.contains(topic).then(|| (identity.client_id.clone(), throttling))
+        });
+        throttled.take(MAX_ITEMS).collect()
+    }
 }
 
 /// Removes the client without a connection that was seen longest ago. Returns whether there is one.
@@ -151,6 +171,13 @@ impl State {
             *traffic = Rates::default();
         }
         traffic
+    }
+
+    fn throttling(&self, now: Mono, within: Duration) -> impl Iterator<Item = (QuotaType, Throttling)> {
+        let recent = self.throttled.iter().filter(move |(_, (_, until))| now.since(*until) < within);
+        recent.map(move |(kind, (it, until))| {
+            (*kind, Throttling { ms_ago: ms(now.since(*until)), ..it.clone() })
+        })
     }
 
     fn snapshot(&self, now: Mono) -> ClientActivity {
@@ -174,6 +201,7 @@ impl State {
                 bytes_out: rate(|it| it.bytes_out),
             },
             errors: errors.collect(),
+            throttled: self.throttling(now, THROTTLING_RETENTION).map(|(_, it)| it).collect(),
             ..self.activity.clone()
         }
     }
@@ -243,6 +271,22 @@ impl Activity {
 
     pub(crate) fn uses_group(&self, group: &str) {
         self.update(|state, _| remember(&mut state.activity.groups, group));
+    }
+
+    /// Records a request that exceeded a quota. The connection is muted `until` then.
+    pub(crate) fn throttled(&self, quota: &Quota, time: Duration, until: Mono) {
+        self.update(|state, _| {
+            let (known, end) = state.throttled.entry(quota.kind).or_default();
+            *end = until.max(*end);
+            *known = Throttling {
+                quota: quota.kind.key().to_owned(),
+                limit: shortened(&quota.value.0.to_string()).to_owned(),
+                entity: quota.entity.to_string(),
+                count: known.count + 1,
+                throttle_time_ms: ms(time),
+                ms_ago: 0,
+            };
+        });
     }
 
     /// Records a write that failed for a reason that the state of the cluster does not show.

@@ -7,7 +7,10 @@ use minikafka_explain::ClientIdentity;
 use minikafka_wire::{ApiKey, RequestFrame};
 
 use super::offload::Offload;
+use super::quota::Throttler;
 use crate::diagnostics::{Activity, Clients};
+
+const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Identifies a client in log lines and events.
 #[derive(Debug, Clone)]
@@ -21,12 +24,34 @@ pub(crate) struct Client {
     pub(crate) principal: Arc<str>,
     pub(crate) offload: Offload,
     pub(crate) activity: Activity,
+    /// Whether the principal is final.
+    pub(crate) handshakes_done: bool,
+    /// The quotas of the current request. `None` while the cluster has none.
+    pub(crate) throttler: Option<Arc<Throttler>>,
 }
 
 impl Client {
     pub(crate) fn anonymous(address: SocketAddr, listener: Arc<str>, offload: Offload) -> Client {
-        let (principal, activity) = ("User:ANONYMOUS".into(), Activity::default());
-        Client { address, listener, software: None, principal, offload, activity }
+        let (principal, activity) = (ANONYMOUS.into(), Activity::default());
+        Client {
+            address,
+            listener,
+            software: None,
+            principal,
+            offload,
+            activity,
+            handshakes_done: false,
+            throttler: None,
+        }
+    }
+
+    pub(crate) fn is_anonymous(&self) -> bool {
+        &*self.principal == ANONYMOUS
+    }
+
+    /// The name of the principal, without its type.
+    pub(crate) fn user(&self) -> &str {
+        self.principal.strip_prefix("User:").unwrap_or(&self.principal)
     }
 
     /// Counts a request. The client is listed from its first request after the handshakes, which identify it.

@@ -2,7 +2,7 @@
 //! before the next starts. Only waits overlap, and responses are sent in request order.
 //!
 //! Produce requests that have arrived together start as one unit, so that their batches for a partition share
-//! an append.
+//! an append. A connection that exceeds a quota starts no request until its throttle time has passed.
 
 use std::convert::Infallible;
 use std::io;
@@ -77,6 +77,7 @@ where
     S: AsyncRead + AsyncWrite + Send,
     B: RequestHandler,
 {
+    client.handshakes_done = true;
     let (read, write) = tokio::io::split(stream);
     let mut connection = Connection {
         responses: ResponseWriter::new(write, handler.unsent(), client.activity.clone()),
@@ -106,7 +107,7 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         &mut self,
         mut frames: FrameReader<impl AsyncRead + Unpin>,
     ) -> Result<Infallible, ConnectionEnd> {
-        let mut busy_since = None;
+        let (mut busy_since, mut unmuted) = (None, frames.arrived());
         loop {
             if !self.responses.has_capacity(self.gathered.len()) {
                 self.append_gathered().await?;
@@ -127,7 +128,13 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
                 self.append_gathered().await?;
             }
             let frame = received?;
-            let watch = self.handler.watch(&frame, frames.arrived());
+            // A muted connection reads one request, so that it notices when an idle client disconnects.
+            while let Some(until) = self.client.throttler.as_ref().and_then(|it| it.muted_until()) {
+                self.append_gathered().await?;
+                self.responses.until(pin!(tokio::time::sleep_until(until))).await?;
+                (busy_since, unmuted) = (None, Instant::now());
+            }
+            let watch = self.handler.watch(&frame, frames.arrived().max(unmuted));
             if watch.last() >= *busy_since.get_or_insert(watch.last()) + TIME_SLICE {
                 // Send the responses that are ready, and let other connections run.
                 self.append_gathered().await?;

@@ -9,7 +9,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::FutureExt;
 use minikafka_group::Caller;
+use minikafka_metadata::quota::QuotaType;
 use minikafka_model::config::keys;
+use minikafka_proto::cluster::QuotaClient;
 use minikafka_security::tls::ListenerTls;
 use minikafka_wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use minikafka_wire::fetch::FetchRequest;
@@ -25,15 +27,16 @@ use super::cluster_view::ClusterView;
 use super::connection::RequestHandler;
 use super::handlers::produce::Begun;
 use super::handlers::{
-    acls, alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
-    describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
-    describe_topic_partitions, diagnostics, elect_leaders, fetch, find_coordinator, group_admin,
-    group_membership, group_offsets, init_producer_id, list_config_resources, list_offsets, metadata,
-    offset_for_leader_epoch, produce, reassignments, sasl, scram_credentials, transaction, transaction_admin,
-    txn_offset_commit, unregister_broker, update_features,
+    acls, alter_configs, alter_replica_log_dirs, api_versions, client_quotas, create_partitions,
+    create_topics, delegation_tokens, delete_records, delete_topics, describe_cluster, describe_configs,
+    describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions, diagnostics,
+    elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets, init_producer_id,
+    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, sasl,
+    scram_credentials, transaction, transaction_admin, txn_offset_commit, unregister_broker, update_features,
 };
 use super::intercept::Interceptor;
 use super::offload::{Work, Workers};
+use super::quota::{QuotaManager, Throttler, metered};
 use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
@@ -65,6 +68,7 @@ pub(crate) struct KafkaApis {
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) workers: Arc<Workers>,
     pub(crate) interceptor: Interceptor,
+    pub(crate) quotas: Arc<QuotaManager>,
 }
 
 impl RequestHandler for KafkaApis {
@@ -97,7 +101,13 @@ impl RequestHandler for KafkaApis {
         let access = self.authorizer.as_ref().map(|authorizer| {
             authorizer.access(&client.principal, client.address.ip(), &frame, self.metadata.image())
         });
-        self.route(frame, access.as_ref(), client)
+        self.resolve_quotas(client, &frame);
+        let Some(throttler) = client.throttler.clone().filter(|it| it.has_any_quota()) else {
+            return self.route(frame, access.as_ref(), client);
+        };
+        metered(throttler, (frame.key, size), client.offload.clone(), || {
+            self.route(frame, access.as_ref(), client)
+        })
     }
 
     fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_> {
@@ -110,6 +120,37 @@ impl RequestHandler for KafkaApis {
 }
 
 impl KafkaApis {
+    fn resolve_quotas(&self, client: &mut Client, frame: &RequestFrame) {
+        let previous = client.throttler.take();
+        if self.metadata.has_client_quotas() && client.handshakes_done {
+            let (image, names) =
+                (self.metadata.load(), (client.user(), frame.client_id.as_deref().unwrap_or_default()));
+            client.throttler = Some(Throttler::resolve(
+                previous,
+                &self.quotas,
+                image.client_quotas(),
+                names,
+                &client.activity,
+            ));
+        }
+    }
+
+    /// Returns the forwarder for a request that counts towards `controller_mutation_rate`.
+    fn mutation_forwarder(&self, frame: &RequestFrame, client: &Client) -> Option<Forwarder> {
+        let strict_since = match frame.key {
+            ApiKey::CreateTopics => 6,
+            ApiKey::DeleteTopics => 5,
+            ApiKey::CreatePartitions => 3,
+            ApiKey::Metadata => client.throttler.as_ref()?.quota(QuotaType::ControllerMutation).map(|_| 0)?,
+            _ => return None,
+        };
+        Some(self.forwarder.on_behalf_of(QuotaClient {
+            user: client.user().to_owned(),
+            client_id: frame.client_id.clone().unwrap_or_default(),
+            strict: frame.version >= strict_since,
+        }))
+    }
+
     /// The match has no wildcard, so an API without a handler does not compile.
     #[deny(clippy::wildcard_enum_match_arm)]
     fn route(
@@ -118,7 +159,9 @@ impl KafkaApis {
         access: Option<&Access>,
         client: &mut Client,
     ) -> Result<Begun, CloseReason> {
-        let KafkaApis { settings, replicas, groups, transactions, forwarder, .. } = self;
+        let KafkaApis { settings, replicas, groups, transactions, .. } = self;
+        let mutation_forwarder = self.mutation_forwarder(&frame, client);
+        let forwarder = mutation_forwarder.as_ref().unwrap_or(&self.forwarder);
         let (key, version, is_query) = (frame.key, frame.version, diagnostics::is_query(&frame));
         // Produce and Fetch use none of these, and must not pay for them.
         let image = LazyCell::new(|| self.metadata.image());
@@ -141,7 +184,7 @@ impl KafkaApis {
                 let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
                 let topics = it.topics.iter().map(|topic| view.topic_name(&topic.topic, topic.topic_id));
                 client.activity.fetches(topics, it.isolation_level == 1);
-                fetch::handle(it, responder, &client.listener, access, &self.fetch)
+                fetch::handle(it, responder, client, access, &self.fetch)
             }),
             ApiKey::ApiVersions if is_query => {
                 call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
@@ -186,6 +229,22 @@ impl KafkaApis {
             ApiKey::DescribeLogDirs => call
                 .read_limited()?
                 .now(|it| describe_log_dirs::handle(it, &settings.log_dir, &self.logs, &replicas.partitions)),
+            ApiKey::AlterReplicaLogDirs => call.read_limited()?.now(|it| {
+                alter_replica_log_dirs::handle(
+                    &it,
+                    &view(),
+                    &settings.log_dir,
+                    &self.logs,
+                    &replicas.partitions,
+                )
+            }),
+            ApiKey::DescribeClientQuotas => call.read()?.now(|it| client_quotas::describe(&it, &image)),
+            ApiKey::CreateDelegationToken => {
+                call.read()?.now(|it| delegation_tokens::create(it, client, access))
+            }
+            ApiKey::RenewDelegationToken => call.read()?.now(|it| delegation_tokens::renew(it, client)),
+            ApiKey::ExpireDelegationToken => call.read()?.now(|it| delegation_tokens::expire(it, client)),
+            ApiKey::DescribeDelegationToken => call.read()?.now(|it| delegation_tokens::describe(it, client)),
             ApiKey::DescribeAcls => call.read()?.now(|it| acls::describe(it, access.is_some(), &image)),
             ApiKey::DescribeUserScramCredentials => {
                 call.read_limited()?.now(|it| scram_credentials::describe(it, &image))
@@ -317,18 +376,14 @@ impl KafkaApis {
                 let listener = names.into_iter().next().unwrap_or_default();
                 call.read_limited()?.later(|it| describe_quorum::handle(it, listener, forwarder.clone()))
             }
-            ApiKey::AlterReplicaLogDirs
-            | ApiKey::CreateDelegationToken
-            | ApiKey::RenewDelegationToken
-            | ApiKey::ExpireDelegationToken
-            | ApiKey::DescribeDelegationToken
-            | ApiKey::DescribeClientQuotas
-            | ApiKey::AlterClientQuotas => Err(CloseReason::NotServed(key.to_string())),
             ApiKey::CreateAcls => {
                 call.read_limited()?.later(|it| acls::create(it, access.is_some(), forwarder.clone()))
             }
             ApiKey::DeleteAcls => {
                 call.read_limited()?.later(|it| acls::delete(it, access.is_some(), forwarder.clone()))
+            }
+            ApiKey::AlterClientQuotas => {
+                call.read_limited()?.later(|it| client_quotas::alter(it, forwarder.clone()))
             }
             ApiKey::AlterUserScramCredentials => {
                 call.read_limited()?.later(|it| scram_credentials::alter(it, forwarder.clone()))

@@ -53,11 +53,15 @@ items! {
         let topics = it.transactions.iter().flat_map(|it| &it.topics).chain(&it.v3_and_below_topics);
         it.transactions.len() + under!(topics, name, partitions)
     };
+    alter_client_quotas::AlterClientQuotasRequest =>
+        |it| it.entries.iter().map(|it| 1 + it.entity.len() + it.ops.len()).sum();
     alter_configs::AlterConfigsRequest => |it| under!(it.resources.iter(), resource_name, configs);
     alter_partition_reassignments::AlterPartitionReassignmentsRequest => |it| {
         let replicas = it.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas);
         under!(it.topics.iter(), name, partitions) + replica_lists(replicas)
     };
+    alter_replica_log_dirs::AlterReplicaLogDirsRequest =>
+        |it| under!(it.dirs.iter().flat_map(|it| &it.topics), name, partitions);
     alter_user_scram_credentials::AlterUserScramCredentialsRequest =>
         |it| it.deletions.len() + it.upsertions.len();
     consumer_group_describe::ConsumerGroupDescribeRequest => |it| it.group_ids.len();

@@ -17,6 +17,7 @@ mod item_limit;
 mod listener;
 mod offload;
 mod payload;
+mod quota;
 mod reply;
 mod response_writer;
 
@@ -29,3 +30,4 @@ pub(crate) use handlers::fetch::FetchHandler;
 pub(crate) use handlers::produce::ProduceHandler;
 pub(crate) use intercept::Interceptor;
 pub(crate) use listener::{Acceptor, BindError, BoundListener, accept_all};
+pub(crate) use quota::QuotaManager;

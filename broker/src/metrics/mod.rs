@@ -2,6 +2,7 @@
 //! scrape time, in `http::gauges`.
 
 mod fetcher;
+mod quotas;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ pub(crate) use requests::{RequestTimes, Stopwatch};
 #[derive(Debug, Default)]
 pub(crate) struct BrokerMetrics {
     pub(crate) requests: RequestTimes,
+    pub(crate) quotas: quotas::QuotaMetrics,
     /// Open connections of all listeners.
     pub(crate) connections: Arc<AtomicUsize>,
     /// How long replicas' locks are held.
@@ -127,6 +129,7 @@ impl BrokerMetrics {
     /// Adds the counters to a scrape.
     pub(crate) fn scrape(&self, scrape: &mut Scrape) {
         self.requests.scrape(scrape);
+        self.quotas.scrape(scrape);
         scrape.times(&list::LOCK_HOLD, &[], &self.lock_hold);
         scrape.put(&list::CONNECTIONS, &[], self.connections.load(Ordering::Relaxed));
         for (metric, count) in [

@@ -46,14 +46,19 @@ pub(crate) enum ReadResult {
 impl ReplicaManager {
     /// Reads without waiting. The read is planned under the replica's lock and runs outside it.
     pub(crate) fn read(&self, request: &ReadRequest) -> ReadResult {
+        self.read_counting(request, true)
+    }
+
+    /// Without `counts_bytes`, the caller adds the records to `bytes_out` if it sends them.
+    pub(crate) fn read_counting(&self, request: &ReadRequest, counts_bytes: bool) -> ReadResult {
         let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
         let result = self.execute_read(&hosted, request);
         hosted.traffic.reads.one();
         match &result {
-            ReadResult::Records { records, .. } => {
+            ReadResult::Records { records, .. } if counts_bytes => {
                 hosted.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum());
             }
-            ReadResult::Diverging { .. } => {}
+            ReadResult::Records { .. } | ReadResult::Diverging { .. } => {}
             ReadResult::OutOfRange | ReadResult::Refused(_) | ReadResult::NotHosted => {
                 hosted.traffic.failed_reads.one();
             }

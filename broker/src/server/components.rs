@@ -15,7 +15,9 @@ use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
 use crate::http::{BrokerHttp, Gauges, StateReader};
-use crate::kafka::{Authorizer, FetchHandler, FetchSessions, Interceptor, KafkaApis, ProduceHandler};
+use crate::kafka::{
+    Authorizer, FetchHandler, FetchSessions, Interceptor, KafkaApis, ProduceHandler, QuotaManager,
+};
 use crate::log_maintenance::LogMaintenance;
 use crate::metadata_cache::MetadataCache;
 use crate::metadata_publisher::MetadataPublisher;
@@ -141,6 +143,7 @@ impl Components {
             forwarder,
             producer_ids,
             workers: Arc::default(),
+            quotas: Arc::new(QuotaManager::new(&self.settings, self.clock, Arc::clone(&self.diagnostics))),
             interceptor: Interceptor {
                 broker: self.id.0,
                 clock: self.clock,

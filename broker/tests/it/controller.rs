@@ -320,7 +320,7 @@ impl Cluster for Controller {
             }
             other => return Err(tonic::Status::unimplemented(format!("not in this test: {other:?}"))),
         };
-        Ok(Response::new(AdminResponse { status: ok(), answer: Some(response) }))
+        Ok(Response::new(AdminResponse { status: ok(), throttle_time_ms: 0, answer: Some(response) }))
     }
 
     async fn follow_metadata(

@@ -36,6 +36,7 @@ macro_rules! throttled {
 throttled! {
     add_offsets_to_txn::AddOffsetsToTxnRequest,
     add_partitions_to_txn::AddPartitionsToTxnRequest,
+    alter_client_quotas::AlterClientQuotasRequest,
     alter_partition_reassignments::AlterPartitionReassignmentsRequest,
     alter_user_scram_credentials::AlterUserScramCredentialsRequest,
     api_versions::ApiVersionsRequest,
@@ -49,6 +50,7 @@ throttled! {
     delete_records::DeleteRecordsRequest,
     delete_topics::DeleteTopicsRequest,
     describe_acls::DescribeAclsRequest,
+    describe_client_quotas::DescribeClientQuotasRequest,
     describe_cluster::DescribeClusterRequest,
     describe_configs::DescribeConfigsRequest,
     describe_groups::DescribeGroupsRequest,

@@ -178,7 +178,7 @@ pub(crate) fn heartbeat(node: i32, epoch: i64, offset: i64) -> wire::HeartbeatRe
 
 /// A client's command, as a broker carries it.
 pub(crate) fn order(command: impl AdminCommand, timeout_ms: i64) -> wire::AdminRequest {
-    wire::AdminRequest { caller: caller(1), timeout_ms, command: Some(command.wrap()) }
+    wire::AdminRequest { caller: caller(1), timeout_ms, client: None, command: Some(command.wrap()) }
 }
 
 pub(crate) fn topic(name: &str, timeout_ms: i64) -> wire::AdminRequest {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_metadata::quota::QuotaValue;
 use minikafka_metadata::{ConfigResource, Listener};
 use minikafka_model::acl::RawAcl;
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
@@ -53,6 +54,14 @@ pub enum Command {
         /// Random, and the same in every attempt.
         request_id: u64,
         command: CreateTopics,
+    },
+    /// Set or remove client quotas.
+    AlterClientQuotas(AlterClientQuotas),
+    /// Run a command within a client's `controller_mutation_rate`. The response may be
+    /// [`Response::Throttled`](crate::Response::Throttled).
+    OnBehalfOf {
+        client: QuotaClient,
+        command: Box<Command>,
     },
 }
 
@@ -323,6 +332,33 @@ pub struct ScramChange {
     pub mechanism: Option<ScramMechanism>,
     /// The new credential. `None` deletes the existing one.
     pub credential: Option<ScramCredential>,
+}
+
+/// Changes to client quotas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterClientQuotas {
+    pub entries: Vec<QuotaAlteration>,
+    /// Validate the request without applying it.
+    pub validate_only: bool,
+}
+
+/// The changes to the quotas of one entity, as the client sent them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuotaAlteration {
+    /// Entity types with their names. `None` is the default.
+    pub entity: Vec<(String, Option<String>)>,
+    /// Keys with their new values. `None` removes the quota.
+    pub ops: Vec<(String, Option<QuotaValue>)>,
+}
+
+/// The client that sent a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuotaClient {
+    /// The user name, without `User:`.
+    pub user: String,
+    pub client_id: String,
+    /// Whether it understands THROTTLING_QUOTA_EXCEEDED.
+    pub strict: bool,
 }
 
 /// The overrides of one resource, by key.

@@ -28,6 +28,8 @@ pub struct ControlConfig {
     pub auto_rebalance: bool,
     /// `leader.imbalance.check.interval.seconds`.
     pub rebalance_interval: Duration,
+    /// `controller.quota.window.num` times `controller.quota.window.size.seconds`.
+    pub mutation_burst: Duration,
     /// The level of `eligible.leader.replicas.version` that a new cluster gets; an old one keeps its own.
     pub elr_of_new_cluster: u16,
     /// The configuration keys.
@@ -48,6 +50,9 @@ impl ControlConfig {
             unclean_interval: config.get(keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS),
             auto_rebalance: config.get(keys::AUTO_LEADER_REBALANCE_ENABLE),
             rebalance_interval: config.get(keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS),
+            mutation_burst: config
+                .get(keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS)
+                .saturating_mul(int(keys::CONTROLLER_QUOTA_WINDOW_NUM).unsigned_abs()),
             ..ControlConfig::new(id, Arc::new(KeyRules::new(Arc::clone(config))))
         }
     }
@@ -63,6 +68,7 @@ impl ControlConfig {
             unclean_interval: Duration::from_secs(300),
             auto_rebalance: true,
             rebalance_interval: Duration::from_secs(300),
+            mutation_burst: Duration::from_secs(11),
             elr_of_new_cluster: 1,
             rules,
             faults: Faults::default(),

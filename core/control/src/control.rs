@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use minikafka_metadata::quota::Buckets;
 use minikafka_metadata::{Image, Position, Record};
 use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, Mono, seeded_bug};
 
@@ -45,6 +46,8 @@ pub(crate) struct Active {
     pub(crate) image: Image,
     pub(crate) sessions: Sessions,
     snapshot_size: SnapshotSize,
+    /// The usage of `controller_mutation_rate`. A new active controller starts without any.
+    mutations: Buckets,
     pub(crate) next_sweep: Mono,
     pub(crate) next_unclean: Mono,
     pub(crate) next_rebalance: Mono,
@@ -68,6 +71,7 @@ impl Control {
             sessions,
             image,
             snapshot_size: SnapshotSize::default(),
+            mutations: Buckets::new(self.config.mutation_burst),
             next_sweep: now.after(self.sweep_period()),
             next_unclean: now.after(self.config.unclean_interval),
             next_rebalance: now.after(self.config.rebalance_interval),
@@ -143,7 +147,7 @@ impl Control {
             return Decision::refused(Refusal::bare(ErrorCode::RequestTimedOut));
         }
         let mut draft = active.draft(&self.config, at);
-        let response = draft.decide(&mut active.sessions, command);
+        let response = draft.decide(&mut active.sessions, &mut active.mutations, command);
         match active.snapshot_size.admit(&active.image, &draft) {
             Ok(()) => active.settle(at, draft, response),
             Err(refusal) => Decision::refused(refusal),
@@ -169,7 +173,7 @@ impl Active {
 }
 
 impl Draft<'_> {
-    fn decide(&mut self, sessions: &mut Sessions, command: Command) -> Response {
+    fn decide(&mut self, sessions: &mut Sessions, mutations: &mut Buckets, command: Command) -> Response {
         match command {
             Command::RegisterBroker(it) => self.register_broker(sessions, it),
             Command::Heartbeat(it) => self.heartbeat(sessions, &it),
@@ -191,6 +195,12 @@ impl Draft<'_> {
             Command::CreateAcls(acls) => self.create_acls(acls),
             Command::DeleteAcls(filters) => self.delete_acls(filters),
             Command::AlterScramCredentials(changes) => self.alter_scram_credentials(changes),
+            Command::AlterClientQuotas(it) => self.alter_client_quotas(&it),
+            Command::OnBehalfOf { client, command } => {
+                self.within_quota(&client, mutations, |draft, mutations| {
+                    draft.decide(sessions, mutations, *command)
+                })
+            }
         }
     }
 

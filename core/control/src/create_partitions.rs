@@ -75,6 +75,7 @@ impl Draft<'_> {
         }
         *left = left.checked_sub(count - has).ok_or_else(too_many_more)?;
         let states = self.new_states(topic, has, count - has, replicas)?;
+        self.charge_mutations(states.len())?;
         if validate_only {
             return Ok(());
         }

@@ -10,6 +10,7 @@ use crate::command::Overrides;
 use crate::config::ControlConfig;
 use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
+use crate::mutation_quota::MutationQuota;
 use crate::reason::Reason;
 use crate::rng::SeededRng;
 
@@ -40,6 +41,7 @@ pub(crate) struct Draft<'a> {
     pub(crate) rng: SeededRng,
     /// Brokers that are elected only if no other is equally eligible.
     pub(crate) avoided_leaders: BTreeSet<BrokerId>,
+    pub(crate) mutation_quota: Option<MutationQuota>,
 }
 
 /// Exceptions to the rule that active brokers may lead.
@@ -66,6 +68,7 @@ impl<'a> Draft<'a> {
             events: Vec::new(),
             rng: SeededRng::new(at.seed),
             avoided_leaders,
+            mutation_quota: None,
         }
     }
 

@@ -11,6 +11,7 @@
 mod acls;
 mod alter_partition;
 mod background;
+mod client_quotas;
 mod command;
 mod config;
 mod config_change;
@@ -26,6 +27,7 @@ mod feature;
 mod heartbeat;
 mod isr_edit;
 mod key_rules;
+mod mutation_quota;
 mod placement;
 mod producer_ids;
 mod reason;
@@ -44,10 +46,11 @@ mod topic_delete;
 mod topic_name;
 
 pub use command::{
-    AlterConfigs, AlterPartition, Assignment, BrokerIdentity, Command, ConfigOp, CreatePartitions,
-    CreateTopics, DeleteTopics, ElectLeaders, FeatureUpdate, Heartbeat, IncrementalAlterConfigs, IsrMember,
-    KeyedOps, KeyedValues, NamedResource, NewIsr, NewPartitions, NewTopic, PartitionName, ReassignPartitions,
-    Reassignment, RegisterBroker, ScramChange, TopicSelector, UpdateFeatures, UpgradeType,
+    AlterClientQuotas, AlterConfigs, AlterPartition, Assignment, BrokerIdentity, Command, ConfigOp,
+    CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders, FeatureUpdate, Heartbeat,
+    IncrementalAlterConfigs, IsrMember, KeyedOps, KeyedValues, NamedResource, NewIsr, NewPartitions,
+    NewTopic, PartitionName, QuotaAlteration, QuotaClient, ReassignPartitions, Reassignment, RegisterBroker,
+    ScramChange, TopicSelector, UpdateFeatures, UpgradeType,
 };
 pub use config::ControlConfig;
 pub use config_rules::{ConfigEntry, ConfigRefusal, ConfigRules};

@@ -1,5 +1,7 @@
 //! Responses of the active controller.
 
+use std::time::Duration;
+
 use minikafka_metadata::Recovery;
 use minikafka_model::acl::Acl;
 use minikafka_model::{
@@ -74,6 +76,14 @@ pub enum Response {
     DeletedAcls(Vec<Result<Vec<Acl>, Refusal>>),
     /// The results of credential changes, in request order.
     AlteredScramCredentials(Vec<Result<(), Refusal>>),
+    /// The results of quota changes, in request order.
+    AlteredClientQuotas(Vec<Result<(), Refusal>>),
+    /// The response to a client that has exceeded its `controller_mutation_rate`.
+    Throttled {
+        /// How long the client must wait.
+        time: Duration,
+        response: Box<Response>,
+    },
 }
 
 /// The periodic task that produced a decision.

@@ -11,7 +11,7 @@ use crate::draft::Draft;
 use crate::response::Refusal;
 
 /// The longest string that Kafka's clients decode.
-const MAX_STRING_BYTES: usize = i16::MAX as usize;
+pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
 /// The records of one request. Raft, the metadata log's segments and the feed to brokers take four times that.
 pub(crate) const MAX_ENTRY_BYTES: usize = MAX_RECORD_BYTES;
 /// All metadata together. Nodes receive snapshots of eight times that, which leaves space for the changes
@@ -55,7 +55,7 @@ impl SnapshotSize {
         if size > MAX_SNAPSHOT_BYTES && size > snapshot_len(image) {
             return refused(format!(
                 "The cluster's metadata would grow to {size} bytes; the limit is {MAX_SNAPSHOT_BYTES}. Delete \
-                 topics, configs, ACLs or credentials first."
+                 topics, configs, ACLs, credentials or quotas first."
             ));
         }
         self.0 = Some(size);
@@ -71,6 +71,7 @@ fn adds_metadata(record: &Record) -> bool {
             | Record::Config { value: Some(_), .. }
             | Record::Acl(_)
             | Record::ScramCredential { .. }
+            | Record::ClientQuota { value: Some(_), .. }
     )
 }
 

@@ -147,6 +147,7 @@ impl Draft<'_> {
         let configs = self.check_topic_configs(&topic.configs)?;
         let partitions =
             if topic.assignments.is_empty() { self.placed(&topic)? } else { self.assigned(&topic)? };
+        self.charge_mutations(partitions.len())?;
         let replication_factor = partitions.first().map_or(0, |state| state.replicas.len());
         let id = self.new_topic_id(request_id);
         let metadata = self.describe_new_topic(id, partitions.len(), replication_factor, &configs);

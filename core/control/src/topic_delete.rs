@@ -42,6 +42,10 @@ impl Draft<'_> {
                 continue;
             }
             let outcome = if twice { Err(duplicate(topic)) } else { self.find(topic) };
+            let outcome = outcome.and_then(|(id, name)| {
+                self.charge_mutations(self.image.partitions_of(Some(id)).count())?;
+                Ok((id, name))
+            });
             results.push(match outcome {
                 Ok((id, name)) => {
                     self.put(Record::RemoveTopic { id });

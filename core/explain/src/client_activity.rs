@@ -57,6 +57,33 @@ pub struct ClientActivity {
     pub rejected_writes: u64,
     /// The responses with an error, by the first error in each.
     pub errors: Vec<ClientError>,
+    /// The quotas that have throttled it in the last minute.
+    #[serde(default)]
+    pub throttled: Vec<Throttling>,
+}
+
+/// How one quota throttles a client.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Throttling {
+    /// The key, such as `producer_byte_rate`.
+    pub quota: String,
+    /// Its value.
+    pub limit: String,
+    /// The entity that it is set for.
+    pub entity: String,
+    /// The number of throttled requests.
+    pub count: u64,
+    /// The throttle time of the last one.
+    pub throttle_time_ms: u64,
+    /// The time since that ended.
+    pub ms_ago: u64,
+}
+
+impl fmt::Display for Throttling {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Throttling { quota, limit, entity, throttle_time_ms, .. } = self;
+        write!(f, "exceeds {quota}={limit} of {entity}, and was last throttled for {throttle_time_ms} ms")
+    }
 }
 
 /// Amounts of traffic.
@@ -195,6 +222,13 @@ impl ClientActivity {
                 None => self.errors.push(error),
             }
         }
+        for throttling in other.throttled {
+            match self.throttled.iter_mut().find(|it| it.quota == throttling.quota) {
+                Some(it) if it.ms_ago <= throttling.ms_ago => it.count += throttling.count,
+                Some(it) => *it = Throttling { count: it.count + throttling.count, ..throttling },
+                None => self.throttled.push(throttling),
+            }
+        }
     }
 
     /// `transactional` are the topics that any client writes to in transactions.
@@ -248,7 +282,14 @@ impl ClientActivity {
             ),
         ];
         let applying = warnings.into_iter().filter(|(applies, ..)| *applies);
-        applying.map(|(_, code, text)| ClientWarning { code: code.to_owned(), text }).collect()
+        let throttled = self
+            .throttled
+            .iter()
+            .map(|it| (true, "throttled", format!("{it}: raise the quota or slow down")));
+        applying
+            .chain(throttled)
+            .map(|(_, code, text)| ClientWarning { code: code.to_owned(), text })
+            .collect()
     }
 }
 
@@ -297,6 +338,15 @@ mod tests {
         let transactional =
             ClientActivity { transactional_ids: ["t".to_owned()].into(), ..producer(-1, true) };
         assert_eq!(codes(vec![("a", consumer), ("b", transactional)])[0], ["read_uncommitted"]);
+    }
+
+    #[test]
+    fn a_quota_that_throttles_on_several_brokers_is_one_warning() {
+        let by = |quota: &str| ClientActivity {
+            throttled: vec![Throttling { quota: quota.to_owned(), ..Default::default() }],
+            ..Default::default()
+        };
+        assert_eq!(codes(vec![("a", by("x")), ("a", by("x")), ("a", by("y"))]), [["throttled"; 2]]);
     }
 
     #[test]

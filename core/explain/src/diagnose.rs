@@ -29,7 +29,8 @@ const CHECKS: [Check; 8] = [
 pub fn diagnose(query: &PartitionQuery, reports: &[NodeReport]) -> Explanation {
     let view = ClusterView::of(query, reports);
     let verdict = view.frame().or_else(|| view.topic()).or_else(|| view.obstacle());
-    let verdict = verdict.or_else(|| view.failed_writes()).unwrap_or_else(|| view.fine());
+    let verdict =
+        verdict.or_else(|| view.failed_writes()).or_else(|| view.throttled()).unwrap_or_else(|| view.fine());
     Explanation {
         cause: verdict.cause,
         outcome: verdict.outcome,
@@ -353,6 +354,17 @@ impl ClusterView<'_> {
         let text =
             format!("{latest} Replication is not the cause: another write to {} can succeed.", self.at());
         Some(Verdict::accepted(Cause::ClientWritesFail, None, text))
+    }
+
+    /// Reports a real producer that the partition's leader throttles.
+    fn throttled(&self) -> Option<Verdict> {
+        let all = &self.leading()?.0.throttled_producers;
+        let (client_id, throttling) = all.iter().min_by_key(|(_, it)| it.ms_ago)?;
+        let text = format!(
+            "Client {client_id:?} {throttling}. Replication is not the cause: another client's write to {} succeeds.",
+            self.at()
+        );
+        Some(Verdict::accepted(Cause::ClientThrottled, None, text))
     }
 
     fn fine(&self) -> Verdict {

@@ -73,6 +73,8 @@ pub enum Cause {
     DiskFull,
     /// The partition accepts writes, but those of a real client are rejected.
     ClientWritesFail,
+    /// The partition accepts writes, but a quota throttles a real producer of the topic.
+    ClientThrottled,
 }
 
 /// The predicted outcome of a write.

@@ -105,6 +105,9 @@ impl Image {
                 self.next_producer_id = *next;
             }
             Record::NoOp => {}
+            Record::ClientQuota { entity, kind, value } => {
+                Arc::make_mut(&mut self.client_quotas).set(entity, *kind, *value);
+            }
             Record::ClearElr { topic } => self.clear_elr(offset, *topic, delta)?,
             Record::Acl(acl) => Arc::make_mut(&mut self.acls).insert(acl.clone()),
             Record::RemoveAcl(acl) => Arc::make_mut(&mut self.acls).remove(acl),

@@ -95,6 +95,7 @@ fn payload(record: &Record) -> Vec<u8> {
         Record::FeatureLevel { name, level } => bytes_of(&(name, level)),
         Record::ProducerIds { broker, epoch, next } => bytes_of(&(broker, epoch, next)),
         Record::NoOp => Vec::new(),
+        Record::ClientQuota { entity, kind, value } => bytes_of(&(entity, kind, value)),
         Record::ClearElr { topic } => bytes_of(topic),
         Record::Acl(acl) | Record::RemoveAcl(acl) => bytes_of(acl),
         Record::ScramCredential { user, mechanism, credential } => bytes_of(&(user, mechanism, credential)),
@@ -129,7 +130,7 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
     let known = type_name_of(number);
     let name = known.unwrap_or("of an unknown kind");
     let unknown = CodecError::UnknownType { number, name, position };
-    if !matches!(number, 0..=5 | 9 | 11 | 12 | 15 | 17..=20 | 22 | 28) {
+    if !matches!(number, 0..=5 | 9 | 11 | 12 | 14 | 15 | 17..=20 | 22 | 28) {
         return Err(unknown);
     }
     if version != VERSION {
@@ -165,6 +166,10 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
             let (name, level) = value::<(String, u16)>(payload).ok_or(damaged)?;
             Record::FeatureLevel { name, level }
         }
+        14 => {
+            let (entity, kind, value) = value(payload).ok_or(damaged)?;
+            Record::ClientQuota { entity, kind, value }
+        }
         15 => {
             let (broker, epoch, next) =
                 value::<(BrokerId, BrokerEpoch, ProducerId)>(payload).ok_or(damaged)?;
@@ -197,11 +202,11 @@ mod tests {
     #[test]
     fn an_unknown_type_is_named() {
         let mut bytes = BytesMut::new();
-        bytes.put_u16(14);
+        bytes.put_u16(10);
         bytes.put_u8(1);
         bytes.put_u32(0);
         let error = decode_records(&bytes.freeze()).unwrap_err();
-        assert!(error.to_string().contains("ClientQuotaRecord (type 14)"), "{error}");
+        assert!(error.to_string().contains("DelegationTokenRecord (type 10)"), "{error}");
         let error = decode_records(&Bytes::from_static(&[9, 9, 1, 0, 0, 0, 0])).unwrap_err();
         assert!(error.to_string().contains("type 2313"), "{error}");
     }

@@ -13,6 +13,7 @@ use crate::authorizer::Acls;
 use crate::broker::BrokerRegistration;
 use crate::error::Violation;
 use crate::partition::PartitionState;
+use crate::quota::ClientQuotas;
 use crate::record::{ConfigResource, ELIGIBLE_LEADER_REPLICAS};
 
 /// The position of an entry in the metadata log.
@@ -46,6 +47,7 @@ pub struct Image {
     pub(crate) next_producer_id: ProducerId,
     pub(crate) acls: Arc<Acls>,
     pub(crate) scram_users: Arc<BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>>,
+    pub(crate) client_quotas: Arc<ClientQuotas>,
 }
 
 impl Image {
@@ -62,6 +64,7 @@ impl Image {
             next_producer_id: ProducerId(0),
             acls: Arc::default(),
             scram_users: Arc::default(),
+            client_quotas: Arc::default(),
         }
     }
 
@@ -197,6 +200,11 @@ impl Image {
     /// Returns a user's credential for one mechanism.
     pub fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         self.scram_users.get(user)?.get(&mechanism)
+    }
+
+    /// Returns the client quotas. Images share the allocation until a quota changes.
+    pub fn client_quotas(&self) -> &Arc<ClientQuotas> {
+        &self.client_quotas
     }
 
     /// Checks the invariants of the entire image (docs/invariants.md, M2): every partition is valid, and no

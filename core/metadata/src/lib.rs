@@ -16,6 +16,7 @@ mod error;
 mod image;
 mod partition;
 mod plan;
+pub mod quota;
 mod record;
 mod snapshot;
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::broker::Listener;
 use crate::partition::{PartitionChange, PartitionState};
+use crate::quota::{QuotaEntity, QuotaType, QuotaValue};
 
 /// Feature: the version of the metadata format.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -137,6 +138,12 @@ pub enum Record {
         /// The mechanism that the credential is for.
         mechanism: ScramMechanism,
     },
+    /// Sets a client quota, or removes it where `value` is absent.
+    ClientQuota {
+        entity: QuotaEntity,
+        kind: QuotaType,
+        value: Option<QuotaValue>,
+    },
 }
 
 impl Record {
@@ -152,6 +159,7 @@ impl Record {
             Record::RemoveTopic { .. } => 9,
             Record::ScramCredential { .. } => 11,
             Record::FeatureLevel { .. } => 12,
+            Record::ClientQuota { .. } => 14,
             Record::ProducerIds { .. } => 15,
             Record::BrokerChange(_) => 17,
             Record::Acl(_) => 18,
@@ -189,6 +197,7 @@ impl Record {
             | Record::RemoveAcl(_)
             | Record::ScramCredential { .. }
             | Record::RemoveScramCredential { .. }
+            | Record::ClientQuota { .. }
             | Record::NoOp => None,
         }
     }

@@ -135,6 +135,11 @@ fn for_each_record(image: &Image, mut visit: impl FnMut(Record)) {
         });
     }
     image.acls().iter().cloned().map(Record::Acl).for_each(&mut visit);
+    for (entity, values) in image.client_quotas().iter() {
+        for (kind, value) in values {
+            visit(Record::ClientQuota { entity: entity.clone(), kind: *kind, value: Some(*value) });
+        }
+    }
     for (user, credentials) in image.scram_users() {
         for (mechanism, credential) in credentials.clone() {
             visit(Record::ScramCredential { user: user.clone(), mechanism, credential });

@@ -2,6 +2,7 @@
 //! rejected.
 
 use bytes::Bytes;
+use minikafka_metadata::quota::{EntityName, QuotaEntity, QuotaType, QuotaValue};
 use minikafka_metadata::{
     ApplyError, BrokerChange, ConfigResource, Delta, Image, Listener, PartitionChange, PartitionState,
     Position, Record, Recovery, RegisterBroker, SnapshotError, Violation, decode_records, decode_snapshot,
@@ -57,6 +58,8 @@ fn records_for(image: &Image, offset: i64, choice: u8, a: u32, b: u32) -> Vec<Re
     let topic = topics.get(a as usize % topics.len().max(1)).copied();
     let (user, mechanism) = (format!("u{}", a % 2), ScramMechanism::VALUES[b as usize % 2]);
     let acl = Acl::allow(&format!("User:{user}"), Operation::Read, ResourceType::Topic, &(b % 2).to_string());
+    let entity = QuotaEntity { user: EntityName::Named(user.clone()), client_id: EntityName::Default };
+    let quota = |value| Record::ClientQuota { entity, kind: QuotaType::ALL[b as usize % 4], value };
     match (choice % 10, topic) {
         (0, _) => vec![register(1 + (a % BROKERS as u32) as i32, offset)],
         (1 | 2, _) => {
@@ -93,9 +96,15 @@ fn records_for(image: &Image, offset: i64, choice: u8, a: u32, b: u32) -> Vec<Re
         (6, _) => {
             let credential =
                 ScramCredential { salt: vec![1], stored_key: vec![2], server_key: vec![3], iterations: a };
-            vec![Record::Acl(acl), Record::ScramCredential { user, mechanism, credential }]
+            vec![
+                Record::Acl(acl),
+                Record::ScramCredential { user, mechanism, credential },
+                quota(Some(QuotaValue(f64::from(a) + 0.5))),
+            ]
         }
-        (7, _) => vec![Record::RemoveAcl(acl), Record::RemoveScramCredential { user, mechanism }],
+        (7, _) => {
+            vec![Record::RemoveAcl(acl), Record::RemoveScramCredential { user, mechanism }, quota(None)]
+        }
         (_, Some(id)) => {
             let tp = TopicPartition { topic: id, partition: PartitionIndex(0) };
             let before = image.partition(tp).expect("every topic has a partition 0");

@@ -189,7 +189,7 @@ apis! {
     DescribeConfigs = 32, 1-4, flexible(4+), served,
         describe_configs::DescribeConfigsRequest => DescribeConfigsResponse;
     AlterConfigs = 33, 0-2, flexible(2+), served, alter_configs::AlterConfigsRequest => AlterConfigsResponse;
-    AlterReplicaLogDirs = 34, 1-2, flexible(2+), later,
+    AlterReplicaLogDirs = 34, 1-2, flexible(2+), served,
         alter_replica_log_dirs::AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
     DescribeLogDirs = 35, 1-5, flexible(2+), served,
         describe_log_dirs::DescribeLogDirsRequest => DescribeLogDirsResponse;
@@ -197,13 +197,13 @@ apis! {
         sasl_authenticate::SaslAuthenticateRequest => SaslAuthenticateResponse;
     CreatePartitions = 37, 0-3, flexible(2+), served,
         create_partitions::CreatePartitionsRequest => CreatePartitionsResponse;
-    CreateDelegationToken = 38, 1-3, flexible(2+), later,
+    CreateDelegationToken = 38, 1-3, flexible(2+), served,
         create_delegation_token::CreateDelegationTokenRequest => CreateDelegationTokenResponse;
-    RenewDelegationToken = 39, 1-2, flexible(2+), later,
+    RenewDelegationToken = 39, 1-2, flexible(2+), served,
         renew_delegation_token::RenewDelegationTokenRequest => RenewDelegationTokenResponse;
-    ExpireDelegationToken = 40, 1-2, flexible(2+), later,
+    ExpireDelegationToken = 40, 1-2, flexible(2+), served,
         expire_delegation_token::ExpireDelegationTokenRequest => ExpireDelegationTokenResponse;
-    DescribeDelegationToken = 41, 1-3, flexible(2+), later,
+    DescribeDelegationToken = 41, 1-3, flexible(2+), served,
         describe_delegation_token::DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
     DeleteGroups = 42, 0-3, flexible(2+), served, delete_groups::DeleteGroupsRequest => DeleteGroupsResponse;
     ElectLeaders = 43, 0-2, flexible(2+), served, elect_leaders::ElectLeadersRequest => ElectLeadersResponse;
@@ -214,9 +214,9 @@ apis! {
     ListPartitionReassignments = 46, 0-0, flexible(0+), served,
         list_partition_reassignments::ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
     OffsetDelete = 47, 0-0, flexible(), served, offset_delete::OffsetDeleteRequest => OffsetDeleteResponse;
-    DescribeClientQuotas = 48, 0-1, flexible(1+), later,
+    DescribeClientQuotas = 48, 0-1, flexible(1+), served,
         describe_client_quotas::DescribeClientQuotasRequest => DescribeClientQuotasResponse;
-    AlterClientQuotas = 49, 0-1, flexible(1+), later,
+    AlterClientQuotas = 49, 0-1, flexible(1+), served,
         alter_client_quotas::AlterClientQuotasRequest => AlterClientQuotasResponse;
     DescribeUserScramCredentials = 50, 0-0, flexible(0+), served,
         describe_user_scram_credentials::DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;

@@ -14,16 +14,40 @@ pub struct Frame {
     next: usize,
     len: usize,
     error_code: i16,
+    /// The position and the value of `ThrottleTimeMs`.
+    throttle_time: Option<(u32, i32)>,
 }
 
 impl Frame {
     pub(crate) fn new(chunks: Vec<Bytes>) -> Frame {
         let len = chunks.iter().map(Bytes::len).sum();
-        Frame { chunks, next: 0, len, error_code: 0 }
+        Frame { chunks, next: 0, len, error_code: 0, throttle_time: None }
     }
 
-    pub(crate) fn with_error_code(self, error_code: i16) -> Frame {
-        Frame { error_code, ..self }
+    pub(crate) fn with_notes(self, error_code: i16, throttle_time: Option<(u32, i32)>) -> Frame {
+        Frame { error_code, throttle_time, ..self }
+    }
+
+    /// The throttle time of an encoded response, or 0 if its version has none.
+    pub fn throttle_time_ms(&self) -> i32 {
+        self.throttle_time.map_or(0, |(_, ms)| ms)
+    }
+
+    /// Replaces the throttle time of an encoded response, if its version has one. No records are copied.
+    /// Nothing of the frame may have been consumed.
+    pub fn set_throttle_time_ms(&mut self, ms: i32) {
+        let Some((position, value)) = &mut self.throttle_time else { return };
+        *value = ms;
+        let mut at = *position as usize;
+        for chunk in &mut self.chunks {
+            if at < chunk.len() {
+                let mut changed = BytesMut::from(std::mem::take(chunk));
+                changed[at..at + 4].copy_from_slice(&ms.to_be_bytes());
+                *chunk = changed.freeze();
+                return;
+            }
+            at -= chunk.len();
+        }
     }
 
     /// The first error in an encoded response, at any depth.

@@ -46,8 +46,11 @@ macro_rules! maybe {
     };
 }
 
-/// Passes the value of an error field to the writer, and ignores other fields.
-macro_rules! note_error {
+/// Tells the writer about an error code or a throttle time that follows, and ignores other fields.
+macro_rules! note_field {
+    (throttle_time_ms, $value:expr, $to:ident) => {
+        $to.note_throttle_time($value)
+    };
     (error_code, $value:expr, $to:ident) => {
         $to.note_error($value)
     };
@@ -124,7 +127,7 @@ macro_rules! wire_structs {
                     const TAG: Option<u32> = maybe!($($tag)?);
                     if versions!($($versions)+).contains(version) {
                         if TAG.is_none() {
-                            note_error!($field, self.$field, to);
+                            note_field!($field, self.$field, to);
                             self.$field.write(to, versions!($($($null)+)?).contains(version));
                         } else {
                             let unset: $type = default_value!($($($default)+)?);

@@ -29,6 +29,8 @@ pub struct Writer {
     failure: Option<WireError>,
     /// The first error code other than NONE in the message.
     error_code: i16,
+    /// The position and the value of `ThrottleTimeMs`.
+    throttle_time: Option<(u32, i32)>,
 }
 
 impl Writer {
@@ -46,6 +48,7 @@ impl Writer {
             in_tag: false,
             failure: None,
             error_code: 0,
+            throttle_time: None,
         }
     }
 
@@ -53,6 +56,10 @@ impl Writer {
         if self.error_code == 0 {
             self.error_code = code;
         }
+    }
+
+    pub(crate) fn note_throttle_time(&mut self, ms: i32) {
+        self.throttle_time = Some((self.position() as u32, ms));
     }
 
     /// Returns what `write` writes as one buffer, without a length prefix.
@@ -211,7 +218,7 @@ impl Writer {
         self.head[..4].copy_from_slice(&(len as i32).to_be_bytes());
         let head = self.head.freeze();
         if self.slices.is_empty() {
-            return Ok(Frame::new(vec![head]).with_error_code(self.error_code));
+            return Ok(Frame::new(vec![head]).with_notes(self.error_code, self.throttle_time));
         }
         let mut chunks = Vec::with_capacity(self.slices.len() * 2 + 1);
         let mut from = 0;
@@ -225,6 +232,6 @@ impl Writer {
         if from < head.len() {
             chunks.push(head.slice(from..));
         }
-        Ok(Frame::new(chunks).with_error_code(self.error_code))
+        Ok(Frame::new(chunks).with_notes(self.error_code, self.throttle_time))
     }
 }

@@ -172,9 +172,12 @@ pub struct AdminRequest {
     pub caller: ::core::option::Option<Caller>,
     #[prost(int64, tag = "2")]
     pub timeout_ms: i64,
+    /// whose controller_mutation_rate applies
+    #[prost(message, optional, tag = "3")]
+    pub client: ::core::option::Option<QuotaClient>,
     #[prost(
         oneof = "admin_request::Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
     )]
     pub command: ::core::option::Option<admin_request::Command>,
 }
@@ -210,12 +213,26 @@ pub mod admin_request {
         DeleteAcls(super::DeleteAcls),
         #[prost(message, tag = "23")]
         AlterScramCredentials(super::AlterScramCredentials),
+        #[prost(message, tag = "24")]
+        AlterClientQuotas(super::AlterClientQuotas),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaClient {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// it understands THROTTLING_QUOTA_EXCEEDED
+    #[prost(bool, tag = "3")]
+    pub strict: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdminResponse {
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<Status>,
+    #[prost(int32, tag = "2")]
+    pub throttle_time_ms: i32,
     #[prost(oneof = "admin_response::Answer", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
     pub answer: ::core::option::Option<admin_response::Answer>,
 }
@@ -603,6 +620,36 @@ pub struct ScramChange {
 pub struct AlterScramCredentials {
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<ScramChange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaComponent {
+    #[prost(string, tag = "1")]
+    pub entity_type: ::prost::alloc::string::String,
+    /// absent: the default
+    #[prost(string, optional, tag = "2")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotaOp {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// absent: remove the quota
+    #[prost(double, optional, tag = "2")]
+    pub value: ::core::option::Option<f64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotaAlteration {
+    #[prost(message, repeated, tag = "1")]
+    pub entity: ::prost::alloc::vec::Vec<QuotaComponent>,
+    #[prost(message, repeated, tag = "2")]
+    pub ops: ::prost::alloc::vec::Vec<QuotaOp>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterClientQuotas {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<QuotaAlteration>,
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
 }
 /// The request headers `last-term` and `last-checksum` describe the entry before from_offset. If the quorum
 /// does not have that entry, the feed is refused with OFFSET_OUT_OF_RANGE.

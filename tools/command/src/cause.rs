@@ -22,8 +22,16 @@ struct Finding {
 impl Finding {
     fn is_problem(&self) -> bool {
         // The loss of a minority of the controllers makes no command fail, nor do another client's writes.
-        !["nothing", "unknown", "group_empty", "controller_silent", "internal_topic", "client_writes_fail"]
-            .contains(&self.cause.as_str())
+        ![
+            "nothing",
+            "unknown",
+            "group_empty",
+            "controller_silent",
+            "internal_topic",
+            "client_writes_fail",
+            "client_throttled",
+        ]
+        .contains(&self.cause.as_str())
     }
 }
 

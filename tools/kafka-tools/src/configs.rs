@@ -9,9 +9,9 @@ use minikafka_model::BrokerId;
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
 use crate::java::{Exception, hash_order};
 use crate::options::{Opt, ParsedOptions, flag, value};
+use crate::quota_configs::{self, Selection};
 use crate::tool::{Stop, check_conflicts, err, finish, help_or_version, out};
 use crate::topic_filter::find;
-use crate::user_configs;
 
 const OPTIONS: &[Opt] = &[
     value("add-config", "String", "Configs to set: k1=v1,k2=[v1,v2]."),
@@ -114,18 +114,46 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
         return terse(NO_KAFKA_CONTROLLER);
     }
     let settings = Settings::admin(args, "adminclient-1")?.limit(LIMIT);
+    let selection = selection(args);
     if args.has("describe") {
         block_on(async {
             let admin = settings.admin_client()?.admin();
+            if selection.has_quotas() {
+                return quota_configs::describe(&admin, &selection).await;
+            }
             describe(&admin, &entity, args.has("all")).await.map_err(Stop::Thrown)
         })
     } else {
         let changes = changes(args)?;
         block_on(async {
             let admin = settings.admin_client()?.admin();
-            alter(&admin, &entity, &changes).await.map_err(Stop::Thrown)
+            if selection.has_quotas() {
+                quota_configs::alter(&admin, &selection, &changes).await?;
+            } else {
+                alter(&admin, &entity, &changes).await?;
+            }
+            match (selection.kinds[0], selection.names.first().copied().unwrap_or_default()) {
+                (kind, "") => {
+                    out(format_args!("Completed updating default config for {kind} in the cluster."))
+                }
+                (kind, name) => {
+                    out(format_args!("Completed updating config for {} {name}.", kind.trim_end_matches('s')))
+                }
+            }
+            Ok(())
         })
     }
+}
+
+/// Pairs the entity types with their names. Shorthands come first, because each of them has a name.
+fn selection(args: &ParsedOptions) -> Selection<'_> {
+    let named = TYPES.iter().filter_map(|(kind, one, _)| Some((*kind, *args.values(one).first()?)));
+    let defaults = TYPES.iter().filter(|(.., all)| all.is_some_and(|all| args.has(all)));
+    let (mut kinds, mut names): (Vec<_>, Vec<_>) =
+        named.chain(defaults.map(|(kind, ..)| (*kind, ""))).unzip();
+    kinds.extend(args.values("entity-type"));
+    names.extend(args.values_in_order(&["entity-name", "entity-default"]));
+    Selection { kinds, names }
 }
 
 /// Reads the entity from `--entity-type` and `--entity-name`, or from a shorthand such as `--topic`.
@@ -292,18 +320,10 @@ async fn alter(
 ) -> Result<(), Exception> {
     let name = entity.name.unwrap_or_default();
     let altered = match entity.kind {
-        "users" => return user_configs::alter(admin, name, changes).await,
         "groups" => admin.alter_group_configs(name, changes, false).await,
         _ => admin.alter_configs(&entity.resource(name)?, changes, false).await,
     };
-    altered.map_err(|error| Exception::of_call("incrementalAlterConfigs", &error).in_a_future())?;
-    if name.is_empty() {
-        out(format_args!("Completed updating default config for {} in the cluster.", entity.kind));
-    } else {
-        let kind = entity.kind.trim_end_matches('s');
-        out(format_args!("Completed updating config for {kind} {name}."));
-    }
-    Ok(())
+    altered.map_err(|error| Exception::of_call("incrementalAlterConfigs", &error).in_a_future())
 }
 
 async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), Exception> {
@@ -330,9 +350,6 @@ async fn describe(admin: &Admin, entity: &Entity<'_>, all: bool) -> Result<(), E
             groups.dedup();
             groups
         }
-        "users" if !entity.default => return user_configs::describe(admin, entity.name).await,
-        // Quotas are not supported, so there is nothing to list.
-        "users" | "clients" | "ips" => return Ok(()),
         _ => Vec::new(),
     };
     match entity.name.filter(|name| !name.is_empty()) {

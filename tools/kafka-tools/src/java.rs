@@ -195,6 +195,17 @@ pub(crate) fn number_format(text: &str) -> Exception {
     Exception::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
 }
 
+/// Formats a finite number as `Double.toString` does.
+pub(crate) fn double(value: f64) -> String {
+    let text = if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+        value.to_string()
+    } else {
+        format!("{value:E}")
+    };
+    let (digits, exponent) = text.split_at(text.find('E').unwrap_or(text.len()));
+    format!("{digits}{}{exponent}", if digits.contains('.') { "" } else { ".0" })
+}
+
 /// Java's decoder ignores trailing bits.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
@@ -263,6 +274,12 @@ mod tests {
             "java.util.concurrent.ExecutionException: org.apache.kafka.common.errors.TimeoutException: The \
              request timed out."
         );
+    }
+
+    #[test]
+    fn doubles_are_formatted_as_in_java() {
+        let texts = [1024.0, 0.5, 9_999_999.0, 1e7, 10_485_760.0, 1e-4].map(double);
+        assert_eq!(texts, ["1024.0", "0.5", "9999999.0", "1.0E7", "1.048576E7", "1.0E-4"]);
     }
 
     #[test]

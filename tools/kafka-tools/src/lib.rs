@@ -24,6 +24,7 @@ mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
 mod options;
+mod quota_configs;
 mod reassign_partitions;
 mod subcommands;
 mod tool;

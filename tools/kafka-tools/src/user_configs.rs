@@ -1,4 +1,4 @@
-//! `kafka-configs.sh --entity-type users`, which manages SCRAM credentials.
+//! The SCRAM credentials of `kafka-configs.sh --entity-type users`.
 
 use minikafka_client::{Admin, ConfigChange};
 use minikafka_model::scram::{PasswordSpec, ScramMechanism};
@@ -14,10 +14,8 @@ pub(crate) async fn alter(
 ) -> Result<(), Exception> {
     let mut parsed = Vec::new();
     for (key, change) in changes {
-        let only_scram =
-            "A user has only the configs SCRAM-SHA-256 and SCRAM-SHA-512. Quotas are not supported.";
-        let mechanism =
-            ScramMechanism::from_name(key).ok_or_else(|| Exception::illegal_argument(only_scram))?;
+        let unknown = || Exception::illegal_argument(format!("Unknown SCRAM mechanism {key}"));
+        let mechanism = ScramMechanism::from_name(key).ok_or_else(unknown)?;
         let invalid =
             |problem| Exception::illegal_argument(format!("Invalid credential property {key}: {problem}"));
         let spec = match change {
@@ -36,7 +34,6 @@ pub(crate) async fn alter(
         };
         result.map_err(|error| Exception::of_call("alterUserScramCredentials", &error).in_a_future())?;
     }
-    out(format_args!("Completed updating config for user {user}."));
     Ok(())
 }
 

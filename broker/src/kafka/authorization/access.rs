@@ -117,6 +117,16 @@ impl Access {
         if self.allows_cluster(Operation::Create) { Ok(()) } else { self.topic(Operation::Create, name) }
     }
 
+    /// Requires `CreateTokens` on the principal that would own a delegation token.
+    pub(crate) fn create_tokens(&self, owner: &str) -> Result<(), ErrorCode> {
+        self.check(
+            Operation::CreateTokens,
+            ResourceType::User,
+            owner,
+            ErrorCode::DelegationTokenAuthorizationFailed,
+        )
+    }
+
     /// Narrows an authorized-operations field to the client's own, if the handler has set it (KIP-430).
     pub(super) fn narrow(&self, field: &mut i32, kind: ResourceType, name: &str) {
         if *field != i32::MIN {

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use minikafka_model::ErrorCode;
-use minikafka_model::acl::Operation::{Alter, Describe, DescribeConfigs, Read};
+use minikafka_model::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read};
 use minikafka_model::acl::{CLUSTER_NAME, ResourceType};
 use minikafka_wire::{
-    alter_partition_reassignments, alter_user_scram_credentials, api_versions, create_acls, delete_acls,
-    describe_acls, describe_cluster, describe_log_dirs, describe_quorum, describe_user_scram_credentials,
-    diagnostics, elect_leaders, list_config_resources, list_partition_reassignments, sasl_authenticate,
+    alter_client_quotas, alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials,
+    api_versions, create_acls, create_delegation_token, delete_acls, describe_acls, describe_client_quotas,
+    describe_cluster, describe_delegation_token, describe_log_dirs, describe_quorum,
+    describe_user_scram_credentials, diagnostics, elect_leaders, expire_delegation_token,
+    list_config_resources, list_partition_reassignments, renew_delegation_token, sasl_authenticate,
     sasl_handshake, unregister_broker, update_features,
 };
 
@@ -162,4 +164,54 @@ impl Authorize for alter_user_scram_credentials::AlterUserScramCredentialsReques
             response.results = users.into_iter().map(failed).collect();
         })
     }
+}
+
+impl Authorize for describe_client_quotas::DescribeClientQuotasRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        Verdict::require(access.cluster(DescribeConfigs), |response: &mut Self::Response, code| {
+            (response.error_code, response.entries) = (code, None);
+        })
+    }
+}
+
+impl Authorize for alter_client_quotas::AlterClientQuotasRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        use alter_client_quotas::{Entry, EntryResult};
+        Verdict::require(access.cluster(AlterConfigs), |response: &mut Self::Response, error_code| {
+            let failed =
+                |it: Entry| EntryResult { error_code, error_message: message(error_code), entity: it.entity };
+            response.entries = self.entries.drain(..).map(failed).collect();
+        })
+    }
+}
+
+impl Authorize for alter_replica_log_dirs::AlterReplicaLogDirsRequest {
+    fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
+        use alter_replica_log_dirs::{PartitionResult, TopicResult};
+        Verdict::require(access.cluster(Alter), |response: &mut Self::Response, error_code| {
+            let failed = |partition_index| PartitionResult { partition_index, error_code };
+            for it in self.dirs.drain(..).flat_map(|dir| dir.topics) {
+                let partitions = it.partitions.into_iter().map(failed).collect();
+                response.results.push(TopicResult { topic_name: it.name, partitions });
+            }
+        })
+    }
+}
+
+/// Declares requests that always fail, because there are no delegation tokens. The handler picks the error.
+macro_rules! about_tokens {
+    ($($request:ty;)*) => {$(
+        impl Authorize for $request {
+            fn authorize(&mut self, _: &Access) -> Verdict<Self::Response> {
+                Verdict::Allow
+            }
+        }
+    )*};
+}
+
+about_tokens! {
+    create_delegation_token::CreateDelegationTokenRequest;
+    describe_delegation_token::DescribeDelegationTokenRequest;
+    expire_delegation_token::ExpireDelegationTokenRequest;
+    renew_delegation_token::RenewDelegationTokenRequest;
 }

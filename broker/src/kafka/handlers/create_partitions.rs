@@ -29,22 +29,23 @@ pub(crate) async fn handle(
         topics: request.topics.into_iter().map(to_grow).collect(),
         validate_only: request.validate_only,
     };
-    let results = match forwarder.forward_with_retry(command, None, request.timeout_ms).await {
-        Ok(Forwarded { response, resent }) => {
-            let topic_result = |it: TopicOutcome| match of_item(it.outcome) {
-                // The topic had too few partitions before the first attempt, and has the count now.
-                (ErrorCode::InvalidPartitions, Some(why))
-                    if resent && growing.get(&it.topic) == Some(&why) =>
-                {
-                    result(it.topic, (ErrorCode::None, None))
-                }
-                outcome => result(it.topic, outcome),
-            };
-            response.topics.into_iter().map(topic_result).collect()
-        }
-        Err(error) => names.into_iter().map(|name| result(name, api_error(&error))).collect(),
-    };
-    CreatePartitionsResponse { results, ..CreatePartitionsResponse::default() }
+    let (results, throttle_time_ms) =
+        match forwarder.forward_with_retry(command, None, request.timeout_ms).await {
+            Ok(Forwarded { response, resent, throttle_time_ms }) => {
+                let topic_result = |it: TopicOutcome| match of_item(it.outcome) {
+                    // The topic had too few partitions before the first attempt, and has the count now.
+                    (ErrorCode::InvalidPartitions, Some(why))
+                        if resent && growing.get(&it.topic) == Some(&why) =>
+                    {
+                        result(it.topic, (ErrorCode::None, None))
+                    }
+                    outcome => result(it.topic, outcome),
+                };
+                (response.topics.into_iter().map(topic_result).collect(), throttle_time_ms)
+            }
+            Err(error) => (names.into_iter().map(|name| result(name, api_error(&error))).collect(), 0),
+        };
+    CreatePartitionsResponse { results, throttle_time_ms }
 }
 
 /// Whether the controller would accept the new partition count, going by `image`.

@@ -11,7 +11,7 @@ use minikafka_wire::create_topics::{
 
 use super::config_warnings::{MIN_ISR, warn_for_topic};
 use super::outcome::{api_error, code_of};
-use crate::controller_link::Forwarder;
+use crate::controller_link::{Forwarded, Forwarder};
 
 /// Rejects duplicate topic names and forwards the rest.
 pub(crate) async fn handle(request: CreateTopicsRequest, forwarder: Forwarder) -> CreateTopicsResponse {
@@ -26,13 +26,13 @@ pub(crate) async fn handle(request: CreateTopicsRequest, forwarder: Forwarder) -
         .collect();
     let wanted: Vec<&CreatableTopic> =
         request.topics.iter().filter(|topic| count.get(topic.name.as_str()) == Some(&1)).collect();
-    if !wanted.is_empty() {
-        results.extend(forwarded(&wanted, &request, &forwarder).await);
-    }
+    let (created, throttle_time_ms) =
+        if wanted.is_empty() { Default::default() } else { forwarded(&wanted, &request, &forwarder).await };
+    results.extend(created);
     if !request.validate_only {
         results.iter().for_each(log_warnings);
     }
-    CreateTopicsResponse { topics: results, ..CreateTopicsResponse::default() }
+    CreateTopicsResponse { topics: results, throttle_time_ms }
 }
 
 /// Checks the topic's own settings, and `min.insync.replicas` even if it is inherited.
@@ -45,20 +45,23 @@ fn log_warnings(topic: &TopicResult) {
     }
 }
 
+/// Returns the results and the throttle time.
 async fn forwarded(
     wanted: &[&CreatableTopic],
     request: &CreateTopicsRequest,
     forwarder: &Forwarder,
-) -> Vec<TopicResult> {
+) -> (Vec<TopicResult>, i32) {
     let command = CreateTopics {
         topics: wanted.iter().map(|topic| to_create(topic)).collect(),
         validate_only: request.validate_only,
     };
-    match forwarder.forward(command, request.timeout_ms).await {
-        Ok(response) => response.topics.into_iter().map(created).collect(),
+    match forwarder.forward_with_retry(command, None, request.timeout_ms).await {
+        Ok(Forwarded { response, throttle_time_ms, .. }) => {
+            (response.topics.into_iter().map(created).collect(), throttle_time_ms)
+        }
         Err(error) => {
             let (code, message) = api_error(&error);
-            wanted.iter().map(|topic| failed(&topic.name, code, message.clone())).collect()
+            (wanted.iter().map(|topic| failed(&topic.name, code, message.clone())).collect(), 0)
         }
     }
 }

@@ -25,8 +25,8 @@ pub(crate) async fn handle(
         name: topic.name,
     });
     let topics: Vec<DeleteTopic> = by_name.chain(either).collect();
-    let responses = if topics.is_empty() {
-        Vec::new()
+    let (responses, throttle_time_ms) = if topics.is_empty() {
+        (Vec::new(), 0)
     } else {
         match forward(&topics, &image, &forwarder, request.timeout_ms).await {
             Ok(results) => results,
@@ -38,14 +38,14 @@ pub(crate) async fn handle(
                     error_code: code.code(),
                     error_message: message.clone(),
                 };
-                topics.into_iter().map(failed).collect()
+                (topics.into_iter().map(failed).collect(), 0)
             }
         }
     };
-    DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() }
+    DeleteTopicsResponse { responses, throttle_time_ms }
 }
 
-/// Deletes the topics. `image` is the metadata from before the request.
+/// Deletes the topics, and returns the results and the throttle time. `image` is the metadata from before the request.
 ///
 /// Later attempts name each known topic by its id, which spares a topic that was created again after the
 /// first attempt took effect. To them, a known topic that is gone counts as deleted.
@@ -54,7 +54,7 @@ async fn forward(
     image: &Image,
     forwarder: &Forwarder,
     timeout_ms: i32,
-) -> Result<Vec<TopicResult>, ForwardError> {
+) -> Result<(Vec<TopicResult>, i32), ForwardError> {
     let mut known = BTreeMap::new();
     let by_id = topics.iter().map(|selector| {
         let topic = match (&selector.name, &selector.topic_id) {
@@ -68,7 +68,7 @@ async fn forward(
     });
     let retry = DeleteTopics { topics: by_id.collect() };
     let command = DeleteTopics { topics: topics.to_vec() };
-    let Forwarded { response, resent } =
+    let Forwarded { response, resent, throttle_time_ms } =
         forwarder.forward_with_retry(command, Some(retry), timeout_ms).await?;
     let mut results: Vec<TopicResult> = response.topics.into_iter().map(deleted).collect();
     for result in results.iter_mut().filter(|_| resent) {
@@ -78,7 +78,7 @@ async fn forward(
             (result.error_code, result.error_message) = (ErrorCode::None.code(), None);
         }
     }
-    Ok(results)
+    Ok((results, throttle_time_ms))
 }
 
 fn uuid(bytes: &[u8]) -> Uuid {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use minikafka_metadata::Image;
+use minikafka_metadata::quota::QuotaType;
 use minikafka_model::acl::Operation;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::Clock;
@@ -21,8 +22,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::diagnostics::Diagnostics;
 use crate::error_code::HasErrorCode;
 use crate::kafka::authorization::Access;
+use crate::kafka::client::Client;
 use crate::kafka::cluster_view::ClusterView;
 use crate::kafka::fetch_sessions::{Context, FetchSessions, RequestedPartition, by_topic};
+use crate::kafka::quota::Throttler;
 use crate::kafka::reply::{CloseReason, Reply, Responder};
 use crate::metadata_cache::MetadataCache;
 use crate::replica_manager::{ReadRequest, ReadResult, ReplicaManager};
@@ -64,6 +67,8 @@ struct Fetch {
     request: FetchRequest,
     context: Context,
     access: Option<Access>,
+    /// Set if the client has a `consumer_byte_rate`.
+    throttler: Option<Arc<Throttler>>,
     /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     follower: Option<BrokerId>,
 }
@@ -83,12 +88,13 @@ struct Round {
 
 /// Reads the partitions, waiting up to `max_wait_ms` for `min_bytes`.
 pub(crate) fn handle(
-    request: FetchRequest,
+    mut request: FetchRequest,
     responder: Responder,
-    listener: &Arc<str>,
+    client: &Client,
     access: Option<&Access>,
     handler: &Arc<FetchHandler>,
 ) -> Result<Reply, CloseReason> {
+    let listener = &client.listener;
     let refused = |code: ErrorCode| {
         responder.now(&FetchResponse { error_code: code.code(), ..FetchResponse::default() })
     };
@@ -110,6 +116,10 @@ pub(crate) fn handle(
     if !matches!(request.isolation_level, 0 | 1) && context.wanted().iter().any(readable) {
         return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
+    let throttler = client.throttler.clone().filter(|it| it.quota(QuotaType::Fetch).is_some());
+    if let Some(limit) = throttler.as_ref().map(|it| it.max_fetch_bytes()) {
+        (request.min_bytes, request.max_bytes) = (request.min_bytes.min(limit), request.max_bytes.min(limit));
+    }
     let fetch = Fetch {
         follower,
         responder,
@@ -118,6 +128,7 @@ pub(crate) fn handle(
         request,
         context,
         access: access.cloned(),
+        throttler,
     };
     let round = fetch.round();
     let wait = Duration::from_millis(u64::try_from(fetch.request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
@@ -218,7 +229,10 @@ impl Fetch {
         read: usize,
     ) -> Option<ReadResult> {
         let left = usize::try_from(max).unwrap_or(0).saturating_sub(read);
-        let response = self.handler.replicas.read(&self.read_params(at, wanted, left, read == 0));
+        let response = self
+            .handler
+            .replicas
+            .read_counting(&self.read_params(at, wanted, left, read == 0), self.throttler.is_none());
         match &response {
             ReadResult::Refused(_) | ReadResult::NotHosted => {}
             _ if self.follower.is_some_and(|id| !follows(image, at, id)) => {
@@ -348,7 +362,13 @@ impl Fetch {
 
     /// Adds leader addresses to errors, and omits partitions that are unchanged in the session.
     fn finish(&self, mut responses: Vec<PartitionResponse>) -> FetchResponse {
+        if let Some(throttled) = self.throttled(&responses) {
+            return throttled;
+        }
         let image = self.handler.metadata.image();
+        if self.throttler.is_some() {
+            self.count_bytes_out(&image, &responses);
+        }
         let node_endpoints = self.add_leader_hints(&image, &mut responses);
         let now = self.handler.clock.mono();
         let wanted = self.context.wanted();
@@ -373,6 +393,28 @@ impl Fetch {
             responses: by_topic(responses),
             node_endpoints,
             ..FetchResponse::default()
+        }
+    }
+
+    /// Returns an empty response if the records exceed the client's quota. A session stays as it is.
+    fn throttled(&self, responses: &[PartitionResponse]) -> Option<FetchResponse> {
+        let throttler = self.throttler.as_ref()?;
+        let throttle_time_ms =
+            throttler.try_charge_fetch(responses.iter().map(|it| it.records.len()).sum()).err()?;
+        let session_id = if let Context::Incremental { id, .. } = self.context { id } else { 0 };
+        Some(FetchResponse { throttle_time_ms, session_id, ..FetchResponse::default() })
+    }
+
+    /// A quota may discard what was read, so these records are counted only now.
+    fn count_bytes_out(&self, image: &Image, responses: &[PartitionResponse]) {
+        let view = ClusterView { image, listener: &self.listener };
+        for (wanted, response) in
+            self.context.wanted().iter().zip(responses).filter(|it| !it.1.records.is_empty())
+        {
+            let at = view.partition(&wanted.topic, wanted.params.partition).ok();
+            if let Some(hosted) = at.and_then(|at| self.handler.replicas.get(at)) {
+                hosted.traffic.bytes_out.add(response.records.len() as u64);
+            }
         }
     }
 

@@ -58,6 +58,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "How long the quorum leader waits for a leadership transfer. Unlike in Kafka, it limits no other \
       request."),
     ("controller.quorum.voters", "The controllers, id@host:port each; the same on every node."),
+    ("controller.quota.window.num", "A client may use this many windows of its controller_mutation_rate at once."),
+    ("controller.quota.window.size.seconds", "The length of a window of controller_mutation_rate."),
     ("default.replication.factor",
      "The replication factor of a topic created without one. Set it on the controllers; a broker's value \
       applies only to the topics that it auto-creates."),
@@ -250,6 +252,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("producer.id.expiration.check.interval.ms", "How often expired producer ids are removed."),
     ("producer.id.expiration.ms",
      "A partition drops an idempotent producer's state after this long without a write."),
+    ("quota.window.num",
+     "A client may use this many windows of a byte rate or request quota at once, less one but at least one."),
+    ("quota.window.size.seconds",
+     "The length of a quota window, and the longest throttle time for request_percentage."),
     ("remote.copy.lag.bytes", "How many bytes accumulate before they are copied to remote storage."),
     ("remote.copy.lag.ms", "How long records wait before they are copied to remote storage."),
     ("remote.log.copy.disable", "Stops copying segments to remote storage."),

@@ -32,6 +32,8 @@ const IMPLEMENTED: &[&str] = &[
     "controller.quorum.fetch.timeout.ms",
     "controller.quorum.request.timeout.ms",
     "controller.quorum.voters",
+    "controller.quota.window.num",
+    "controller.quota.window.size.seconds",
     "default.replication.factor",
     "delete.topic.enable",
     "fetch.max.bytes",
@@ -114,6 +116,8 @@ const IMPLEMENTED: &[&str] = &[
     "process.roles",
     "producer.id.expiration.check.interval.ms",
     "producer.id.expiration.ms",
+    "quota.window.num",
+    "quota.window.size.seconds",
     "replica.fetch.backoff.ms",
     "replica.fetch.max.bytes",
     "replica.fetch.response.max.bytes",
@@ -168,7 +172,6 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 const JAVA_PROVIDERS: &str = "TLS uses rustls instead of Java's security providers";
-const QUOTAS: &str = "client quotas are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
 const ONE_DIRECTORY: &str = "a broker has one log directory";
@@ -204,8 +207,7 @@ const REASONS: &[(&str, &str)] = &[
     ("add.partitions.to.txn", "the coordinator holds a request until the previous transaction completes"),
     ("alter.log.dirs", ONE_DIRECTORY),
     ("replication.quota", "replication throttles use a token bucket instead of sample windows"),
-    ("quota", QUOTAS),
-    ("connection.creation.rate", QUOTAS),
+    ("connection.creation.rate", "connections are limited only in number, by max.connections"),
     ("max.connections.per.ip", "connections are limited only in total, by max.connections"),
     ("log.cleaner.threads", "there is one cleaner thread; log.cleaner.enable=false stops compaction"),
     ("log.cleaner.io.buffer", "the cleaner's only adjustable buffer is log.cleaner.dedupe.buffer.size"),

@@ -30,6 +30,8 @@ keys! {
     CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: Duration = "controller.quorum.fetch.timeout.ms";
     CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS: Duration = "controller.quorum.request.timeout.ms";
     CONTROLLER_QUORUM_VOTERS: List = "controller.quorum.voters";
+    CONTROLLER_QUOTA_WINDOW_NUM: i64 = "controller.quota.window.num";
+    CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS: Duration = "controller.quota.window.size.seconds";
     DEFAULT_REPLICATION_FACTOR: i64 = "default.replication.factor";
     DELETE_TOPIC_ENABLE: bool = "delete.topic.enable";
     FETCH_MAX_BYTES: usize = "fetch.max.bytes";
@@ -87,6 +89,8 @@ keys! {
     PROCESS_ROLES: List = "process.roles";
     PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: Duration = "producer.id.expiration.check.interval.ms";
     PRODUCER_ID_EXPIRATION_MS: Duration = "producer.id.expiration.ms";
+    QUOTA_WINDOW_NUM: i64 = "quota.window.num";
+    QUOTA_WINDOW_SIZE_SECONDS: Duration = "quota.window.size.seconds";
     REPLICA_FETCH_BACKOFF_MS: Duration = "replica.fetch.backoff.ms";
     REPLICA_FETCH_MAX_BYTES: usize = "replica.fetch.max.bytes";
     REPLICA_FETCH_RESPONSE_MAX_BYTES: usize = "replica.fetch.response.max.bytes";

@@ -131,6 +131,12 @@ metrics! {
         "Time to write the response to the socket.";
     REQUEST_TOTAL = Times(Milliseconds), "kafka_network_requestmetrics_totaltimems" ["request"]
         "Total time from receiving a request to sending its response.";
+    THROTTLED_REQUESTS = Counter, "minikafka_quota_throttled_requests" ["quota"]
+        "Requests that exceeded a client quota, by its key. `minikafka clients` names the clients.";
+    THROTTLE_TIME = Counter, "minikafka_quota_throttle_seconds" ["quota"]
+        "The sum of their throttle times.";
+    QUOTA_BUCKETS = Gauge, "minikafka_quota_buckets" []
+        "Token buckets in memory: one for each quota type and group of clients that share a quota.";
     DAMAGE_FOUND = Counter, "minikafka_replica_damage_found" []
         "Replicas found damaged at start-up, on a read or by the scrub.";
     GROUPS = Gauge, "minikafka_groups" ["protocol" "state"]

@@ -25,7 +25,7 @@ wire_structs! {
 
     /// The result for each resource.
     pub struct AlterConfigsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         responses: Vec<ResourceResponse> = Responses(0+),
     }

@@ -18,7 +18,7 @@ wire_structs! {
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),
         api_keys: Vec<ApiVersion> = ApiKeys(0+),
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(1+),
         supported_features: Vec<SupportedFeature> = SupportedFeatures(3+) tag(0),
         /// Metadata offset at which the levels below were true; -1 if unknown.

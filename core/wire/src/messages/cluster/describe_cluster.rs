@@ -13,7 +13,7 @@ wire_structs! {
 
     /// The nodes of the cluster.
     pub struct DescribeClusterResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(0+),

@@ -22,7 +22,7 @@ wire_structs! {
 
     /// The configs, each with its source.
     pub struct DescribeConfigsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         results: Vec<ConfigResult> = Results(0+),
     }

@@ -23,7 +23,7 @@ wire_structs! {
 
     /// The result for each partition.
     pub struct DeleteRecordsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         topics: Vec<TopicResponse> = Topics(0+),
     }

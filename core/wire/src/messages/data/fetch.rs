@@ -75,7 +75,7 @@ wire_structs! {
 
     /// The records and offsets of each partition.
     pub struct FetchResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(1+),
         /// 0, or what went wrong (`ErrorCode`).
         error_code: i16 = ErrorCode(7+),

@@ -29,7 +29,7 @@ wire_structs! {
 
     /// The offsets found.
     pub struct ListOffsetsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(2+),
         topics: Vec<TopicResponse> = Topics(0+),
     }

@@ -25,7 +25,7 @@ wire_structs! {
 
     /// The ends.
     pub struct OffsetForLeaderEpochResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(2+),
         topics: Vec<TopicResult> = Topics(0+),
     }

@@ -33,7 +33,7 @@ wire_structs! {
     /// The response to a write; with acks 0 none is sent.
     pub struct ProduceResponse {
         responses: Vec<TopicResponse> = Responses(0+),
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(1+) default(0),
         /// Addresses of the leaders named above.
         node_endpoints: Vec<NodeEndpoint> = NodeEndpoints(10+) tag(0),

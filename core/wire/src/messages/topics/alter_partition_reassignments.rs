@@ -25,7 +25,7 @@ wire_structs! {
 
     /// The result for each partition.
     pub struct AlterPartitionReassignmentsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         /// Whether the number of replicas may change.
         allow_replication_factor_change: bool = AllowReplicationFactorChange(1+) default(true),

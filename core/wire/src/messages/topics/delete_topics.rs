@@ -20,7 +20,7 @@ wire_structs! {
 
     /// The result for each topic.
     pub struct DeleteTopicsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(1+),
         responses: Vec<TopicResult> = Responses(0+),
     }

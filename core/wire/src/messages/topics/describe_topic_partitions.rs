@@ -24,7 +24,7 @@ wire_structs! {
 
     /// One page of topics.
     pub struct DescribeTopicPartitionsResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(0+),
         topics: Vec<TopicResult> = Topics(0+),
         /// Where the next page begins; null after the last.

@@ -24,7 +24,7 @@ wire_structs! {
 
     /// Brokers, topics and partitions.
     pub struct MetadataResponse {
-        /// Milliseconds the client was throttled; 0 here as there are no quotas.
+        /// How long the client must wait for a quota, in milliseconds.
         throttle_time_ms: i32 = ThrottleTimeMs(3+),
         brokers: Vec<MetadataBroker> = Brokers(0+),
         /// Id of the cluster.

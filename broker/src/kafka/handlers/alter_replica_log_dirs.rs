@@ -1,0 +1,48 @@
+//! AlterReplicaLogDirs: a broker has one log directory, so a move to it succeeds and there is no other.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use minikafka_model::ErrorCode;
+use minikafka_wire::alter_replica_log_dirs::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, PartitionResult, TopicResult,
+};
+
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::partition::{Logs, Partitions};
+
+/// For a repeated partition, the last directory wins.
+pub(crate) fn handle(
+    request: &AlterReplicaLogDirsRequest,
+    view: &ClusterView<'_>,
+    directory: &Path,
+    logs: &Logs,
+    partitions: &Partitions,
+) -> AlterReplicaLogDirsResponse {
+    let mut topics: BTreeMap<&str, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
+    for dir in &request.dirs {
+        let is_known = Path::new(&dir.path) == directory;
+        for topic in &dir.topics {
+            let key = TopicKey::Name(topic.name.as_str().into());
+            for index in &topic.partitions {
+                let code = match view.partition(&key, *index) {
+                    _ if !is_known => ErrorCode::LogDirNotFound,
+                    _ if logs.has_failed() => ErrorCode::KafkaStorageError,
+                    Err(code) => code,
+                    Ok(at) if partitions.get(at).is_none() => ErrorCode::ReplicaNotAvailable,
+                    Ok(_) => ErrorCode::None,
+                };
+                topics.entry(&topic.name).or_default().insert(*index, code);
+            }
+        }
+    }
+    let result = |(partition_index, code): (i32, ErrorCode)| PartitionResult {
+        partition_index,
+        error_code: code.code(),
+    };
+    let results = topics.into_iter().map(|(name, codes)| TopicResult {
+        topic_name: name.to_owned(),
+        partitions: codes.into_iter().map(result).collect(),
+    });
+    AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+}

@@ -1,0 +1,128 @@
+//! DescribeClientQuotas reads the metadata cache. AlterClientQuotas is forwarded to the active controller.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_metadata::Image;
+use minikafka_metadata::quota::{CLIENT_ID, IP, QuotaEntity, USER};
+use minikafka_model::ErrorCode;
+use minikafka_proto::cluster::{AlterClientQuotas, QuotaAlteration, QuotaComponent, QuotaOp};
+use minikafka_wire::alter_client_quotas::{
+    self, AlterClientQuotasRequest, AlterClientQuotasResponse, EntryResult,
+};
+use minikafka_wire::describe_client_quotas::{
+    Component, DescribeClientQuotasRequest, DescribeClientQuotasResponse, Entity, Entry, QuotaValue,
+};
+
+use super::outcome::of_items;
+use crate::controller_link::Forwarder;
+
+/// What a filter accepts for one entity type.
+enum Match<'a> {
+    /// This name, or the default for `None`.
+    Exact(Option<&'a str>),
+    Any,
+}
+
+type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
+
+pub(crate) fn describe(request: &DescribeClientQuotasRequest, image: &Image) -> DescribeClientQuotasResponse {
+    let filter = match filter(&request.components) {
+        Ok(filter) => filter,
+        Err((code, message)) => {
+            let (error_code, error_message) = (code.code(), Some(message));
+            return DescribeClientQuotasResponse {
+                error_code,
+                error_message,
+                entries: None,
+                throttle_time_ms: 0,
+            };
+        }
+    };
+    let found = image.client_quotas().iter().filter(|(entity, _)| matches(&filter, request.strict, entity));
+    let entries = found.map(|(entity, values)| Entry {
+        entity: entity
+            .components()
+            .map(|(kind, name)| Entity { entity_type: kind.to_owned(), entity_name: name.map(str::to_owned) })
+            .collect(),
+        values: values
+            .iter()
+            .map(|(kind, value)| QuotaValue { key: kind.key().to_owned(), value: value.0.into() })
+            .collect(),
+    });
+    DescribeClientQuotasResponse {
+        error_message: Some(String::new()),
+        entries: Some(entries.collect()),
+        ..Default::default()
+    }
+}
+
+fn filter(components: &[Component]) -> Result<Filter<'_>, (ErrorCode, String)> {
+    let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
+    let mut filter = Filter::new();
+    for Component { entity_type: kind, match_type, r#match: name } in components {
+        if kind.is_empty() {
+            return invalid("Invalid empty entity type.".to_owned());
+        }
+        if ![USER, CLIENT_ID, IP].contains(&kind.as_str()) {
+            return Err((ErrorCode::UnsupportedVersion, format!("Unsupported entity type {kind:.255}")));
+        }
+        let accepted = match (match_type, name) {
+            (0, Some(name)) => Match::Exact(Some(name)),
+            (1, None) => Match::Exact(None),
+            (2, None) => Match::Any,
+            (0, None) => return invalid(format!("The exact match for {kind} needs a name.")),
+            (1 | 2, Some(_)) => return invalid(format!("Only an exact match for {kind} may have a name.")),
+            _ => return invalid(format!("Unknown match type {match_type}")),
+        };
+        if filter.insert(kind, accepted).is_some() {
+            return invalid(format!("The filter has more than one {kind}."));
+        }
+    }
+    if filter.contains_key(IP) && filter.len() > 1 {
+        return invalid("A filter cannot combine ip with user or client-id.".to_owned());
+    }
+    Ok(filter)
+}
+
+/// The entity must have every type of the filter, and with `strict` no other.
+fn matches(filter: &Filter<'_>, strict: bool, entity: &QuotaEntity) -> bool {
+    let accepted = entity.components().filter(|(kind, name)| match filter.get(kind) {
+        Some(Match::Exact(wanted)) => wanted == name,
+        Some(Match::Any) => true,
+        None => false,
+    });
+    accepted.count() == filter.len() && (!strict || entity.components().count() == filter.len())
+}
+
+/// The controller does all validation.
+pub(crate) async fn alter(
+    request: AlterClientQuotasRequest,
+    forwarder: Forwarder,
+) -> AlterClientQuotasResponse {
+    let AlterClientQuotasRequest { entries, validate_only } = request;
+    let command = AlterClientQuotas { entries: entries.iter().map(alteration).collect(), validate_only };
+    let outcomes = of_items(entries.len(), forwarder.forward_with_max_timeout(command).await);
+    // A repeated entity gets a single result.
+    let mut seen = BTreeSet::new();
+    let results = entries.iter().zip(outcomes).filter(|(entry, _)| {
+        seen.insert(entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name)).collect::<BTreeSet<_>>())
+    });
+    let results = results.map(|(entry, (code, error_message))| EntryResult {
+        error_code: code.code(),
+        error_message,
+        entity: entry.entity.clone(),
+    });
+    AlterClientQuotasResponse { entries: results.collect(), ..Default::default() }
+}
+
+fn alteration(entry: &alter_client_quotas::Entry) -> QuotaAlteration {
+    let entity = entry
+        .entity
+        .iter()
+        .map(|it| QuotaComponent { entity_type: it.entity_type.clone(), name: it.entity_name.clone() });
+    let ops = entry
+        .ops
+        .iter()
+        .map(|it| QuotaOp { key: it.key.clone(), value: (!it.remove).then(|| it.value.into()) });
+    QuotaAlteration { entity: entity.collect(), ops: ops.collect() }
+}

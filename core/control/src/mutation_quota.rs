@@ -1,0 +1,59 @@
+//! Limits the rate at which a client creates and deletes partitions (KIP-599).
+
+use std::time::Duration;
+
+use minikafka_metadata::quota::{Bucket, Buckets, QuotaType};
+use minikafka_model::ErrorCode;
+
+use crate::command::QuotaClient;
+use crate::draft::Draft;
+use crate::response::{Refusal, Response};
+
+/// The quota of the client that a decision is for.
+#[derive(Debug)]
+pub(crate) struct MutationQuota {
+    bucket: Bucket,
+    strict: bool,
+    throttle_time: Duration,
+}
+
+impl Draft<'_> {
+    /// Runs `decide` with the client's quota, if it has one.
+    pub(crate) fn within_quota(
+        &mut self,
+        client: &QuotaClient,
+        buckets: &mut Buckets,
+        decide: impl FnOnce(&mut Self, &mut Buckets) -> Response,
+    ) -> Response {
+        let quota = self.image.client_quotas().resolve(
+            QuotaType::ControllerMutation,
+            &client.user,
+            &client.client_id,
+        );
+        let Some(quota) = quota else { return decide(self, buckets) };
+        let bucket = *buckets.get(&quota, self.at.now.mono);
+        self.mutation_quota =
+            Some(MutationQuota { bucket, strict: client.strict, throttle_time: Duration::ZERO });
+        let response = decide(self, buckets);
+        let Some(MutationQuota { bucket, throttle_time: time, .. }) = self.mutation_quota.take() else {
+            return response;
+        };
+        *buckets.get(&quota, self.at.now.mono) = bucket;
+        if time.is_zero() { response } else { Response::Throttled { time, response: Box::new(response) } }
+    }
+
+    /// Charges for the partitions of one topic. A topic of any size passes unless the quota is already
+    /// exceeded. An older client does not know the error, so its topics always pass and it waits afterwards.
+    pub(crate) fn charge_mutations(&mut self, partitions: usize) -> Result<(), Refusal> {
+        let Some(quota) = &mut self.mutation_quota else { return Ok(()) };
+        if !quota.strict {
+            quota.throttle_time = quota.bucket.charge(partitions as f64);
+        } else if quota.bucket.throttle_time().is_zero() {
+            quota.bucket.charge(partitions as f64);
+        } else {
+            quota.throttle_time = quota.bucket.throttle_time();
+            return Err(Refusal::bare(ErrorCode::ThrottlingQuotaExceeded));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,51 @@
+//! The clients that a quota is set for.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The entity type of a principal's name.
+pub const USER: &str = "user";
+/// The entity type of a `client.id`.
+pub const CLIENT_ID: &str = "client-id";
+/// The entity type of Kafka's connection quotas, which are not supported.
+pub const IP: &str = "ip";
+
+/// The user or the client id of an entity.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum EntityName {
+    /// The entity does not have this part, so all names share the quota.
+    Absent,
+    /// Each name gets the quota for itself.
+    Default,
+    Named(String),
+}
+
+/// A user, a client id, or one client id of a user.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct QuotaEntity {
+    /// The user name, without `User:`.
+    pub user: EntityName,
+    pub client_id: EntityName,
+}
+
+impl QuotaEntity {
+    /// Returns the entity types and names, as the protocol lists them. The default has no name.
+    pub fn components(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
+        [(USER, &self.user), (CLIENT_ID, &self.client_id)].into_iter().filter_map(|(kind, name)| match name {
+            EntityName::Absent => None,
+            EntityName::Default => Some((kind, None)),
+            EntityName::Named(name) => Some((kind, Some(name.as_str()))),
+        })
+    }
+}
+
+impl fmt::Display for QuotaEntity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts = self.components().map(|(kind, name)| match name {
+            Some(name) => format!("{kind} {:?}", &name[..name.floor_char_boundary(100)]),
+            None => format!("the default {kind}"),
+        });
+        f.write_str(&parts.collect::<Vec<_>>().join(" with "))
+    }
+}

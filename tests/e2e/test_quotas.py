@@ -1,0 +1,273 @@
+"""Client quotas. The probe's `quotas.*` cases compare the admin APIs and the throttled responses with Kafka's."""
+
+import json
+import subprocess
+import time
+
+import acl_cases
+import clients
+import pytest
+from cluster import BINARY, eventually, probe
+from config_support import covers, restart, small_cluster
+from confluent_kafka import Consumer, Producer, TopicPartition
+from metrics import Metrics
+from standalone import Standalone
+
+PRODUCE, FETCH = "producer_byte_rate", "consumer_byte_rate"
+REQUEST, MUTATION = "request_percentage", "controller_mutation_rate"
+REPLICA_NOT_AVAILABLE, INVALID_REQUEST, QUOTA_EXCEEDED = 9, 42, 89
+DEFAULT = None
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    """Two brokers with a burst of one second."""
+    with small_cluster({"quota.window.num": 2}, brokers=2) as running:
+        yield running
+
+
+@pytest.fixture
+def broker(cluster, topic):
+    """The leader of `topic`. The tests also use the topic's name as their client id."""
+    cluster.create(topic, [[1]])
+    return cluster.brokers[1]
+
+
+def connect(node, user=None):
+    connection = probe.Conn(node.address(), 60)
+    if user:
+        connection.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})
+        assert not connection.call("SaslAuthenticate", 2, {"AuthBytes": f"\0{user}\0pw".encode()})["ErrorCode"]
+    return connection
+
+
+def quotas(connection, entity):
+    wanted = [{"EntityType": kind, "MatchType": int(name is DEFAULT), "Match": name} for kind, name in entity.items()]
+    entries = connection.call("DescribeClientQuotas", 1, {"Components": wanted, "Strict": True})["Entries"]
+    return {it["Key"]: it["Value"] for entry in entries for it in entry["Values"]}
+
+
+def alter(connection, entity, values):
+    entry = {
+        "Entity": [{"EntityType": kind, "EntityName": name} for kind, name in entity.items()],
+        "Ops": [{"Key": key, "Value": value or 0, "Remove": value is None} for key, value in values.items()],
+    }
+    return connection.call("AlterClientQuotas", 1, {"Entries": [entry]})["Entries"][0]
+
+
+def limit(node, entity, values, user=None):
+    """Changes quotas and waits until the node has them. A string is a client id."""
+    connection, entity = connect(node, user), {"client-id": entity} if isinstance(entity, str) else entity
+    assert alter(connection, entity, values)["ErrorCode"] == 0
+    eventually("the quota", lambda: all(quotas(connection, entity).get(k) == v for k, v in values.items()), 20)
+
+
+def write(topic, size, acks=1):
+    records = probe.codec.batch(value=b"v" * size, ts=int(time.time() * 1000))
+    return {"Acks": acks, "TimeoutMs": 30000, "TopicData": [{"Name": topic, "PartitionData": [{"Records": records}]}]}
+
+
+def throttle_seconds(connection, topic, size, client):
+    response = connection.call("Produce", 12, write(topic, size), client=client)
+    assert acl_cases.values(response, "ErrorCode") == [0]
+    return response["ThrottleTimeMs"] / 1000
+
+
+def create(node, name, partitions, client):
+    body = {"Topics": [acl_cases.new_topic(name) | {"NumPartitions": partitions}], "timeoutMs": 30000}
+    response = connect(node).call("CreateTopics", 7, body, client=client)
+    return response["Topics"][0]["ErrorCode"], response["ThrottleTimeMs"] / 1000
+
+
+def run(node, *args, **options):
+    command = [BINARY, *args, "--bootstrap-server", node.kafka]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, **options)
+
+
+def test_the_most_specific_quota_of_an_authenticated_user_applies(tmp_path):
+    with Standalone(tmp_path) as nodes:
+        node = nodes.add("node", acl_cases.config(nodes.base) | {"authorizer.class.name": None})
+        with acl_cases.Connection(nodes.base, "admin") as admin:
+            admin.retry("CreateTopics", 7, Topics=[acl_cases.new_topic("t")])
+            admin.retry("ListOffsets", 1, ReplicaId=-1, Topics=[{"Name": "t", "Partitions": [{}]}])
+        users = [{"user": "alice"}, {"user": DEFAULT}, {}]
+        entities = [user | client for user in users for client in ({"client-id": "c"}, {"client-id": DEFAULT}, {})][:-1]
+        for rate, entity in enumerate(entities, 1):
+            limit(node, entity, {PRODUCE: rate}, "admin")
+        for rate, entity in enumerate(entities, 1):
+            assert round(100_000 / throttle_seconds(connect(node, "alice"), "t", 100_000, "c")) == rate, entity
+            limit(node, entity, {PRODUCE: None}, "admin")
+        assert throttle_seconds(connect(node, "alice"), "t", 100_000, "c") == 0
+
+        limit(node, {"user": DEFAULT}, {PRODUCE: 1000}, "admin")
+        assert throttle_seconds(connect(node, "alice"), "t", 100_000, "one") > 0
+        assert throttle_seconds(connect(node, "alice"), "t", 1, "another") > 0, "a user's clients share it"
+        assert throttle_seconds(connect(node, "admin"), "t", 1, "one") == 0, "each user has its own"
+
+        limit(node, {"user": "ANONYMOUS"}, {REQUEST: 1e-6}, "admin")
+        assert connect(node).call("ApiVersions", 2)["ThrottleTimeMs"] == 0, "nobody is known before SASL"
+
+
+@pytest.mark.parametrize(("acks", "more"), [(1, {}), (-1, {REQUEST: 1000}), (0, {})])
+def test_pipelined_writes_keep_their_order_and_the_rate(broker, topic, acks, more):
+    limit(broker, topic, {PRODUCE: 20_000, **more})
+    connection, key, started = connect(broker), probe.BY_NAME["Produce"], time.monotonic()
+    # The first has no quota, so it waits in the connection for the others.
+    senders = ["free"] + [topic] * 40
+    body = probe.body(key, 12, write(topic, 1000, acks))
+    connection.raw(b"".join(probe.frame(probe.header(key, 12, 1, client) + body) for client in senders))
+    if acks:
+        responses = [connection.answer("Produce", 12) for _ in senders]
+        assert acl_cases.values(responses, "BaseOffset") == list(range(len(senders)))
+        assert not any(it["ThrottleTimeMs"] for it in responses[:15]), "they are within the burst"
+    last = connection.call("Produce", 12, write(topic, 1), client="free")
+    assert acl_cases.values(last, "BaseOffset") == [len(senders)]
+    assert time.monotonic() - started >= 1
+
+
+def test_an_open_connection_follows_changes(broker, topic):
+    connection = connect(broker)
+    assert throttle_seconds(connection, topic, 100_000, topic) == 0
+    limit(broker, topic, {PRODUCE: 80_000})
+    assert 0.2 < throttle_seconds(connection, topic, 100_000, topic) < 0.3
+    limit(broker, topic, {PRODUCE: None})
+    assert throttle_seconds(connection, topic, 100_000, topic) == 0
+
+
+def test_a_muted_connection_is_released_when_its_client_leaves(broker, topic):
+    def connections():
+        listed = json.loads(run(broker, "clients", "-o", "json").stdout)["clients"]
+        return sum(it["connections"] for it in listed if it["client_id"] == topic)
+
+    limit(broker, topic, {PRODUCE: 1})
+    connection = connect(broker)
+    assert throttle_seconds(connection, topic, 100_000, topic) > 100_000
+    assert connections() == 1
+    connection.s.close()
+    eventually("the broker closes it too", lambda: connections() == 0, 20)
+
+
+def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):
+    limit(broker, topic, {PRODUCE: 100_000, FETCH: 100_000})
+    values, throttles = [b"%1000d" % number for number in range(300)], []
+    config = {"bootstrap.servers": broker.kafka, "client.id": topic, "throttle_cb": throttles.append}
+    producer, started = Producer(config | {"batch.size": 10_000, "enable.idempotence": True}), time.monotonic()
+    for value in values:
+        producer.produce(topic, value)
+    assert producer.flush(60) == 0
+    assert time.monotonic() - started >= 1.9
+    assert any(it.throttle_time for it in throttles)
+
+    consumer, read, started = Consumer(config | {"group.id": topic}), [], time.monotonic()
+    consumer.assign([TopicPartition(topic, 0, 0)])
+    eventually("all records", lambda: read.extend(consumer.consume(300, 0.1)) or len(read) >= len(values), 60)
+    assert time.monotonic() - started >= 2
+    consumer.close()
+    assert [it.value() for it in read] == values
+    metrics, name = Metrics(broker), "kafka_server_brokertopicmetrics_bytes%s_total"
+    assert metrics(name % "out", topic=topic) == metrics(name % "in", topic=topic), "discarded reads do not count"
+
+
+def test_a_batch_above_the_burst_is_fetched_after_its_throttle_time(broker, topic):
+    limit(broker, topic, {FETCH: 10_000})
+    connection, started = connect(broker), time.monotonic()
+    connection.call("Produce", 12, write(topic, 15_000))
+    body = {"MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [{"PartitionMaxBytes": 1 << 20}]}]}
+    first, second = (connection.call("Fetch", 12, body, client=topic) for _ in range(2))
+    assert (first["Responses"], second["ThrottleTimeMs"]) == ([], 0)
+    assert len(second["Responses"][0]["Partitions"][0]["Records"]) > 15_000
+    assert time.monotonic() - started >= first["ThrottleTimeMs"] / 1000 >= 0.5
+
+
+def test_a_waiting_fetch_uses_no_request_time(broker, topic):
+    limit(broker, topic, {REQUEST: 50})
+    partitions = [{"PartitionMaxBytes": 1000}]
+    body = {"MaxWaitMs": 1000, "MinBytes": 1, "Topics": [{"Topic": topic, "Partitions": partitions}]}
+    assert connect(broker).call("Fetch", 12, body, client=topic)["ThrottleTimeMs"] == 0
+
+
+def test_a_throttled_client_is_listed_explained_and_counted(broker, topic):
+    name, counter = "bill\x1b[2Jing", "minikafka_quota_throttled_requests_total"
+    limit(broker, name, {PRODUCE: 1000})
+    before = Metrics(broker)(counter, quota=PRODUCE)
+    connection = connect(broker)
+    assert throttle_seconds(connection, topic, 100_000, name) > 90
+    assert Metrics(broker)(counter, quota=PRODUCE) == before + 1
+    assert Metrics(broker)("minikafka_quota_throttle_seconds_total", quota=PRODUCE) > 90
+
+    cause = f'exceeds {PRODUCE}=1000 of client-id "bill\\u{{1b}}[2Jing"'
+    explained = json.loads(run(broker, "explain", topic, "-o", "json").stdout)
+    assert explained["cause"] == "client_throttled" and cause in explained["text"]
+    listed = run(broker, "clients").stdout
+    assert cause in listed and "\x1b" not in listed
+    broker.cluster.create(f"{topic}-other", [[1]])
+    assert json.loads(run(broker, "explain", f"{topic}-other", "-o", "json").stdout)["cause"] == "nothing"
+
+
+def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, broker, topic):
+    limit(broker, topic, {MUTATION: 0.01})
+    connect(broker).call("Metadata", 12, {"Topics": [{"Name": f"{topic}-auto"}]}, client=topic)
+    eventually("the first topic", lambda: f"{topic}-auto" in run(broker, "topic", "list").stdout, 20)
+    code, seconds = create(cluster.brokers[2], f"{topic}-second", 1, topic)
+    assert code == QUOTA_EXCEEDED and 0 < seconds <= 100 - 11
+    assert create(cluster.brokers[2], f"{topic}-second", 1, "another") == (0, 0)
+
+
+@covers("quota.window.num", "quota.window.size.seconds", "controller.quota.window.num", "controller.quota.window.size.seconds")
+def test_quotas_survive_a_restart_and_the_windows_set_the_burst():
+    with small_cluster({"metadata.log.max.record.bytes.between.snapshots": 1}) as c:
+        (broker,), (controller,) = c.brokers.values(), c.controllers.values()
+        values = {PRODUCE: 1000, MUTATION: 0.001, REQUEST: 1e-6}
+        c.create("t", [[1]])
+        limit(broker, "app", values)
+        broker.stop()
+        restart(controller, {"controller.quota.window.num": 5, "controller.quota.window.size.seconds": 100})
+        restart(broker, {"quota.window.num": 11, "quota.window.size.seconds": 4})
+        assert quotas(connect(broker), {"client-id": "app"}) == values
+        eventually("t is led", lambda: clients.Raw(broker).produce("t", b"v")[0] == 0, 20)
+
+        assert 60 <= throttle_seconds(connect(broker), "t", 100_000, "app") < 61
+        assert connect(broker).call("Metadata", 12, {"Topics": []}, client="app")["ThrottleTimeMs"] == 4000
+        assert create(broker, "first", 1, "app")[0] == 0
+        code, seconds = create(broker, "second", 1, "app")
+        assert code == QUOTA_EXCEEDED and 440 < seconds <= 500
+
+
+def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, topic):
+    limit(broker, topic, {PRODUCE: 10_000})
+    settings = [f"client.id={topic}", "request.timeout.ms=1000", "batch.size=1", "max.in.flight.requests.per.connection=1"]
+    started = time.monotonic()
+    done = run(broker, "produce", topic, *(f"-X{it}" for it in settings), input=("v" * 25_000 + "\n") * 2)
+    assert done.returncode == 0, done.stderr
+    assert time.monotonic() - started >= 1.5
+    assert len(clients.read_all(broker.kafka, topic)) == 2
+
+
+@pytest.mark.parametrize(
+    ("args", "message"),
+    [
+        ("--client c --add-config producer_byte_rate=-1", "must be greater than 0"),
+        ("--client c --add-config request_percentage=NaN", "must be a finite number"),
+        ("--ip 127.0.0.1 --add-config connection_creation_rate=1", "not supported"),
+        ("--user u --add-config producer_byte_rate=1,SCRAM-SHA-256=[password=p]", "separate calls"),
+        ("--user-defaults --add-config SCRAM-SHA-256=[password=p]", "default user"),
+    ],
+)
+def test_the_tool_reports_invalid_changes(cluster, args, message):
+    done = run(cluster.brokers[1], "kafka-configs.sh", "--alter", *args.split())
+    assert done.returncode == 1 and message in done.stderr, done.stderr
+
+
+def test_a_name_that_clients_could_not_decode_is_refused(cluster):
+    entry = {"Entity": [{"EntityType": "user", "EntityName": "u" * 40_000}], "Ops": [{"Key": FETCH, "Value": 1}]}
+    (result,) = clients.ask(cluster.brokers[1], "AlterClientQuotas", 1, {"Entries": [entry]})["Entries"]
+    assert (result["ErrorCode"], result["ErrorMessage"]) == (INVALID_REQUEST, "The user has 40000 bytes; the limit is 32767.")
+
+
+def test_only_a_hosted_replica_can_move_to_the_log_directory(cluster, broker, topic):
+    def move(node):
+        path = clients.ask(node, "DescribeLogDirs", 4, {"Topics": []})["Results"][0]["LogDir"]
+        dirs = [{"Path": path, "Topics": [{"Name": topic, "Partitions": [0]}]}]
+        return acl_cases.values(clients.ask(node, "AlterReplicaLogDirs", 2, {"Dirs": dirs}), "ErrorCode")
+
+    assert (move(broker), move(cluster.brokers[2])) == ([0], [REPLICA_NOT_AVAILABLE])
