@@ -141,7 +141,7 @@ async fn stable(client: &Client, group: &str, members: Option<u32>) -> Outcome<P
 
 async fn caught_up(client: &Client, group: &str, topics: &[String]) -> Outcome<Progress> {
     let admin = client.admin();
-    let committed = admin.group_offsets(group).await?;
+    let committed = admin.group_positions(group).await?;
     let mut topics: BTreeSet<String> = topics.iter().cloned().collect();
     if topics.is_empty() {
         let members = admin.describe_group(group).await?.members;

@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::ClusterView;
 use crate::producer::Producer;
+use crate::share::ShareConsumerBuilder;
 use crate::shared::Shared;
 use crate::transaction::{TransactionError, TransactionalProducer};
 
@@ -178,6 +179,11 @@ impl Client {
     /// Returns a builder for a consumer that joins the group `group.id`.
     pub fn group_consumer(&self) -> GroupConsumerBuilder {
         GroupConsumerBuilder::new(self.shared.clone())
+    }
+
+    /// Starts to configure a member of the share group `group.id`.
+    pub fn share_consumer(&self) -> ShareConsumerBuilder {
+        ShareConsumerBuilder::new(self.shared.clone())
     }
 
     #[cfg(test)]

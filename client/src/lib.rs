@@ -1,7 +1,8 @@
 //! An asynchronous client for minikafka and Apache Kafka, with a producer, consumers and an admin client.
 //!
 //! A [`Client`] holds the configuration, connections and metadata, and creates each [`Producer`],
-//! [`Consumer`], [`GroupConsumer`] and [`Admin`]. Configuration uses the Java client's [`KEYS`] and defaults.
+//! [`Consumer`], [`GroupConsumer`], [`ShareConsumer`] and [`Admin`]. Configuration uses the Java client's
+//! [`KEYS`] and defaults.
 //! When a write fails, its [`ProduceError`] reports the attempts, the last broker error (even after a
 //! timeout) and whether the record may have been stored.
 //!
@@ -36,6 +37,7 @@ mod error;
 mod group;
 mod metadata;
 mod producer;
+mod share;
 mod shared;
 mod transaction;
 
@@ -49,7 +51,7 @@ pub use admin::{
     ConfigSource, ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange,
     FeatureUpdate, FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica,
     MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, QuotaEntity,
-    QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, TopicDescription, TransactionDescription,
+    QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, ShareGroupOffset, TopicDescription, TransactionDescription,
     TransactionFilter, TransactionListing, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
@@ -73,4 +75,5 @@ pub use producer::{
     Attempt, AttemptOutcome, CloseReport, Delivery, EnqueueError, GaveUp, PartitionState, Persisted,
     ProduceError, Producer, Record, Stored, murmur2, partition_of_key,
 };
+pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerBuilder, ShareRecord};
 pub use transaction::{AbortCause, TransactionError, TransactionalProducer};

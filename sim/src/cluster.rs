@@ -16,7 +16,7 @@ use minikafka_storage::{DirectoryError, SimDisk, SimFault};
 use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS, PAYMENTS};
 use crate::broker::Broker;
 use crate::checker::Checker;
-use crate::client::{Client, CommittedConsumer, Consumer, GroupClient, Producer, TransactionalProducer};
+use crate::client::{Client, CommittedConsumer, Consumer, GroupClient, Producer, ShareClient, TransactionalProducer};
 use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
 use crate::controller::Controller;
 use crate::coverage::Event;
@@ -303,6 +303,7 @@ impl Cluster {
             Some((at, Client::Producer(producer))) => producer.step(&self.cx, *at, &self.broker_ids, &input),
             Some((at, Client::Consumer(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
             Some((at, Client::Group(client))) => client.step(&self.cx, *at, &self.broker_ids, image, input),
+            Some((at, Client::Share(client))) => client.step(&self.cx, *at, image, input),
             Some((_, Client::Transactional(producer))) => producer.step(&self.cx, image, &input),
             Some((at, Client::Committed(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
             None => {}
@@ -378,7 +379,7 @@ impl Cluster {
     fn add_clients(&mut self, at: TopicPartition) {
         let age_ms = if self.image().topic_id(ARCHIVE) == Some(at.topic) { ARCHIVE_AGE_MS } else { 0 };
         let first = self.clients.len() as u16;
-        let clients = if self.image().topic_id(OFFSETS_TOPIC) == Some(at.topic) {
+        let mut clients = if self.image().topic_id(OFFSETS_TOPIC) == Some(at.topic) {
             GroupClient::workload().map(Client::Group).collect()
         } else if self.image().topic_id(TRANSACTION_TOPIC) == Some(at.topic) {
             Vec::new()
@@ -394,6 +395,9 @@ impl Cluster {
                 Client::Consumer(Consumer::new()),
             ]
         };
+        if self.cx.setup.has_share_group() && age_ms > 0 && at.partition.0 == 0 {
+            clients.extend((0..3).map(|number| Client::Share(ShareClient::new(number))));
+        }
         for (id, client) in (first..).zip(clients) {
             self.clients.push((at, client));
             self.schedule(

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fastrand::Rng;
-use minikafka_history::{RecordId, TransactionHistory};
+use minikafka_history::{RecordId, ShareHistory, TransactionHistory};
 use minikafka_log_manager::LogEvent;
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Now, Offset, TopicPartition, WallMs};
 use minikafka_replication::{ReplicaEvent, StreamId};
@@ -32,6 +32,7 @@ pub(crate) enum Timer {
     Feed,
     Coordinator,
     TransactionCoordinator,
+    Shares,
     /// A leader gets round to a write that its coordinator has confirmed.
     Verified(StreamId),
     LogManager,
@@ -115,6 +116,7 @@ pub(crate) struct Context {
     pub(crate) outputs: RefCell<Vec<Output>>,
     pub(crate) observations: RefCell<Vec<Observation>>,
     pub(crate) transactions: RefCell<TransactionHistory>,
+    pub(crate) shares: RefCell<ShareHistory>,
     pub(crate) coverage: RefCell<Coverage>,
     pub(crate) trace: RefCell<VecDeque<String>>,
     rng: RefCell<Rng>,
@@ -134,6 +136,7 @@ impl Context {
             outputs: RefCell::default(),
             observations: RefCell::default(),
             transactions: RefCell::default(),
+            shares: RefCell::default(),
             coverage: RefCell::default(),
             trace: RefCell::default(),
             // Forking decorrelates consecutive seeds.

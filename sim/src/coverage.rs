@@ -109,6 +109,8 @@ kinds! {
         LateWriteRejected,
         TransactionalRecordConsumed,
         TransactionalOffsetFetched,
+        ShareRecordSettled,
+        ShareLockLost,
     }
 }
 

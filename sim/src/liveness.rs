@@ -106,6 +106,10 @@ impl Cluster {
                     ensure!(it.settled && balanced, "group {} has not settled", it.group);
                 }
                 Client::Transactional(it) => ensure!(it.finished, "a transactional producer cannot commit"),
+                Client::Share(_) => {
+                    let start = self.broker_ids.iter().find_map(|id| self.broker(*id)?.share_start_offset());
+                    ensure!(start == end, "the share group is stuck at {start:?} of {name}");
+                }
                 Client::Committed(_) => {}
                 Client::Consumer(it) => {
                     ensure!(Some(it.position) == end, "the consumer of {name} is stuck at {}", it.position);
@@ -148,6 +152,9 @@ impl Cluster {
                 logs.push((broker.id, log.start_offset(), records));
             }
             logs.sort_by_key(|(id, ..)| Some(*id) != state.leader);
+            if self.clients.iter().any(|(of, client)| *of == at && matches!(client, Client::Share(_))) {
+                self.checker.check_share_group(&logs[0].2)?;
+            }
             self.checker.final_logs(at, &logs)?;
         }
         self.checker.check_histories()

@@ -13,6 +13,7 @@ use minikafka_model::{
 use minikafka_quorum::{FeedEntry, FeedSnapshot};
 use minikafka_replication::{Acks, FetchResponse, LeaderBounds, SessionRequest, StreamId};
 use minikafka_transaction::{MarkerWrite, Producer};
+use minikafka_wire::share_fetch::{AcknowledgementBatch, AcquiredRecords};
 
 use crate::records::Record;
 
@@ -63,6 +64,23 @@ pub(crate) enum TransactionRequest {
 
 /// InitProducerId and EndTxn return the producer of the next transaction.
 pub(crate) type TransactionResult = Result<Option<Producer>, ErrorCode>;
+
+/// A ShareAcknowledge request or, without acknowledgements, a ShareFetch request.
+#[derive(Debug, Clone)]
+pub(crate) struct ShareRequest {
+    pub(crate) at: TopicPartition,
+    pub(crate) member: String,
+    pub(crate) session_epoch: i32,
+    pub(crate) acknowledgements: Vec<AcknowledgementBatch>,
+}
+
+/// Only the checker uses the leader epochs.
+#[derive(Debug, Clone)]
+pub(crate) enum ShareResponse {
+    Acquired(LeaderEpoch, Vec<AcquiredRecords>),
+    Acknowledged(LeaderEpoch, ErrorCode),
+    Failed,
+}
 
 /// One partition of a response to a follower.
 #[derive(Debug, Clone)]
@@ -171,6 +189,14 @@ pub(crate) enum Message {
         epoch: Option<LeaderEpoch>,
         result: Box<Result<minikafka_group::Response, ErrorCode>>,
     },
+    ShareRequest {
+        stream: StreamId,
+        request: ShareRequest,
+    },
+    ShareResponse {
+        stream: StreamId,
+        response: ShareResponse,
+    },
     ConsumeCommitted {
         at: TopicPartition,
         position: Offset,
@@ -221,6 +247,8 @@ impl Message {
             | Message::TransactionRequest { stream, .. }
             | Message::GroupRequest { stream, .. }
             | Message::GroupResponse { stream, .. }
+            | Message::ShareRequest { stream, .. }
+            | Message::ShareResponse { stream, .. }
             | Message::Produce { stream, .. }
             | Message::Produced { stream, .. } => Some(*stream),
             _ => None,

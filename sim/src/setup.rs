@@ -11,6 +11,10 @@ use minikafka_replication::ReplicaConfig;
 pub(crate) const SESSION: Duration = ms(1200);
 /// The lowest `min.insync.replicas` under which no acknowledged record may be lost.
 pub(crate) const MIN_INSYNC_REPLICAS: usize = 2;
+/// The share group, with its `share.record.lock.duration.ms` and `share.delivery.count.limit`.
+pub(crate) const SHARE_GROUP: &str = "share";
+pub(crate) const SHARE_LOCK: Duration = ms(1000);
+pub(crate) const SHARE_DELIVERY_LIMIT: i16 = 4;
 /// Where each node keeps its files.
 pub(crate) const DATA_DIR: &str = "/data";
 
@@ -21,6 +25,7 @@ pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| {
         ("group.consumer.session.timeout.ms", "1000"),
         ("group.initial.rebalance.delay.ms", "100"),
         ("group.min.session.timeout.ms", "1000"),
+        ("group.share.session.timeout.ms", "1000"),
         ("log.cleaner.backoff.ms", "200"),
         ("log.cleaner.dedupe.buffer.size", "400"),
         ("log.cleaner.io.max.bytes.per.second", "20000"),
@@ -64,8 +69,15 @@ impl Setup {
     /// The seeds from this one on also run transactions.
     pub const FIRST_TRANSACTIONAL_SEED: u64 = 1_000_000;
 
+    /// The seeds from this one on run a share group instead.
+    pub const FIRST_SHARE_SEED: u64 = 2_000_000;
+
     pub(crate) fn has_transactions(&self) -> bool {
-        self.seed >= Setup::FIRST_TRANSACTIONAL_SEED
+        (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&self.seed)
+    }
+
+    pub(crate) fn has_share_group(&self) -> bool {
+        self.seed >= Setup::FIRST_SHARE_SEED
     }
 
     /// Whether the topics are compacted, as they are with every third seed.
@@ -73,9 +85,9 @@ impl Setup {
         self.seed.is_multiple_of(3)
     }
 
-    /// Whether consumer groups run, as they do with every fifth seed.
+    /// Whether consumer groups run, as they do with every fifth seed and beside a share group.
     pub(crate) fn has_groups(&self) -> bool {
-        self.seed.is_multiple_of(5)
+        self.seed.is_multiple_of(5) || self.has_share_group()
     }
 
     /// Whether an operator is at work and faults may exceed the budget, as with half of the seeds.

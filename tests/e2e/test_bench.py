@@ -62,9 +62,9 @@ def test_writes_stand_still_and_go_on_when_a_leader_stops():
 
 
 def test_groups_are_measured_and_reported(tmp_path):
-    small = "--systems minikafka --repeat 1 --duration 200ms --committers 2 --members 3 --offsets 100"
+    small = "--systems minikafka --repeat 1 --duration 200ms --committers 2 --members 3 --offsets 100 --share-records 10000"
     found = bench("groups", *small.split())
-    assert [metric["minikafka"][0] > 0 for metric in found["metrics"]] == [True] * 5
+    assert [metric["minikafka"][0] > 0 for metric in found["metrics"]] == [True] * 6
     (tmp_path / "groups.json").write_text(json.dumps(found))
     page = subprocess.check_output([BINARY, "bench", "report", tmp_path / "groups.json"], text=True)
     assert "| loading 100 offsets, ms |" in page

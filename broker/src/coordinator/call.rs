@@ -32,7 +32,7 @@ impl Call {
         }
     }
 
-    pub(super) fn encode(self, id: u64) -> TransactionCall {
+    pub(super) fn encode(self) -> TransactionCall {
         let (producer, epoch, coordinator_epoch, operation) = match self {
             Call::WriteMarker { at, leader_epoch, marker, v2 } => {
                 let write = WriteMarker {
@@ -56,7 +56,7 @@ impl Call {
             }
         };
         TransactionCall {
-            id,
+            id: 0,
             producer_id: producer.0,
             producer_epoch: epoch.0.into(),
             coordinator_epoch,
@@ -87,6 +87,7 @@ impl Call {
                 verify_only: it.verify_only,
                 min_coordinator_epoch: coordinator_epoch,
             },
+            Operation::ShareState(_) | Operation::HighWatermarks(_) => return None,
         })
     }
 }

@@ -168,11 +168,12 @@ impl GroupCoordinator {
             scrape.put(&metric::GROUP_PARTITIONS, &[&label], shards.iter().filter(|it| **it == code).count());
         }
         for (kind, rebalancing) in [
-            (GroupType::Classic, [GroupState::PreparingRebalance, GroupState::CompletingRebalance]),
-            (GroupType::Consumer, [GroupState::Assigning, GroupState::Reconciling]),
+            (GroupType::Classic, &[GroupState::PreparingRebalance, GroupState::CompletingRebalance][..]),
+            (GroupType::Consumer, &[GroupState::Assigning, GroupState::Reconciling]),
+            (GroupType::Share, &[]),
         ] {
             let mut total = 0;
-            for state in rebalancing.into_iter().chain([GroupState::Empty, GroupState::Stable]) {
+            for state in rebalancing.iter().copied().chain([GroupState::Empty, GroupState::Stable]) {
                 let count = states.get(&(kind, state)).copied().unwrap_or(0);
                 scrape.put(&metric::GROUPS, &[&kind, &state], count);
                 total += count;
@@ -186,6 +187,7 @@ impl GroupCoordinator {
         scrape.put(&metric::OFFSET_DELETIONS, &[], self.counters.deletions.get());
         scrape.put(&metric::CLASSIC_REBALANCES, &[], self.counters.classic_rebalances.get());
         scrape.put(&metric::CONSUMER_REBALANCES, &[], self.counters.consumer_rebalances.get());
+        scrape.put(&metric::SHARE_REBALANCES, &[], self.counters.share_rebalances.get());
     }
 }
 
@@ -196,6 +198,7 @@ struct Counters {
     deletions: Count,
     classic_rebalances: Count,
     consumer_rebalances: Count,
+    share_rebalances: Count,
 }
 
 impl Counters {
@@ -219,6 +222,7 @@ impl Counters {
                 match group_type {
                     GroupType::Classic => self.classic_rebalances.one(),
                     GroupType::Consumer => self.consumer_rebalances.one(),
+                    GroupType::Share => self.share_rebalances.one(),
                 }
                 tracing::info!("Assigned epoch {epoch} of {group_type} group {group:?} to {members} members");
             }

@@ -1,4 +1,4 @@
-//! Sends transaction calls to other brokers, over one gRPC stream for each.
+//! Sends the calls of transactions and share groups to other brokers, over one gRPC stream for each.
 //!
 //! A stream opens at the first call. Calls that are queued together share a message, and none waits for a
 //! timer or for an earlier result. When a stream fails, so do its calls, and the next call opens another.
@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::net;
 use minikafka_proto::replica::transactions_client::TransactionsClient;
-use minikafka_proto::replica::{Hello, TransactionCall, TransactionCalls};
+use minikafka_proto::replica::{Hello, TransactionCall, TransactionCalls, TransactionResult};
+use minikafka_proto::replica::transaction_call::Operation;
 use minikafka_proto::{PROTOCOL_LEVEL, PeerBroker};
 use parking_lot::Mutex;
 use prost::Message;
@@ -26,10 +27,10 @@ use crate::grpc_limits::{CALLS_PER_MESSAGE, MAX_PENDING_CALLS};
 /// Longer than a working peer takes to report a timeout of its own.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Calls share a message only up to this size, which is far below what the receiver accepts.
+/// Calls or results share a message only up to this size, which is far below what the receiver accepts.
 const MAX_SHARED_BYTES: usize = 1 << 20;
 
-fn split_if_large(calls: Vec<TransactionCall>) -> Vec<Vec<TransactionCall>> {
+pub(crate) fn split_if_large<M: Message>(calls: Vec<M>) -> Vec<Vec<M>> {
     if calls.iter().map(Message::encoded_len).sum::<usize>() <= MAX_SHARED_BYTES {
         return vec![calls];
     }
@@ -39,7 +40,7 @@ fn split_if_large(calls: Vec<TransactionCall>) -> Vec<Vec<TransactionCall>> {
 struct Link {
     calls: mpsc::UnboundedSender<TransactionCall>,
     /// The calls that are queued or sent. Limiting these also bounds the queue.
-    pending: BTreeMap<u64, oneshot::Sender<Vec<i32>>>,
+    pending: BTreeMap<u64, oneshot::Sender<TransactionResult>>,
 }
 
 #[derive(Default)]
@@ -48,13 +49,13 @@ struct Links {
     last_id: u64,
 }
 
-pub(super) struct Peers {
+pub(crate) struct Peers {
     context: Arc<FetcherContext>,
     links: Mutex<Links>,
 }
 
 impl Peers {
-    pub(super) fn new(context: Arc<FetcherContext>) -> Arc<Peers> {
+    pub(crate) fn new(context: Arc<FetcherContext>) -> Arc<Peers> {
         Arc::new(Peers { context, links: Mutex::default() })
     }
 
@@ -64,19 +65,36 @@ impl Peers {
         peer: BrokerId,
         call: Call,
     ) -> impl Future<Output = Vec<ErrorCode>> + use<> {
-        let (count, (sender, receiver)) = (call.partition_count(), oneshot::channel());
-        let mut links = self.links.lock();
+        let count = call.partition_count();
+        self.queue(peer, call.encode()).map(move |result| {
+            let codes = result.unwrap_or_default().error_codes;
+            let code = |index: usize| ErrorCode::from_code((*codes.get(index)?).try_into().ok()?);
+            (0..count).map(|index| code(index).unwrap_or(ErrorCode::NetworkException)).collect()
+        })
+    }
+
+    /// Queues a call that concerns no producer. The result is `None` if the stream fails or times out.
+    pub(super) fn send(
+        self: &Arc<Self>,
+        peer: BrokerId,
+        operation: Operation,
+    ) -> impl Future<Output = Option<TransactionResult>> + use<> {
+        self.queue(peer, TransactionCall { operation: Some(operation), ..Default::default() })
+    }
+
+    fn queue(
+        self: &Arc<Self>,
+        peer: BrokerId,
+        call: TransactionCall,
+    ) -> impl Future<Output = Option<TransactionResult>> + use<> {
+        let (mut links, (sender, receiver)) = (self.links.lock(), oneshot::channel());
         links.last_id += 1;
         let id = links.last_id;
         let link = links.open.entry(peer).or_insert_with(|| self.open(peer, id));
-        if link.pending.len() < MAX_PENDING_CALLS && link.calls.send(call.encode(id)).is_ok() {
+        if link.pending.len() < MAX_PENDING_CALLS && link.calls.send(TransactionCall { id, ..call }).is_ok() {
             link.pending.insert(id, sender);
         }
-        async move {
-            let codes = tokio::time::timeout(CALL_TIMEOUT, receiver).await.ok().and_then(Result::ok);
-            let code = |index: usize| ErrorCode::from_code((*codes.as_ref()?.get(index)?).try_into().ok()?);
-            (0..count).map(|index| code(index).unwrap_or(ErrorCode::NetworkException)).collect()
-        }
+        async move { tokio::time::timeout(CALL_TIMEOUT, receiver).await.ok()?.ok() }
     }
 
     fn open(self: &Arc<Self>, peer: BrokerId, generation: u64) -> Link {
@@ -127,7 +145,7 @@ impl Peers {
                     links.open.get_mut(&peer).and_then(|link| link.pending.remove(&result.id))
                 {
                     // The caller may have timed out.
-                    drop(sender.send(result.error_codes));
+                    drop(sender.send(result));
                 }
             }
         }

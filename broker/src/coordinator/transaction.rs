@@ -66,9 +66,10 @@ impl fmt::Debug for TransactionCoordinator {
 
 impl TransactionCoordinator {
     pub(crate) fn new(
-        context: Arc<FetcherContext>,
+        context: &FetcherContext,
         groups: Arc<GroupCoordinator>,
         producer_ids: Arc<ProducerIds>,
+        peers: Arc<Peers>,
     ) -> TransactionCoordinator {
         let config = Arc::clone(&context.settings.config);
         let machine = TransactionConfig {
@@ -99,7 +100,7 @@ impl TransactionCoordinator {
             config,
             verification_failures: Count::default(),
             groups,
-            peers: Peers::new(context),
+            peers,
             markers: Mutex::new(markers),
             ended,
         }

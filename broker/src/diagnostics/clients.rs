@@ -269,6 +269,13 @@ impl Activity {
         });
     }
 
+    /// The isolation level of a share group is not the client's.
+    pub(crate) fn share_fetches<'a>(&self, topics: impl Iterator<Item = &'a str>) {
+        self.update(|state, _| {
+            topics.take(MAX_ITEMS).for_each(|topic| remember(&mut state.activity.consumes_from, topic));
+        });
+    }
+
     pub(crate) fn uses_group(&self, group: &str) {
         self.update(|state, _| remember(&mut state.activity.groups, group));
     }

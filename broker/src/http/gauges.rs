@@ -9,7 +9,7 @@ use minikafka_model::metric::broker as list;
 use minikafka_node::{Clock, Scrape};
 use minikafka_replication::{ReplicaStatus, RoleName};
 
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
+use crate::coordinator::{SharePartitionManager, GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::kafka::FetchSessions;
@@ -53,6 +53,7 @@ pub(crate) struct Gauges {
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
+    pub(crate) shares: Arc<SharePartitionManager>,
     pub(crate) sessions: Arc<FetchSessions>,
 }
 
@@ -86,6 +87,7 @@ impl Gauges {
         self.waiting(scrape);
         self.groups.scrape(scrape);
         self.transactions.scrape(scrape);
+        self.shares.scrape(scrape);
         self.metadata(&image, scrape);
         self.diagnostics.metrics.scrape(scrape);
     }

@@ -8,6 +8,7 @@ use minikafka_wire::{ApiKey, RequestFrame};
 
 use super::offload::Offload;
 use super::quota::Throttler;
+use crate::coordinator::ShareConnection;
 use crate::diagnostics::{Activity, Clients};
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -28,6 +29,8 @@ pub(crate) struct Client {
     pub(crate) handshakes_done: bool,
     /// The quotas of the current request. `None` while the cluster has none.
     pub(crate) throttler: Option<Arc<Throttler>>,
+    /// Set by the first request of a share session.
+    pub(crate) share_connection: Option<Arc<ShareConnection>>,
 }
 
 impl Client {
@@ -42,6 +45,7 @@ impl Client {
             activity,
             handshakes_done: false,
             throttler: None,
+            share_connection: None,
         }
     }
 

@@ -18,6 +18,8 @@ use minikafka_wire::fetch::FetchRequest;
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::JoinGroupRequest;
 use minikafka_wire::offset_commit::OffsetCommitRequest;
+use minikafka_wire::share_fetch::ShareFetchRequest;
+use minikafka_wire::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use minikafka_wire::{ApiKey, RequestFrame, RequestRefusal, encode_api_versions_fallback};
 
 use super::authorization::{Access, Authorizer};
@@ -32,14 +34,14 @@ use super::handlers::{
     describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions, diagnostics,
     elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets, init_producer_id,
     list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, sasl,
-    scram_credentials, transaction, transaction_admin, txn_offset_commit, unregister_broker, update_features,
+    scram_credentials, share_fetch, share_offsets, transaction, transaction_admin, txn_offset_commit, unregister_broker, update_features,
 };
 use super::intercept::Interceptor;
 use super::offload::{Work, Workers};
 use super::quota::{QuotaManager, Throttler, metered};
 use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
+use crate::coordinator::{SharePartitionManager, GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::explain::Explainer;
@@ -64,6 +66,7 @@ pub(crate) struct KafkaApis {
     pub(crate) fetch: Arc<fetch::FetchHandler>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
+    pub(crate) shares: Arc<SharePartitionManager>,
     pub(crate) forwarder: Forwarder,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) workers: Arc<Workers>,
@@ -186,6 +189,14 @@ impl KafkaApis {
                 client.activity.fetches(topics, it.isolation_level == 1);
                 fetch::handle(it, responder, client, access, &self.fetch)
             }),
+            ApiKey::ShareFetch => call.read_limited()?.when_ready(|it: ShareFetchRequest| {
+                let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
+                client.activity.share_fetches(it.topics.iter().map(|topic| view.topic_name("", topic.topic_id)));
+                share_fetch::fetch(it, client, access, (&self.shares, &self.fetch))
+            }),
+            ApiKey::ShareAcknowledge => call
+                .read_limited()?
+                .when_ready(|it| share_fetch::acknowledge(&it, client, access, (&self.shares, &self.fetch))),
             ApiKey::ApiVersions if is_query => {
                 call.read()?.later(|it| diagnostics::handle(it, self.explainer.clone()))
             }
@@ -317,14 +328,20 @@ impl KafkaApis {
             ApiKey::DeleteGroups => {
                 call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller(), groups))
             }
-
-            ApiKey::ShareGroupHeartbeat
-            | ApiKey::ShareGroupDescribe
-            | ApiKey::ShareFetch
-            | ApiKey::ShareAcknowledge
-            | ApiKey::DescribeShareGroupOffsets
-            | ApiKey::AlterShareGroupOffsets
-            | ApiKey::DeleteShareGroupOffsets => Err(CloseReason::NotServed(key.to_string())),
+            ApiKey::ShareGroupHeartbeat => call.read_limited()?.when_ready(|it: ShareGroupHeartbeatRequest| {
+                client.activity.uses_group(&it.group_id);
+                group_membership::share_heartbeat(it, caller(), groups)
+            }),
+            ApiKey::ShareGroupDescribe => call.read_limited()?.now(|it| group_admin::describe_share(it, groups)),
+            ApiKey::DescribeShareGroupOffsets => call.read_limited()?.later(|it| {
+                share_offsets::describe(it, Arc::clone(&image), Arc::clone(groups), Arc::clone(&self.shares))
+            }),
+            ApiKey::AlterShareGroupOffsets => {
+                call.read_limited()?.when_ready(|it| share_offsets::alter(it, &image, groups))
+            }
+            ApiKey::DeleteShareGroupOffsets => {
+                call.read_limited()?.when_ready(|it| share_offsets::delete(it, &image, groups))
+            }
 
             // Forwarded to the active controller.
             ApiKey::CreateTopics => {

@@ -62,6 +62,8 @@ items! {
     };
     alter_replica_log_dirs::AlterReplicaLogDirsRequest =>
         |it| under!(it.dirs.iter().flat_map(|it| &it.topics), name, partitions);
+    alter_share_group_offsets::AlterShareGroupOffsetsRequest =>
+        |it| under!(it.topics.iter(), topic_name, partitions);
     alter_user_scram_credentials::AlterUserScramCredentialsRequest =>
         |it| it.deletions.len() + it.upsertions.len();
     consumer_group_describe::ConsumerGroupDescribeRequest => |it| it.group_ids.len();
@@ -82,12 +84,16 @@ items! {
     delete_acls::DeleteAclsRequest => |it| it.filters.len();
     delete_groups::DeleteGroupsRequest => |it| it.groups_names.len();
     delete_records::DeleteRecordsRequest => |it| under!(it.topics.iter(), name, partitions);
+    delete_share_group_offsets::DeleteShareGroupOffsetsRequest => |it| it.topics.len();
     delete_topics::DeleteTopicsRequest => |it| it.topics.len() + it.topic_names.len();
     describe_configs::DescribeConfigsRequest => |it| it.resources.len();
     describe_groups::DescribeGroupsRequest => |it| it.groups.len();
     describe_log_dirs::DescribeLogDirsRequest => |it| under!(it.topics.iter().flatten(), topic, partitions);
     describe_producers::DescribeProducersRequest => |it| under!(it.topics.iter(), name, partition_indexes);
     describe_quorum::DescribeQuorumRequest => |it| under!(it.topics.iter(), topic_name, partitions);
+    describe_share_group_offsets::DescribeShareGroupOffsetsRequest => |it| {
+        it.groups.len() + under!(it.groups.iter().flat_map(|it| it.topics.iter().flatten()), topic_name, partitions)
+    };
     describe_transactions::DescribeTransactionsRequest => |it| it.transactional_ids.len();
     describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
         |it| it.users.as_ref().map_or(0, Vec::len);
@@ -112,6 +118,13 @@ items! {
     };
     offset_for_leader_epoch::OffsetForLeaderEpochRequest => |it| under!(it.topics.iter(), topic, partitions);
     produce::ProduceRequest => |it| under!(it.topic_data.iter(), name, partition_data);
+    share_acknowledge::ShareAcknowledgeRequest => |it| it.topics.iter().map(|it| it.partitions.len().max(1)).sum();
+    share_fetch::ShareFetchRequest => |it| {
+        let forgotten = it.forgotten_topics_data.iter().map(|it| it.partitions.len());
+        it.topics.iter().map(|it| it.partitions.len()).chain(forgotten).map(|count| count.max(1)).sum()
+    };
+    share_group_describe::ShareGroupDescribeRequest => |it| it.group_ids.len();
+    share_group_heartbeat::ShareGroupHeartbeatRequest => |it| it.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     sync_group::SyncGroupRequest => |it| it.assignments.len();
     txn_offset_commit::TxnOffsetCommitRequest => |it| under!(it.topics.iter(), name, partitions);
     update_features::UpdateFeaturesRequest => |it| it.feature_updates.len();

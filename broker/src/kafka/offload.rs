@@ -58,6 +58,9 @@ impl Work {
             | ApiKey::Heartbeat
             | ApiKey::LeaveGroup
             | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::ShareGroupHeartbeat
+            | ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
             | ApiKey::OffsetCommit
             | ApiKey::OffsetFetch
             | ApiKey::InitProducerId

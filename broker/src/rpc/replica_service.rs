@@ -12,7 +12,7 @@ use minikafka_replication::NotServed;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::stream;
-use crate::coordinator::TransactionCoordinator;
+use crate::coordinator::{SharePartitionManager, TransactionCoordinator};
 use crate::error_code::HasErrorCode;
 use crate::event::NodeEvent;
 use crate::metadata_cache::MetadataCache;
@@ -23,6 +23,7 @@ pub(crate) struct ReplicaService {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) leader: Arc<stream::LeaderContext>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
+    pub(crate) shares: Arc<SharePartitionManager>,
 }
 
 impl ReplicaService {

@@ -1,19 +1,21 @@
-//! The `Transactions` gRPC service, which writes markers and adds partitions for other brokers.
+//! The `Transactions` gRPC service, which serves the calls of other brokers for transactions and share groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::stream::{BoxStream, FuturesUnordered};
+use futures::future::{BoxFuture, ready};
+use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use minikafka_model::{BrokerEpoch, BrokerId};
 use minikafka_proto::replica::transactions_server::Transactions;
-use minikafka_proto::replica::{TransactionCalls, TransactionResult, TransactionResults};
+use minikafka_proto::replica::transaction_call::Operation;
+use minikafka_proto::replica::{TransactionCall, TransactionCalls, TransactionResult, TransactionResults};
 use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::replica_service::ReplicaService;
-use crate::coordinator::{Call, TransactionCoordinator};
+use crate::coordinator::{Call, SharePartitionManager, TransactionCoordinator, split_if_large};
 use crate::grpc_limits::{CALLS_PER_MESSAGE, MAX_PENDING_CALLS, PEER_TIMEOUT};
 
 /// Orders the streams of one broker.
@@ -52,16 +54,18 @@ impl Transactions for TransactionService {
             self.newest.lock().await.entry(peer.broker).or_insert_with(|| Arc::new(generation.into())),
         );
         let (sender, results) = mpsc::channel(CALLS_PER_MESSAGE);
-        let serving = serve(Arc::clone(&service.transactions), calls, sender, generation, newest);
+        let handlers = (Arc::clone(&service.transactions), Arc::clone(&service.shares));
+        let serving = serve(handlers, calls, sender, generation, newest);
         tokio::spawn(service.leader.diagnostics.disk.isolate(serving));
         let results = ReceiverStream::new(results).ready_chunks(CALLS_PER_MESSAGE);
+        let results = results.flat_map(|results| stream::iter(split_if_large(results)));
         Ok(Response::new(results.map(|results| TransactionResults { results }).map(Ok).boxed()))
     }
 }
 
 /// Serves a stream until it fails, is replaced or carries a malformed call.
 async fn serve(
-    coordinator: Arc<TransactionCoordinator>,
+    (transactions, shares): (Arc<TransactionCoordinator>, Arc<SharePartitionManager>),
     mut calls: Streaming<TransactionCalls>,
     results: mpsc::Sender<TransactionResult>,
     generation: Generation,
@@ -84,10 +88,26 @@ async fn serve(
         *newest = generation;
         for call in message.calls {
             let id = call.id;
-            pending.push(coordinator.serve(Call::decode(call)?).map(move |codes| TransactionResult {
-                id,
+            pending.push(start(call, &transactions, &shares)?.map(move |it| TransactionResult { id, ..it }));
+        }
+    }
+}
+
+/// Returns `None` if the call is malformed.
+fn start(
+    call: TransactionCall,
+    transactions: &TransactionCoordinator,
+    shares: &SharePartitionManager,
+) -> Option<BoxFuture<'static, TransactionResult>> {
+    match call.operation {
+        Some(Operation::ShareState(call)) => shares.serve_state(call),
+        Some(Operation::HighWatermarks(call)) => Some(ready(shares.serve_high_watermarks(&call)).boxed()),
+        _ => {
+            let result = transactions.serve(Call::decode(call)?).map(|codes| TransactionResult {
                 error_codes: codes.into_iter().map(|code| code.code().into()).collect(),
-            }));
+                ..TransactionResult::default()
+            });
+            Some(result.boxed())
         }
     }
 }

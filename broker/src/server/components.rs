@@ -10,7 +10,7 @@ use minikafka_security::tls::ListenerTls;
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
+use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
@@ -42,6 +42,7 @@ pub(super) struct Components {
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: Arc<GroupCoordinator>,
     pub(super) transactions: Arc<TransactionCoordinator>,
+    pub(super) shares: Arc<SharePartitionManager>,
     pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) epoch: Arc<BrokerEpochCell>,
     pub(super) fetchers: Arc<ReplicaFetcherManager>,
@@ -86,8 +87,9 @@ impl Components {
         });
         let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
         let producer_ids = Arc::new(ProducerIds::default());
-        let transactions =
-            Arc::new(TransactionCoordinator::new(context, Arc::clone(&groups), Arc::clone(&producer_ids)));
+        let peers = Peers::new(Arc::clone(&context));
+        let transactions = Arc::new(TransactionCoordinator::new(&context, Arc::clone(&groups), Arc::clone(&producer_ids), Arc::clone(&peers)));
+        let shares = Arc::new(SharePartitionManager::new(context, Arc::clone(&groups), peers));
         let sessions = Arc::new(FetchSessions::new(settings.fetch_session_slots));
         Components {
             id,
@@ -102,6 +104,7 @@ impl Components {
             replicas,
             groups,
             transactions,
+            shares,
             producer_ids,
             epoch,
             fetchers,
@@ -140,6 +143,7 @@ impl Components {
             fetch,
             groups: Arc::clone(&self.groups),
             transactions: Arc::clone(&self.transactions),
+            shares: Arc::clone(&self.shares),
             forwarder,
             producer_ids,
             workers: Arc::default(),
@@ -167,6 +171,7 @@ impl Components {
         ReplicaService {
             metadata: Arc::clone(&self.metadata),
             leader,
+            shares: Arc::clone(&self.shares),
             transactions: Arc::clone(&self.transactions),
         }
     }
@@ -222,6 +227,7 @@ impl Components {
 
     pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
         let gauges = Gauges {
+            shares: Arc::clone(&self.shares),
             max_transaction_ms: self.settings.config.get(keys::TRANSACTION_MAX_TIMEOUT_MS),
             transactions: Arc::clone(&self.transactions),
             groups: Arc::clone(&self.groups),

@@ -44,9 +44,11 @@ pub(super) fn start_network(
     let stop = stop.clone();
     let groups = Arc::clone(&components.groups);
     let transactions = Arc::clone(&components.transactions);
+    let shares = Arc::clone(&components.shares);
     let thread = block_on_threads("network", settings.front_threads, move || async move {
         tokio::spawn(groups.run());
         tokio::spawn(transactions.run());
+        tokio::spawn(disk.isolate(shares.run()));
         tokio::spawn(fetchers.retry_unassigned());
         tokio::spawn(Arc::clone(&replicas).run_flushes());
         tokio::spawn(open);

@@ -162,7 +162,7 @@ async fn description(admin: &Admin, id: &str) -> Result<Description, Error> {
     });
     Ok(Description {
         group: group.id,
-        protocol: group.protocol.to_string(),
+        protocol: if group.is_share_group { "share".to_owned() } else { group.protocol.to_string() },
         state: group.state,
         coordinator: group.coordinator.id.0,
         assignor: group.assignor,
@@ -202,7 +202,10 @@ async fn describe(admin: &Admin, id: &str, output: Output) -> Outcome {
             cell(it.member.as_ref()),
         ]
     });
-    parts.push(table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"], rows));
+    parts.push(match protocol == "share" {
+        true => table(["TOPIC", "PARTITION", "START", "END", "LAG"], rows.map(|[a, b, c, d, e, _]| [a, b, c, d, e])),
+        false => table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"], rows),
+    });
     print(output, &parts.join("\n\n"), group)
 }
 
@@ -217,7 +220,7 @@ async fn reset(admin: &Admin, args: &GroupReset, output: Output) -> Outcome {
         Some(Position::Time(millis)) => ResetTo::Time(WallMs(millis)),
         None => ResetTo::Shift(args.shift.unwrap_or(0)),
     };
-    let previous = admin.group_offsets(group).await.map_err(failed)?;
+    let previous = admin.group_positions(group).await.map_err(failed)?;
     let selected = if args.topic.is_empty() {
         previous.keys().cloned().collect()
     } else {
@@ -230,7 +233,7 @@ async fn reset(admin: &Admin, args: &GroupReset, output: Output) -> Outcome {
     let targets = selected.into_iter().map(|key| (key, target)).collect();
     let plan = admin.plan_offset_reset(group, &targets).await?;
     if !args.dry_run {
-        admin.alter_group_offsets(group, &plan).await.map_err(failed)?;
+        admin.reset_group(group, &plan).await.map_err(failed)?;
     }
     let partitions: Vec<Move> = plan
         .into_iter()
@@ -269,14 +272,17 @@ async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
         if args.topic.is_empty() {
             return admin.delete_group(group).await;
         }
-        admin.delete_group_offsets(group, &selected).await?.into_iter().try_for_each(
-            |((topic, _), result)| {
-                result.map_err(|error| Error::Broker {
-                    subject: format!("group {group}, topic {topic}"),
-                    error,
-                })
-            },
-        )
+        let results = match admin.delete_group_offsets(group, &selected).await {
+            Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
+                admin.delete_share_group_offsets(group, &args.topic).await.map_err(|share_error| {
+                    if share_error.kafka_code().is_some() { share_error } else { error }
+                })?
+            }
+            results => results?.into_iter().map(|((topic, _), result)| (topic, result)).collect(),
+        };
+        results.into_iter().try_for_each(|(topic, result)| {
+            result.map_err(|error| Error::Broker { subject: format!("group {group}, topic {topic}"), error })
+        })
     };
     let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
     for group in &args.groups {

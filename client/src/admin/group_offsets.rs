@@ -9,6 +9,7 @@ use minikafka_wire::offset_delete::{OffsetDeleteRequest, RequestPartition, Reque
 use super::groups::GroupDescription;
 use super::handle::Admin;
 use super::offsets::OffsetSpec;
+use super::share_groups::ShareGroupOffset;
 use crate::coordinator::{
     CommittedOffset, Coordinator, Identity, Partitions, TopicPartition, by_topic, flatten,
 };
@@ -23,18 +24,21 @@ pub struct PartitionLag {
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// The group's offset, if it has committed one.
+    /// The group's offset, if it has committed one. For a share group it is the start offset.
     pub committed: Option<CommittedOffset>,
     /// The end offset, or `None` if the partition is unavailable.
     pub end_offset: Option<Offset>,
-    /// The id of the member that owns the partition.
+    /// The id of the member that owns the partition. In a share group nobody does.
     pub member_id: Option<String>,
+    /// The lag that the coordinator of a share group has computed.
+    share_lag: Option<i64>,
 }
 
 impl PartitionLag {
-    /// The end offset minus the committed offset. It is negative for a commit beyond the end.
+    /// The end offset minus the committed offset. It is negative for a commit beyond the end. In a share
+    /// group, settled records do not count.
     pub fn lag(&self) -> Option<i64> {
-        Some(self.end_offset?.since(self.committed.as_ref()?.offset))
+        self.share_lag.or_else(|| Some(self.end_offset?.since(self.committed.as_ref()?.offset)))
     }
 }
 
@@ -79,15 +83,30 @@ impl Admin {
         Coordinator::new(&self.shared, group).fetch_offsets(None, true).await
     }
 
+    /// Returns the committed offsets of a group or, if it is a share group, its start offsets.
+    ///
+    /// # Errors
+    /// A request times out or is rejected.
+    pub async fn group_positions(&self, group: &str) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        let committed = self.group_offsets(group).await?;
+        if committed.is_empty() { Ok(start_offsets(&self.share_group_offsets(group).await?)) } else { Ok(committed) }
+    }
+
     /// Returns the lag of every partition that is assigned or has a committed offset, in sorted order.
     ///
     /// # Errors
     /// The group's offsets or the metadata cannot be fetched.
     pub async fn group_lag(&self, group: &GroupDescription) -> Result<Vec<PartitionLag>, Error> {
-        let mut offsets = self.group_offsets(&group.id).await?;
+        let (mut offsets, shared) = if group.is_share_group {
+            let shared = self.share_group_offsets(&group.id).await?;
+            (start_offsets(&shared), shared)
+        } else {
+            (self.group_offsets(&group.id).await?, BTreeMap::new())
+        };
         let mut owners: BTreeMap<_, _> = offsets.keys().map(|key| (key.clone(), None)).collect();
         for member in &group.members {
-            owners.extend(member.assignment.iter().map(|key| (key.clone(), Some(member.id.clone()))));
+            let owner = Some(&member.id).filter(|_| !group.is_share_group);
+            owners.extend(member.assignment.iter().map(|key| (key.clone(), owner.cloned())));
         }
         let mut available: Partitions = owners.keys().cloned().collect();
         let view = self.view_of(&available).await?;
@@ -97,6 +116,7 @@ impl Admin {
         let mut ends: BTreeMap<_, _> = self.list_offsets(&lookups).await.into_iter().collect();
         let lags = owners.into_iter().map(|(key, member_id)| PartitionLag {
             committed: offsets.remove(&key),
+            share_lag: shared.get(&key).and_then(|it| it.lag),
             end_offset: ends.remove(&key).and_then(|found| found.ok()?.offset),
             topic: key.0,
             partition: key.1,
@@ -115,7 +135,7 @@ impl Admin {
         targets: &BTreeMap<TopicPartition, ResetTo>,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let view = self.view_of(&targets.keys().cloned().collect()).await?;
-        let current = self.group_offsets(group).await?;
+        let current = self.group_positions(group).await?;
         let (view, current) = (&view, &current);
         let plan = targets.iter().map(|(key @ (topic, index), target)| async move {
             let invalid = |code, text| Error::local(format!("partition {topic}-{index}"), code, text);
@@ -165,6 +185,26 @@ impl Admin {
             .await
     }
 
+    /// Applies a plan to a group without members, with [`Admin::alter_group_offsets`] or, if it is a share
+    /// group, with [`Admin::alter_share_group_offsets`].
+    ///
+    /// # Errors
+    /// As for those calls.
+    pub async fn reset_group(
+        &self,
+        group: &str,
+        plan: &BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> Result<(), Error> {
+        match self.alter_group_offsets(group, plan).await {
+            // A commit creates a missing group, so this one is of another kind.
+            Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
+                let offsets = plan.iter().map(|(key, new)| (key.clone(), new.offset)).collect();
+                self.alter_share_group_offsets(group, &offsets).await
+            }
+            result => result,
+        }
+    }
+
     /// Deletes committed offsets. A partition fails with `GROUP_SUBSCRIBED_TO_TOPIC` if its topic is in use.
     ///
     /// # Errors
@@ -211,4 +251,8 @@ impl Admin {
         let found = self.list_offsets(&[(topic.clone(), *index, spec)]).await.pop();
         found.map_or(Ok(None), |(_, found)| Ok(found?.offset))
     }
+}
+
+fn start_offsets(offsets: &BTreeMap<TopicPartition, ShareGroupOffset>) -> BTreeMap<TopicPartition, CommittedOffset> {
+    offsets.iter().filter_map(|(key, it)| Some((key.clone(), it.start_offset?.into()))).collect()
 }

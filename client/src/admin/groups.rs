@@ -14,6 +14,7 @@ use minikafka_wire::leave_group::{LeaveGroupRequest, LeavingMember};
 use minikafka_wire::list_groups::ListGroupsRequest;
 
 use super::handle::{Admin, RetryPolicy};
+use super::share_groups::describe_share;
 use crate::config::GroupProtocol;
 use crate::connection::{Connection, Lane};
 use crate::coordinator::{Coordinator, TopicPartition, decode_assignment, flatten};
@@ -49,8 +50,10 @@ impl GroupListing {
 pub struct GroupDescription {
     /// The group id.
     pub id: String,
-    /// The rebalance protocol.
+    /// The rebalance protocol. A share group has `Consumer`, because the coordinator assigns it too.
     pub protocol: GroupProtocol,
+    /// Whether it is a share group (KIP-932).
+    pub is_share_group: bool,
     /// The state, such as `Stable`, `PreparingRebalance` or `Reconciling`.
     pub state: String,
     /// The assignor in use. A classic group reports it only while it is stable.
@@ -122,7 +125,7 @@ impl Admin {
         .await
     }
 
-    /// Describes a group of either protocol.
+    /// Describes a classic, consumer or share group.
     ///
     /// # Errors
     /// The request fails or is rejected, with `GROUP_ID_NOT_FOUND` for a missing group.
@@ -131,7 +134,12 @@ impl Admin {
         let describe = |connection: Arc<Connection>| async move {
             match describe_consumer(coordinator, &connection).await? {
                 Some(description) => Ok(description),
-                None => describe_classic(coordinator, &connection).await,
+                None => match describe_classic(coordinator, &connection).await {
+                    Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
+                        describe_share(coordinator, &connection).await?.ok_or(error)
+                    }
+                    result => result,
+                },
             }
         };
         let mut description = coordinator.retry("describing", describe).await?;
@@ -224,6 +232,7 @@ async fn describe_consumer(
     Ok(Some(GroupDescription {
         id: group.group_id,
         protocol: GroupProtocol::Consumer,
+        is_share_group: false,
         state: group.group_state,
         assignor: group.assignor_name,
         coordinator,
@@ -262,6 +271,7 @@ async fn describe_classic(
     Ok(GroupDescription {
         id: group.group_id,
         protocol: GroupProtocol::Classic,
+        is_share_group: false,
         state: group.group_state,
         assignor: group.protocol_data,
         coordinator,

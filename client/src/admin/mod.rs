@@ -16,6 +16,7 @@ mod quotas;
 mod reassignments;
 mod records;
 mod scram;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -36,5 +37,6 @@ pub use quorum::{QuorumDescription, QuorumReplica, VoterEndpoint};
 pub use quotas::{QuotaEntity, QuotaFilter};
 pub use reassignments::Reassignment;
 pub use scram::ScramCredentialInfo;
+pub use share_groups::ShareGroupOffset;
 pub use topics::{CreatedTopic, NewTopic};
 pub use transactions::{TransactionDescription, TransactionFilter, TransactionListing};

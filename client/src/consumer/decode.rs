@@ -210,6 +210,25 @@ impl Fetched {
     }
 }
 
+/// Decodes all records of a response at once.
+pub(crate) fn decode_all(
+    place: (Arc<str>, PartitionIndex),
+    bytes: &Bytes,
+    check_crcs: bool,
+) -> Result<Vec<ConsumerRecord>, Error> {
+    let mut records = Vec::new();
+    if let Some((mut fetched, _)) = Fetched::new(place, 0, bytes, Offset::ZERO, Vec::new(), check_crcs)? {
+        loop {
+            match fetched.step()? {
+                Step::Record(record, _) => records.push(record),
+                Step::Passed(_) => {}
+                Step::End => break,
+            }
+        }
+    }
+    Ok(records)
+}
+
 /// Measures the leading messages with magic 0 or 1, and returns their last offset and total size.
 fn legacy_prefix(bytes: &[u8], from: Offset) -> Option<(Offset, usize)> {
     const MAGIC_AT: usize = 16;

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use decode::ConsumerRecord;
+pub(crate) use decode::decode_all;
 pub use positions::{Positions, Start};
 
 use crate::error::Error;

@@ -150,7 +150,7 @@ impl ConsumerProtocol {
 
 /// Uses the operating system's randomness, because `fastrand` is seeded by the clock and may repeat on
 /// another host.
-fn random_id() -> u128 {
+pub(crate) fn random_id() -> u128 {
     let half = || u128::from(RandomState::new().hash_one(0));
     half() << 64 | half()
 }

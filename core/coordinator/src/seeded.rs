@@ -19,6 +19,10 @@ pub enum SeededBug {
     AbortRemainingPartitions,
     /// A new leader aborts a transaction whose commit was already decided.
     AbortPreparedOnLoad,
+    /// A share group's acknowledgement is confirmed before its state is stored.
+    ShareConfirmBeforeWrite,
+    /// A deposed partition leader may still write a share group's state.
+    ShareWriteNotFenced,
 }
 
 impl SeededBug {

@@ -45,6 +45,7 @@ pub struct GroupConfig {
     pub(crate) initial_rebalance_delay: Duration,
     pub(crate) classic_max_size: usize,
     pub(crate) consumer_max_size: usize,
+    pub(crate) share_max_size: usize,
     consumer_enabled: bool,
     pub(crate) has_authorizer: bool,
     /// Never empty. The first is the default.
@@ -69,6 +70,7 @@ impl GroupConfig {
             initial_rebalance_delay: values.get(keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
             classic_max_size: values.get(keys::GROUP_MAX_SIZE),
             consumer_max_size: values.get(keys::GROUP_CONSUMER_MAX_SIZE),
+            share_max_size: values.get(keys::GROUP_SHARE_MAX_SIZE),
             has_authorizer: values.has_authorizer(),
             consumer_enabled: values.get(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS).contains(&"consumer"),
             assignors: if assignors.is_empty() {
@@ -90,19 +92,25 @@ impl GroupConfig {
         self.consumer_enabled
     }
 
-    /// Returns a group's own value, limited to this broker's bounds, or else the broker's default.
+    pub(crate) fn own<'a>(&self, key: &GroupKey, group: &str, image: &'a Image) -> Option<&'a str> {
+        image.config(ConfigResource::ClusterDefault, &key.stored_name(group))
+    }
+
     pub(crate) fn duration(&self, key: &GroupKey, group: &str, image: &Image) -> Duration {
-        let own = image.config(ConfigResource::ClusterDefault, &key.stored_name(group));
-        let ms = match own.and_then(|text| text.parse::<i64>().ok()) {
-            Some(ms) => ms.min(self.values.int(key.max)).max(self.values.int(key.min)),
+        millis(self.number(key, group, image))
+    }
+
+    /// Returns a group's own value, limited to this broker's bounds, or else the broker's default.
+    pub(crate) fn number(&self, key: &GroupKey, group: &str, image: &Image) -> i64 {
+        match self.own(key, group, image).and_then(|text| text.parse::<i64>().ok()) {
+            Some(own) => own.min(self.values.int(key.max)).max(self.values.int(key.min)),
             None => {
                 let of = |resource| image.configs(resource).map(|values| &**values);
                 let (broker, all) =
                     (of(ConfigResource::Broker(self.broker)), of(ConfigResource::ClusterDefault));
                 self.values.int_now(key.default, Dynamic { broker, all })
             }
-        };
-        millis(ms)
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! A group of either kind. Creates and converts groups as members join.
+//! A group of any kind. Creates and converts groups as members join.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,7 @@ use minikafka_wire::embedded;
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::JoinGroupRequest;
 use minikafka_wire::leave_group::LeavingMember;
+use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use minikafka_wire::sync_group::SyncGroupRequest;
 
 use crate::classic::{ClassicGroup, normalize_join};
@@ -22,6 +23,7 @@ use crate::message::{Caller, Rejection, Response};
 use crate::migration::{downgrade, upgrade};
 use crate::operation::{Operation, Reply};
 use crate::record::{CLASSIC_GROUP, Key};
+use crate::share::{self, ShareGroup};
 
 #[derive(Debug, Default)]
 pub(crate) enum Group {
@@ -30,13 +32,14 @@ pub(crate) enum Group {
     Absent,
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
+    Share(ShareGroup),
 }
 
 /// The error for a group that is absent, or is not of the `wanted` type.
 pub(crate) fn not_found(id: &str, group: &Group, wanted: GroupType) -> Rejection {
     let text = match group {
         Group::Absent => format!("Group {id} not found."),
-        Group::Classic(_) | Group::Consumer(_) => format!("Group {id} is not a {wanted} group."),
+        _ => format!("Group {id} is not a {wanted} group."),
     };
     (ErrorCode::GroupIdNotFound, text)
 }
@@ -47,6 +50,7 @@ impl Group {
             Group::Absent => false,
             Group::Classic(group) => !group.members.is_empty(),
             Group::Consumer(group) => !group.members.is_empty(),
+            Group::Share(group) => !group.members.is_empty(),
         }
     }
 
@@ -56,6 +60,7 @@ impl Group {
             Group::Absent => None,
             Group::Classic(group) => Some((GroupType::Classic, group.state, &group.protocol_type)),
             Group::Consumer(group) => Some((GroupType::Consumer, group.state(), PROTOCOL_TYPE)),
+            Group::Share(group) => Some((GroupType::Share, group.state(), "share")),
         }
     }
 
@@ -64,6 +69,7 @@ impl Group {
             Group::Absent => 0,
             Group::Classic(group) => group.members.len(),
             Group::Consumer(group) => group.members.len(),
+            Group::Share(group) => group.members.len(),
         }
     }
 
@@ -89,6 +95,10 @@ impl Group {
                 let held = group.members.values().flat_map(|it| it.progress.held());
                 assigned.extend(held.map(|&(id, index)| (TopicId(id), index)));
             }
+            Group::Share(group) => {
+                let held = group.members.values().flat_map(|it| &it.assigned);
+                assigned.extend(held.map(|&(id, index)| (TopicId(id), index)));
+            }
             Group::Absent | Group::Classic(_) => {}
         }
         assigned
@@ -100,7 +110,7 @@ impl Group {
     /// Returns the topics that the members subscribe to, or `None` if that is unknown.
     pub(crate) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         match self {
-            Group::Absent => None,
+            Group::Absent | Group::Share(_) => None,
             Group::Classic(group) => group.subscribed_topics(),
             Group::Consumer(group) => Some(group.subscribed_topics().into_iter().cloned().collect()),
         }
@@ -112,6 +122,7 @@ impl Group {
             Group::Absent => {}
             Group::Classic(_) => op.tombstone(Key::Group(CLASSIC_GROUP)),
             Group::Consumer(group) => group.erase(op),
+            Group::Share(mut group) => group.erase(op),
         }
     }
 
@@ -120,6 +131,7 @@ impl Group {
             Group::Absent => {}
             Group::Classic(group) => group.activate(op),
             Group::Consumer(group) => group.activate(op),
+            Group::Share(group) => group.activate(op),
         }
     }
 
@@ -128,6 +140,7 @@ impl Group {
             Group::Absent => {}
             Group::Classic(group) => group.tick(op),
             Group::Consumer(group) => group.tick(op),
+            Group::Share(group) => group.tick(op),
         }
     }
 
@@ -150,6 +163,7 @@ impl Group {
         match self {
             Group::Classic(group) => group.join(op, ticket, caller, request),
             Group::Consumer(group) if !group.members.is_empty() => group.classic_join(op, caller, request),
+            Group::Share(_) => Err(ErrorCode::InconsistentGroupProtocol),
             _ if !request.member_id.is_empty() => Err(ErrorCode::UnknownMemberId),
             _ => {
                 self.erase(op);
@@ -164,7 +178,7 @@ impl Group {
 
     pub(crate) fn sync(&mut self, op: &mut Operation, ticket: Ticket, request: SyncGroupRequest) -> Reply {
         match self {
-            Group::Absent => Err(ErrorCode::UnknownMemberId),
+            Group::Absent | Group::Share(_) => Err(ErrorCode::UnknownMemberId),
             Group::Classic(group) => group.sync(op, ticket, &request),
             Group::Consumer(group) => group.classic_sync(op, request),
         }
@@ -172,7 +186,7 @@ impl Group {
 
     pub(crate) fn heartbeat(&mut self, op: &mut Operation, request: &HeartbeatRequest) -> Reply {
         match self {
-            Group::Absent => Err(ErrorCode::UnknownMemberId),
+            Group::Absent | Group::Share(_) => Err(ErrorCode::UnknownMemberId),
             Group::Classic(group) => group.heartbeat(op, request),
             Group::Consumer(group) => group.classic_heartbeat(op, request),
         }
@@ -180,7 +194,7 @@ impl Group {
 
     pub(crate) fn leave(&mut self, op: &mut Operation, leavers: &[LeavingMember]) -> Outcome<Response> {
         Outcome::AfterCommit(Response::Codes(match self {
-            Group::Absent => vec![ErrorCode::UnknownMemberId; leavers.len()],
+            Group::Absent | Group::Share(_) => vec![ErrorCode::UnknownMemberId; leavers.len()],
             Group::Classic(group) => group.leave(op, leavers),
             Group::Consumer(group) => group.leave(op, leavers),
         }))
@@ -215,6 +229,39 @@ impl Group {
         }
     }
 
+    pub(crate) fn share_heartbeat(
+        &mut self,
+        op: &mut Operation,
+        caller: &Caller,
+        request: ShareGroupHeartbeatRequest,
+    ) -> Outcome<Response> {
+        let result = share::validate_heartbeat(caller, &request).and_then(|()| {
+            if matches!(self, Group::Absent) && request.member_epoch > 0 {
+                return Err((ErrorCode::GroupIdNotFound, format!("Share group {} not found.", op.group_id)));
+            }
+            self.share_group(op, request.member_epoch == 0)?.heartbeat(op, caller, request)
+        });
+        match result {
+            Ok(response) => Outcome::AfterCommit(Response::ShareHeartbeat(response)),
+            Err((code, message)) => Outcome::Now(Response::ShareHeartbeat(ShareGroupHeartbeatResponse {
+                error_code: code.code(),
+                error_message: Some(message),
+                ..ShareGroupHeartbeatResponse::default()
+            })),
+        }
+    }
+
+    /// Returns the share group. As in Kafka, a group of another kind is never converted, even if it is empty.
+    pub(crate) fn share_group(&mut self, op: &mut Operation, create: bool) -> Result<&mut ShareGroup, Rejection> {
+        if create && matches!(self, Group::Absent) {
+            *self = Group::Share(ShareGroup::create(op));
+        }
+        match self {
+            Group::Share(group) => Ok(group),
+            other => Err(not_found(op.group_id, other, GroupType::Share)),
+        }
+    }
+
     /// Returns the consumer group, which a joining member creates or upgrades if necessary.
     fn consumer_group(
         &mut self,
@@ -222,7 +269,7 @@ impl Group {
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<&mut ConsumerGroup, Rejection> {
         match self {
-            Group::Consumer(_) => {}
+            Group::Consumer(_) | Group::Share(_) => {}
             _ if request.member_epoch != 0 => {}
             Group::Classic(group) if !group.members.is_empty() => {
                 *self = Group::Consumer(upgrade(op, group, request.instance_id.as_deref())?);

@@ -7,9 +7,9 @@ use minikafka_coordinator::{Outcome, StateMachine};
 use minikafka_metadata::{Image, TopicImage};
 use minikafka_model::batch::{BatchHeader, Marker, Record};
 use minikafka_model::group::{GroupState, GroupStatus, GroupSummary, GroupType, Rebalance};
-use minikafka_model::{Mono, Offset, SteadyClock, Ticket, Uuid, WallMs};
+use minikafka_model::{ErrorCode, Mono, Offset, SteadyClock, Ticket, TopicId, Uuid, WallMs};
 use minikafka_wire::consumer_offsets::OffsetCommit;
-use minikafka_wire::{consumer_group_describe, describe_groups};
+use minikafka_wire::{consumer_group_describe, describe_groups, share_group_describe};
 
 use crate::config::GroupConfig;
 use crate::group::{Group, not_found};
@@ -19,6 +19,7 @@ use crate::message::{Body, GroupEvent, Rejection, Request, Response};
 use crate::offset_requests::{commit, delete_group, delete_offsets, expire, fetch};
 use crate::offsets::Offsets;
 use crate::operation::{GroupContext, Operation, Reply};
+use crate::share::StateRequest;
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -69,13 +70,13 @@ impl Groups {
         self.entries.iter().filter_map(|(id, entry)| {
             let (_, state, _) = entry.group.summary()?;
             let mut offsets: Vec<(String, Vec<i32>, Vec<i64>)> = Vec::new();
-            for (topic, partition, commit) in self.offsets.of_group(id) {
+            for (topic, partition, offset) in self.positions(id, &entry.group) {
                 match offsets.last_mut().filter(|(last, ..)| last == topic) {
                     Some((_, partitions, committed)) => {
                         partitions.push(partition);
-                        committed.push(commit.offset);
+                        committed.push(offset);
                     }
-                    None => offsets.push((topic.to_owned(), vec![partition], vec![commit.offset])),
+                    None => offsets.push((topic.to_owned(), vec![partition], vec![offset])),
                 }
             }
             let is_committed = |(topic, index): &(String, i32)| {
@@ -87,6 +88,17 @@ impl Groups {
             let members = entry.group.member_count();
             Some(GroupSummary { id: id.to_string(), state, members, offsets, uncommitted })
         })
+    }
+
+    /// The committed offsets of a group or the start offsets of a share group, sorted by topic name.
+    fn positions<'a>(&'a self, id: &'a str, group: &Group) -> Vec<(&'a str, i32, i64)> {
+        let Group::Share(group) = group else {
+            return self.offsets.of_group(id).map(|(topic, index, it)| (topic, index, it.offset)).collect();
+        };
+        let named = group.states.iter().filter_map(|((topic, index), state)| {
+            Some((&**self.image.topic_name(TopicId(*topic))?, *index, state.start_offset))
+        });
+        Vec::from_iter(BTreeSet::from_iter(named))
     }
 
     /// The number of stored offsets.
@@ -116,6 +128,17 @@ impl Groups {
         }
     }
 
+    /// Describes a share group, leaving the group id empty.
+    ///
+    /// # Errors
+    /// There is no share group with this id.
+    pub fn describe_share(&self, id: &str) -> Result<share_group_describe::DescribedGroup, Rejection> {
+        match self.group(id) {
+            Group::Share(group) => Ok(group.describe(&self.image)),
+            other => Err(not_found(id, other, GroupType::Share)),
+        }
+    }
+
     /// Returns a group's diagnostic state.
     pub fn status(&self, id: &str, now: Mono) -> Option<GroupStatus> {
         let rebalances = self.entries.get(id)?.history.iter().cloned().collect();
@@ -123,6 +146,7 @@ impl Groups {
             Group::Absent => None,
             Group::Classic(group) => Some(group.status(now, rebalances)),
             Group::Consumer(group) => Some(group.status(now, rebalances)),
+            Group::Share(group) => Some(group.status(now, rebalances)),
         }
     }
 
@@ -212,7 +236,13 @@ impl Groups {
             let orphaned = |topic: &str, _, value: &OffsetCommit| {
                 deleted.get(topic).is_some_and(|id| [*id, Uuid::ZERO].contains(&value.topic_id))
             };
-            let count = self.sum_over_groups(cx, |op, _, offsets| offsets.delete_where(op, orphaned));
+            let ids: BTreeSet<&Uuid> = deleted.values().collect();
+            let count = self.sum_over_groups(cx, |op, group, offsets| {
+                if let Group::Share(group) = group {
+                    group.delete_states(op, |topic| ids.contains(topic));
+                }
+                offsets.delete_where(op, orphaned)
+            });
             cx.emit(GroupEvent::OffsetsDeleted(count));
         }
     }
@@ -287,6 +317,21 @@ impl StateMachine for Groups {
             Body::DeleteOffsets(topics) => delete_offsets(op, group, offsets, &topics),
             Body::Rebalance => group.force_rebalance(op),
             Body::Delete => delete_group(op, group, offsets),
+            Body::ShareHeartbeat(request) => Ok(group.share_heartbeat(op, &caller, request)),
+            Body::ShareState { at, coordinator_epoch, request } => match (group, request) {
+                _ if op.cx.epoch < coordinator_epoch => Err(ErrorCode::NotCoordinator),
+                (Group::Share(group), request) => group.serve_state(op, at, request),
+                (_, StateRequest::Write(_)) => Err(ErrorCode::FencedStateEpoch),
+                (_, StateRequest::Load { .. }) => Err(ErrorCode::GroupIdNotFound),
+            },
+            Body::ShareOffsets => {
+                let offsets = group.share_group(op, false).map(|it| it.offsets(op.cx.image));
+                Ok(Outcome::AfterCommit(Response::ShareOffsets(offsets.unwrap_or_default())))
+            }
+            Body::ResetShareOffsets(new) => group.share_group(op, true).map_err(|it| it.0)?.reset(op, new),
+            Body::DeleteShareOffsets(topics) => {
+                group.share_group(op, false).map_err(|it| it.0)?.delete_offsets(op, &topics)
+            }
         })
     }
 
@@ -307,7 +352,11 @@ impl StateMachine for Groups {
     }
 
     fn response_bytes(response: &Response) -> usize {
-        let Response::Offsets(topics) = response else { return 0 };
+        let topics = match response {
+            Response::Offsets(topics) => topics,
+            Response::ShareOffsets(offsets) => return size_of_val(&offsets[..]),
+            _ => return 0,
+        };
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|it| size_of_val(it) + it.metadata.as_ref().map_or(0, String::len)).sum()
     }

@@ -1,4 +1,4 @@
-//! Consumer groups and their committed offsets, as a state machine for `minikafka_coordinator`.
+//! Consumer groups, share groups and their offsets, as a state machine for `minikafka_coordinator`.
 //!
 //! [`Groups`] holds the groups of one partition of `__consumer_offsets`. Kafka defines the group protocols
 //! in terms of their messages and error codes, so this crate uses the wire types directly.
@@ -6,8 +6,8 @@
 //! The modules form layers, and each imports only from those below:
 //!
 //! 1. `groups`: routes requests and timers, and loads the log.
-//! 2. `group`, `migration`, `offset_requests`: what applies to both kinds of group.
-//! 3. `classic`, `consumer`, `offsets`: the two rebalance protocols and the offset table.
+//! 2. `group`, `migration`, `offset_requests`: what applies to all kinds of group.
+//! 3. `classic`, `consumer`, `share`, `offsets`: the three group protocols and the offset table.
 //! 4. `operation`, `pending`, `record`, `session`, `clock`, `config`, `message`: shared types.
 
 mod classic;
@@ -25,6 +25,7 @@ mod operation;
 mod pending;
 mod record;
 mod session;
+pub mod share;
 
 pub use config::{Assignor, GroupConfig};
 pub use consumer::compile_regex;

@@ -29,3 +29,13 @@ pub(crate) const REBALANCE_HISTORY: usize = 16;
 
 /// The expired offsets after which other work may run.
 pub(crate) const EXPIRY_STEP: usize = 1000;
+
+/// The length of a share group member's id, of which every broker keeps a copy.
+pub(crate) const MAX_SHARE_MEMBER_ID_BYTES: usize = 255;
+
+/// The offsets in flight in one partition of a share group, even if one batch has more. It keeps the stored
+/// state below 400 kB.
+pub(crate) const MAX_SHARE_WINDOW: i64 = 20_000;
+
+/// The partitions of all share sessions of a broker.
+pub(crate) const MAX_SHARE_SESSION_PARTITIONS: usize = 500_000;

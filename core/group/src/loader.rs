@@ -11,19 +11,20 @@ use minikafka_model::batch::Marker;
 use minikafka_wire::codec::Codec;
 use minikafka_wire::consumer_offsets::{
     ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
-    OffsetKey, ResolvedRegex, TargetAssignment, TargetAssignmentMetadata,
+    OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey, SharePartitionState, TargetAssignment, TargetAssignmentMetadata,
 };
 use minikafka_wire::{WireError, embedded};
 
 use crate::classic::ClassicGroup;
-use crate::consumer::partitions::from_ids;
+use crate::consumer::partitions::{Partition, from_ids};
 use crate::consumer::{ConsumerGroup, Member, Pattern, Progress};
 use crate::group::Group;
 use crate::offsets::Offsets;
 use crate::record::{
-    CLASSIC_GROUP, CONSUMER_GROUP, CURRENT, LEGACY_OFFSET, MEMBER, OFFSET, REGEX, TARGET, TARGET_EPOCH,
+    CLASSIC_GROUP, CONSUMER_GROUP, CURRENT, LEGACY_OFFSET, MEMBER, OFFSET, REGEX, SHARE_GROUP, SHARE_MEMBER, SHARE_PARTITION, TARGET, TARGET_EPOCH,
     newest_version,
 };
+use crate::share::{ShareGroup, ShareMember};
 
 /// A record of `__consumer_offsets` that cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +59,9 @@ struct GroupRecords {
     targets: BTreeMap<String, TargetAssignment>,
     current: BTreeMap<String, CurrentAssignment>,
     regexes: BTreeMap<String, ResolvedRegex>,
+    share: Option<ShareGroupMetadata>,
+    share_members: BTreeMap<String, ShareMemberMetadata>,
+    share_states: BTreeMap<Partition, SharePartitionState>,
 }
 
 fn decode<T: Codec>(kind: i16, value: Option<Bytes>) -> Result<Option<T>, ReplayError> {
@@ -100,7 +104,7 @@ impl Loader {
                     (_, value) => drop(self.offsets.apply(&group, &topic, partition, value)),
                 }
             }
-            kind @ (CLASSIC_GROUP | CONSUMER_GROUP | MEMBER..=CURRENT | REGEX) => {
+            kind @ (CLASSIC_GROUP | CONSUMER_GROUP | MEMBER..=CURRENT | REGEX | SHARE_MEMBER | SHARE_GROUP | SHARE_PARTITION) => {
                 let GroupKey { group } = embedded::decode(key, false)?;
                 let records = self.groups.entry(group.clone()).or_default();
                 // Without the copy, a member's metadata would keep the entire read buffer alive.
@@ -109,7 +113,7 @@ impl Loader {
                     self.groups.remove(&group);
                 }
             }
-            // Other types belong to share and streams groups, or to a newer release.
+            // Other types belong to streams groups, or to a newer release.
             _ => {}
         }
         Ok(())
@@ -132,12 +136,25 @@ impl GroupRecords {
             MEMBER => set_item(&mut self.members, key, decode(kind, value)?)?,
             TARGET => set_item(&mut self.targets, key, decode(kind, value)?)?,
             CURRENT => set_item(&mut self.current, key, decode(kind, value)?)?,
+            SHARE_GROUP => self.share = decode(kind, value)?,
+            SHARE_MEMBER => set_item(&mut self.share_members, key, decode(kind, value)?)?,
+            SHARE_PARTITION => {
+                let SharePartitionKey { topic_id, partition, .. } = embedded::decode(key, false)?;
+                match decode(kind, value)? {
+                    Some(state) => self.share_states.insert((topic_id, partition), state),
+                    None => self.share_states.remove(&(topic_id, partition)),
+                };
+            }
             _ => set_item(&mut self.regexes, key, decode(kind, value)?)?,
         }
         Ok(())
     }
 
     fn assemble(self) -> Group {
+        if let Some(metadata) = self.share {
+            let members = self.share_members.into_iter().map(|(id, it)| (id, ShareMember::from(it))).collect();
+            return Group::Share(ShareGroup { metadata, members, states: self.share_states, hashed_version: None });
+        }
         let Some(ConsumerGroupMetadata { epoch, metadata_hash }) = self.consumer else {
             return Group::Classic(self.classic.map(ClassicGroup::from_record).unwrap_or_default());
         };

@@ -3,9 +3,11 @@
 use std::net::IpAddr;
 
 use minikafka_metadata::Requester;
-use minikafka_model::ErrorCode;
 use minikafka_model::batch::{Marker, ProducerStamp};
 use minikafka_model::group::{GroupType, Rebalance};
+use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
+use minikafka_wire::consumer_offsets::SharePartitionState;
+use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use minikafka_wire::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
@@ -18,6 +20,7 @@ use minikafka_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::config::GroupConfig;
 use crate::limits::MAX_STRING_BYTES;
+use crate::share::{ShareOffset, StateRequest};
 
 /// The sender of a request.
 #[derive(Debug, Clone)]
@@ -92,6 +95,23 @@ pub enum Body {
     Delete,
     /// Makes all members rebalance. Kafka has no such request; the lab uses it.
     Rebalance,
+    /// ShareGroupHeartbeat.
+    ShareHeartbeat(ShareGroupHeartbeatRequest),
+    /// A partition leader loads or writes the state of a share group.
+    ShareState {
+        /// The partition.
+        at: TopicPartition,
+        /// The leader epoch of the coordinator in the sender's metadata. An earlier one has stale state.
+        coordinator_epoch: LeaderEpoch,
+        /// The operation.
+        request: StateRequest,
+    },
+    /// DescribeShareGroupOffsets, for all partitions.
+    ShareOffsets,
+    /// AlterShareGroupOffsets, for partitions that exist.
+    ResetShareOffsets(Vec<(TopicPartition, Offset)>),
+    /// DeleteShareGroupOffsets.
+    DeleteShareOffsets(Vec<TopicId>),
 }
 
 impl Request {
@@ -111,6 +131,9 @@ impl Request {
             Body::Commit(_) | Body::Fetch { .. } | Body::Delete | Body::Marker { .. } => Ok(()),
             Body::ConsumerHeartbeat(_) if !config.consumer_enabled() => Err(ErrorCode::UnsupportedVersion),
             Body::ConsumerHeartbeat(_) if self.group_id.trim().is_empty() => Err(ErrorCode::InvalidRequest),
+            Body::ShareHeartbeat(it) if self.group_id.trim().is_empty() || it.member_id.trim().is_empty() => {
+                Err(ErrorCode::InvalidRequest)
+            }
             Body::Sync(it)
                 if self.caller.version >= 5 && (it.protocol_type.is_none() || it.protocol_name.is_none()) =>
             {
@@ -135,11 +158,17 @@ pub enum Response {
     Sync(SyncGroupResponse),
     /// For [`Body::ConsumerHeartbeat`].
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// For [`Body::ShareHeartbeat`].
+    ShareHeartbeat(ShareGroupHeartbeatResponse),
+    /// For [`Body::ShareState`]. A load returns the state.
+    ShareState(Option<SharePartitionState>),
+    /// For [`Body::ShareOffsets`].
+    ShareOffsets(Vec<(TopicPartition, Option<ShareOffset>)>),
     /// For [`Body::Fetch`].
     Offsets(Vec<FetchedGroupTopic>),
-    /// One code for each member or partition of the request, in order.
+    /// One code for each member, topic or partition of the request, in order.
     Codes(Vec<ErrorCode>),
-    /// For [`Body::Heartbeat`], [`Body::Delete`], [`Body::Marker`] and [`Body::Rebalance`].
+    /// For the other operations.
     Done(()),
     /// An error that holds only once the preceding records are committed.
     Failed(ErrorCode),
@@ -163,7 +192,9 @@ macro_rules! contents {
 
 contents! {
     Join(JoinGroupResponse), Sync(SyncGroupResponse), ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
-    Offsets(Vec<FetchedGroupTopic>), Codes(Vec<ErrorCode>), Done(())
+    Offsets(Vec<FetchedGroupTopic>), Codes(Vec<ErrorCode>), Done(()),
+    ShareHeartbeat(ShareGroupHeartbeatResponse), ShareState(Option<SharePartitionState>),
+    ShareOffsets(Vec<(TopicPartition, Option<ShareOffset>)>)
 }
 
 /// Something to log or count.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use minikafka_coordinator::Outcome;
 use minikafka_metadata::Image;
 use minikafka_model::batch::ProducerStamp;
-use minikafka_model::group::GroupState;
+use minikafka_model::group::{GroupState, GroupType};
 use minikafka_model::{ErrorCode, TopicId, Uuid, WallMs};
 use minikafka_wire::consumer_offsets::OffsetCommit;
 use minikafka_wire::consumer_protocol::PROTOCOL_TYPE;
@@ -48,6 +48,7 @@ fn check_committer(
     match group {
         Group::Absent if caller.version >= COMMIT_NOT_FOUND => Err(ErrorCode::GroupIdNotFound),
         Group::Absent => Err(ErrorCode::IllegalGeneration),
+        Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
         Group::Classic(group) => group.check_commit(op, request),
         Group::Consumer(group) => group.check_commit(caller, request),
     }
@@ -84,6 +85,7 @@ pub(crate) fn commit(
     producer: Option<ProducerStamp>,
 ) -> Reply {
     match producer {
+        _ if matches!(group, Group::Share(_)) => return Err(ErrorCode::GroupIdNotFound),
         Some(_) => check_transactional_committer(op, group, caller, &request)?,
         None => check_committer(op, group, caller, &request)?,
     }
@@ -251,7 +253,8 @@ pub(crate) fn delete_offsets(
     offsets: &mut Offsets,
     topics: &[(String, Vec<i32>)],
 ) -> Reply {
-    let (_, _, protocol_type) = group.summary().ok_or(ErrorCode::GroupIdNotFound)?;
+    let summary = group.summary().filter(|(kind, ..)| *kind != GroupType::Share);
+    let (_, _, protocol_type) = summary.ok_or(ErrorCode::GroupIdNotFound)?;
     if group.has_members() && protocol_type != PROTOCOL_TYPE {
         return Err(ErrorCode::NonEmptyGroup);
     }

@@ -1,7 +1,8 @@
 //! The record types of `__consumer_offsets`.
 
 use bytes::Bytes;
-use minikafka_wire::consumer_offsets::{GroupItemKey, GroupKey, OffsetKey};
+use minikafka_model::Uuid;
+use minikafka_wire::consumer_offsets::{GroupItemKey, GroupKey, OffsetKey, SharePartitionKey};
 use minikafka_wire::{WireError, embedded};
 
 pub(crate) const LEGACY_OFFSET: i16 = 0;
@@ -12,7 +13,11 @@ pub(crate) const MEMBER: i16 = 5;
 pub(crate) const TARGET_EPOCH: i16 = 6;
 pub(crate) const TARGET: i16 = 7;
 pub(crate) const CURRENT: i16 = 8;
+pub(crate) const SHARE_MEMBER: i16 = 10;
+pub(crate) const SHARE_GROUP: i16 = 11;
 pub(crate) const REGEX: i16 = 16;
+/// Kafka keeps this state in a topic of its own. The number is far from those that it uses here.
+pub(crate) const SHARE_PARTITION: i16 = 1000;
 
 /// The newest value version of a record type. It is also the only flexible one.
 pub(crate) fn newest_version(kind: i16) -> i16 {
@@ -28,6 +33,8 @@ pub(crate) enum Key<'a> {
     Group(i16),
     /// A record type, and a member id or regular expression.
     Item(i16, &'a str),
+    /// A topic id and a partition.
+    SharePartition((Uuid, i32)),
 }
 
 impl Key<'_> {
@@ -36,6 +43,9 @@ impl Key<'_> {
         match self {
             Key::Offset(topic, partition) => {
                 embedded::encode(&OffsetKey { group, topic: topic.to_owned(), partition }, OFFSET, false)
+            }
+            Key::SharePartition((topic_id, partition)) => {
+                embedded::encode(&SharePartitionKey { group, topic_id, partition }, SHARE_PARTITION, false)
             }
             Key::Group(kind) => embedded::encode(&GroupKey { group }, kind, false),
             Key::Item(kind, item) => {

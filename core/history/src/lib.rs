@@ -4,8 +4,9 @@
 //! was read and, at the end, what each replica holds. [`History::check`] adds the findings to a [`Report`].
 //! A write with an unknown outcome, such as a timeout, may be in the log or not. A history takes about eight
 //! bytes per record, and a report keeps only a few examples of each anomaly.
-//! A [`GroupHistory`] does the same for the assignments and commits of a consumer group, a
-//! [`TransactionHistory`] for transactions, and a [`PipelineHistory`] for the output of an application.
+//! A [`GroupHistory`] does the same for the assignments and commits of a consumer group, a [`ShareHistory`]
+//! for the deliveries of a share group, a [`TransactionHistory`] for transactions, and a [`PipelineHistory`]
+//! for the output of an application.
 //!
 //! ```
 //! use minikafka_history::{Anomaly, History, RecordId, Report};
@@ -27,6 +28,7 @@ mod history;
 mod observations;
 mod pipeline;
 mod report;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -36,6 +38,7 @@ pub use history::History;
 pub use observations::RecordId;
 pub use pipeline::{Expectation, PipelineHistory, PipelineReport};
 pub use report::{Anomaly, Findings, Report};
+pub use share::ShareHistory;
 pub use transaction::{
     TransactionAnomaly, TransactionHistory, TransactionId, TransactionReport, TransactionalRecord,
 };

@@ -30,11 +30,15 @@ pub enum Anomaly {
     SkippedByGroup,
     /// Two members own a partition in the same generation.
     TwoOwners,
+    /// Two members of a share group hold unexpired locks on a record in the same leader epoch.
+    TwoLocks,
+    /// A share group delivers a record after its acceptance or rejection was confirmed.
+    Redelivered,
 }
 
 impl Anomaly {
     /// Every kind, in the order of a report.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Lost,
         Self::Duplicated,
         Self::Reordered,
@@ -44,6 +48,8 @@ impl Anomaly {
         Self::CommitWentBack,
         Self::SkippedByGroup,
         Self::TwoOwners,
+        Self::TwoLocks,
+        Self::Redelivered,
     ];
 }
 
@@ -59,6 +65,8 @@ impl fmt::Display for Anomaly {
             Self::CommitWentBack => "commit went back",
             Self::SkippedByGroup => "skipped by a group",
             Self::TwoOwners => "two owners",
+            Self::TwoLocks => "two locks",
+            Self::Redelivered => "redelivered",
         })
     }
 }

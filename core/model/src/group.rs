@@ -68,6 +68,8 @@ pub enum GroupType {
     Classic,
     /// ConsumerGroupHeartbeat (KIP-848).
     Consumer,
+    /// ShareGroupHeartbeat (KIP-932).
+    Share,
 }
 
 impl fmt::Display for GroupType {
@@ -75,6 +77,7 @@ impl fmt::Display for GroupType {
         f.write_str(match self {
             GroupType::Classic => "classic",
             GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
         })
     }
 }

@@ -244,19 +244,19 @@ apis! {
         list_config_resources::ListConfigResourcesRequest => ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, 0-0, flexible(0+), served,
         describe_topic_partitions::DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
-    ShareGroupHeartbeat = 76, 1-1, flexible(0+), later,
+    ShareGroupHeartbeat = 76, 1-1, flexible(0+), served,
         share_group_heartbeat::ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
-    ShareGroupDescribe = 77, 1-1, flexible(0+), later,
+    ShareGroupDescribe = 77, 1-1, flexible(0+), served,
         share_group_describe::ShareGroupDescribeRequest => ShareGroupDescribeResponse;
-    ShareFetch = 78, 1-2, flexible(0+), later,
+    ShareFetch = 78, 1-2, flexible(0+), served,
         share_fetch::ShareFetchRequest => ShareFetchResponse;
-    ShareAcknowledge = 79, 1-2, flexible(0+), later,
+    ShareAcknowledge = 79, 1-2, flexible(0+), served,
         share_acknowledge::ShareAcknowledgeRequest => ShareAcknowledgeResponse;
-    DescribeShareGroupOffsets = 90, 0-1, flexible(0+), later,
+    DescribeShareGroupOffsets = 90, 0-1, flexible(0+), served,
         describe_share_group_offsets::DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
-    AlterShareGroupOffsets = 91, 0-0, flexible(0+), later,
+    AlterShareGroupOffsets = 91, 0-0, flexible(0+), served,
         alter_share_group_offsets::AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
-    DeleteShareGroupOffsets = 92, 0-0, flexible(0+), later,
+    DeleteShareGroupOffsets = 92, 0-0, flexible(0+), served,
         delete_share_group_offsets::DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
 }
 

@@ -177,7 +177,7 @@ pub struct TransactionCall {
     /// of the marker, or the lowest that may add partitions
     #[prost(int32, tag = "4")]
     pub coordinator_epoch: i32,
-    #[prost(oneof = "transaction_call::Operation", tags = "5, 6")]
+    #[prost(oneof = "transaction_call::Operation", tags = "5, 6, 7, 8")]
     pub operation: ::core::option::Option<transaction_call::Operation>,
 }
 /// Nested message and enum types in `TransactionCall`.
@@ -188,6 +188,10 @@ pub mod transaction_call {
         WriteMarker(super::WriteMarker),
         #[prost(message, tag = "6")]
         AddPartitions(super::AddPartitions),
+        #[prost(message, tag = "7")]
+        ShareState(super::ShareState),
+        #[prost(message, tag = "8")]
+        HighWatermarks(super::HighWatermarks),
     }
 }
 /// From a coordinator to a partition leader. It completes when the marker is committed.
@@ -213,6 +217,32 @@ pub struct AddPartitions {
     #[prost(bool, tag = "3")]
     pub verify_only: bool,
 }
+/// From a partition leader to a share group's coordinator: loads or replaces the state of a partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareState {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<PartitionKey>,
+    /// the lowest that may serve it
+    #[prost(int32, tag = "3")]
+    pub coordinator_epoch: i32,
+    /// the new state, as \_\_consumer_offsets stores it
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub write: ::core::option::Option<::prost::bytes::Bytes>,
+    /// of a load
+    #[prost(int32, tag = "5")]
+    pub leader_epoch: i32,
+    /// of a load, if there is no state yet
+    #[prost(int64, tag = "6")]
+    pub initial_offset: i64,
+}
+/// From a share group's coordinator to a partition leader, for the group's lag.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HighWatermarks {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionKey>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionResults {
     #[prost(message, repeated, tag = "1")]
@@ -225,6 +255,12 @@ pub struct TransactionResult {
     /// Kafka's numbers, one for each partition of the call
     #[prost(int32, repeated, tag = "2")]
     pub error_codes: ::prost::alloc::vec::Vec<i32>,
+    /// the loaded state
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub share_state: ::core::option::Option<::prost::bytes::Bytes>,
+    /// the high watermarks; -1 if unknown
+    #[prost(int64, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<i64>,
 }
 /// Generated client implementations.
 pub mod replica_client {
@@ -618,8 +654,8 @@ pub mod transactions_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Calls between transaction coordinators and partition leaders. A broker has one stream to each peer. Calls
-    /// start in order and complete in any order.
+    /// Calls between partition leaders and the coordinators of transactions and share groups. A broker has one stream
+    /// to each peer. Calls start in order and complete in any order.
     #[derive(Debug, Clone)]
     pub struct TransactionsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -752,8 +788,8 @@ pub mod transactions_server {
             request: tonic::Request<tonic::Streaming<super::TransactionCalls>>,
         ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
     }
-    /// Calls between transaction coordinators and partition leaders. A broker has one stream to each peer. Calls
-    /// start in order and complete in any order.
+    /// Calls between partition leaders and the coordinators of transactions and share groups. A broker has one stream
+    /// to each peer. Calls start in order and complete in any order.
     #[derive(Debug)]
     pub struct TransactionsServer<T> {
         inner: Arc<T>,

@@ -5,6 +5,7 @@ mod coordinator;
 mod replication;
 mod requests;
 mod runtime;
+mod share;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ pub(crate) struct Broker {
     streams: replication::Streams,
     coordinator: Option<coordinator::Coordinator>,
     pub(crate) transactions: transactions::TransactionService,
+    shares: share::Shares,
     parked: BTreeMap<Ticket, requests::Parked>,
 }
 
@@ -71,12 +73,17 @@ impl Broker {
             streams: replication::Streams::default(),
             coordinator: cx.setup.has_groups().then(|| coordinator::Coordinator::new(cx, id)),
             transactions: transactions::TransactionService::new(cx),
+            shares: share::Shares::new(cx),
             parked: BTreeMap::new(),
         })
     }
 
     pub(crate) fn step(&mut self, input: Input) {
         match input {
+            Input::Message(_, Message::GroupResponse { stream, result, .. }) if self.shares.awaits(stream) => {
+                self.shares.complete(&self.cx, stream, *result);
+            }
+            Input::Message(from, message @ Message::GroupRequest { .. }) => self.receive_from_client(from, &message),
             Input::Message(
                 from,
                 message @ (Message::TransactionRequest { .. }
@@ -98,6 +105,7 @@ impl Broker {
         }
         self.drive_coordinator(false);
         self.drive_transactions(false);
+        self.drive_shares();
     }
 
     fn timer(&mut self, timer: Timer) {
@@ -106,6 +114,8 @@ impl Broker {
             Timer::Tick => self.update_lifecycle(BrokerLifecycle::tick),
             Timer::Coordinator => self.drive_coordinator(true),
             Timer::TransactionCoordinator => self.drive_transactions(true),
+            // Every step drives them.
+            Timer::Shares => {}
             Timer::Verified(call) => self.append_verified(call),
             Timer::Feed => self.check_feed(),
             Timer::CallTimeout(call) => self.complete_call(call, Err(None)),

@@ -42,6 +42,8 @@ impl Broker {
             Message::Produce { stream, ref writes } => self.produce(client, stream, writes),
             Message::ConsumeCommitted { at, position } => self.consume_committed(client, at, position),
             Message::Consume { at, position } => self.consume(client, at, position),
+            Message::ShareRequest { stream, ref request } => self.serve_share(client, stream, request),
+            Message::StreamClosed { stream } => self.shares.disconnect(&self.cx, stream),
             Message::GroupRequest { stream, expires, ref request } if self.cx.now() < expires => {
                 self.submit_to_coordinator(client, stream, (**request).clone());
             }

@@ -23,6 +23,7 @@ use crate::broker::Broker;
 use crate::context::{Checked, ClientEvent, Context, GroupObservation, Observation};
 use crate::coverage::Event;
 use crate::records::Record;
+use crate::setup::SHARE_DELIVERY_LIMIT;
 use durability::Durability;
 use fencing::Fencing;
 use groups::GroupChecker;
@@ -76,6 +77,8 @@ pub(crate) struct Checker {
     /// Set while several brokers may have lost data.
     suspension: Option<Suspension>,
     groups: GroupChecker,
+    /// Whether the faults have always been within the budget.
+    is_lossless: bool,
 }
 
 /// A numeric key that every simulated topic sets.
@@ -94,6 +97,7 @@ impl Checker {
             beyond_budget: false,
             suspension: None,
             groups: GroupChecker::default(),
+            is_lossless: true,
         }
     }
 
@@ -103,7 +107,7 @@ impl Checker {
 
     /// From now on losses are counted, and no longer fail the run.
     pub(crate) fn exceed_budget(&mut self) {
-        self.beyond_budget = true;
+        (self.beyond_budget, self.is_lossless) = (true, false);
         self.partitions.values_mut().for_each(|it| it.may_lose = true);
     }
 
@@ -120,6 +124,7 @@ impl Checker {
     /// Until [`Checker::renew_budget`], a partition may lose records once it has needed an unclean election.
     /// Without ELR that is any election, because the last member of an ISR stays in it whatever it has lost.
     pub(crate) fn suspend_budget(&mut self, lossless: bool) {
+        self.is_lossless &= lossless;
         self.suspension = Some(Suspension { lossless, survivors: None, silently_damaged: BTreeSet::new() });
         if !self.cx.setup.elr && !lossless {
             self.partitions.values_mut().for_each(|it| it.may_lose = true);
@@ -384,6 +389,14 @@ impl Checker {
         }
         let deposed = self.quorum.image.partition(at).is_some_and(|it| it.leader_epoch > epoch);
         self.groups.observe(client, group, epoch, deposed, seen)
+    }
+
+    /// Checks the history of the share group, which has passed all of these records.
+    pub(crate) fn check_share_group(&self, records: &[Record]) -> Checked {
+        let (mut history, mut report) = (self.cx.shares.borrow_mut(), Report::default());
+        records.iter().for_each(|record| history.passed((0, record.offset), SHARE_DELIVERY_LIMIT));
+        history.check(&mut report);
+        report.first().filter(|_| self.is_lossless).map_or(Ok(()), Err)
     }
 
     /// Adds the final logs of a partition, the leader's first. They must agree even if records were lost,

@@ -98,6 +98,7 @@ impl Injector {
                 Client::Producer(producer) => producer.remaining = 1,
                 Client::Consumer(consumer) => consumer.finishing = true,
                 Client::Group(client) => client.finishing = true,
+                Client::Share(client) => client.finishing = true,
                 Client::Transactional(producer) => producer.finishing = true,
                 Client::Committed(_) => {}
             }

@@ -70,3 +70,18 @@ fn each_transaction_anomaly_is_caught() {
 fn the_bug_of_a_full_follower_is_caught() {
     assert_caught([Bug::Replication(minikafka_replication::SeededBug::FailedAppendIgnoresOffsets)]);
 }
+
+#[test]
+fn share_group_bugs_are_caught() {
+    use minikafka_coordinator::SeededBug::{ShareConfirmBeforeWrite, ShareWriteNotFenced};
+
+    for bug in [ShareConfirmBeforeWrite, ShareWriteNotFenced].map(Bug::Coordinator) {
+        let mut setups = (0..MAX_SEEDS).map(|n| Setup::of_seed(Setup::FIRST_SHARE_SEED + n));
+        let shows = |setup: &Setup| {
+            World::new(setup).with_bug(bug).simulate().0.broken.is_some_and(|it| it.contains("redelivered"))
+        };
+        let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} caused no redelivery"));
+        println!("{bug:?}: seed {}", setup.seed);
+        assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
+    }
+}

@@ -567,6 +567,9 @@ pub struct Groups {
     /// Number of offsets that a new coordinator loads
     #[arg(long, value_name = "N", default_value = "1000000")]
     pub(crate) offsets: std::num::NonZeroUsize,
+    /// Number of records that a share group consumes
+    #[arg(long, value_name = "N", default_value_t = 3_000_000, value_parser = clap::value_parser!(u32).range(10_000..))]
+    pub(crate) share_records: u32,
     /// Print results as one JSON object; progress goes to standard error
     #[arg(long)]
     pub(crate) json: bool,

@@ -248,6 +248,8 @@ impl Monitor<'_> {
         poll(self.timeout, async || {
             let committed = self.recorder.lock().verdict.transactions.as_ref().map(|report| report.committed);
             require(committed != Some(0), format_args!("no transaction has committed"))?;
+            let is_starting = self.recorder.lock().share_offsets.as_ref().is_some_and(|it| it.is_empty());
+            require(!is_starting, format_args!("the share group has not started"))?;
             self.recorder.lock().groups.iter().try_for_each(|group| {
                 require(!group.fetched.is_empty(), format_args!("group {} has not committed", group.name))
             })
@@ -257,14 +259,15 @@ impl Monitor<'_> {
 
     /// Checks that every group has committed all that the consumer at the end of the log has read.
     fn check_groups(&self) -> Result<(), Pending> {
-        let Recorder { partitions, groups, .. } = &*self.recorder.lock();
+        let Recorder { partitions, groups, share_offsets, .. } = &*self.recorder.lock();
         for partition in partitions.iter().filter(|partition| partition.topic == ARCHIVE) {
-            for group in groups {
+            let groups = groups.iter().map(|group| (group.name, &group.fetched));
+            for (name, offsets) in groups.chain(share_offsets.iter().map(|offsets| ("share", offsets))) {
                 let (index, offset) =
-                    (partition.index, group.fetched.get(&partition.index).map_or(0, |offset| offset.0));
+                    (partition.index, offsets.get(&partition.index).map_or(0, |offset| offset.0));
                 require(
                     offset >= partition.position,
-                    format_args!("group {} is stuck at offset {offset} of {ARCHIVE}-{index}", group.name),
+                    format_args!("group {name} is stuck at offset {offset} of {ARCHIVE}-{index}"),
                 )?;
             }
         }

@@ -104,7 +104,7 @@ pub struct Options {
     pub acks_all: bool,
     /// Enables unclean leader elections, with `min.insync.replicas=1`.
     pub unclean_elections: bool,
-    /// Runs consumer groups and checks their assignments and commits.
+    /// Runs consumer groups and a share group, and checks their assignments, commits and deliveries.
     pub groups: bool,
     /// Runs transactional producers and `read_committed` consumers.
     pub transactions: bool,

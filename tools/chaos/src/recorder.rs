@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_history::{
-    Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report, TransactionAnomaly, TransactionHistory,
+    Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report, ShareHistory, TransactionAnomaly, TransactionHistory,
 };
 use minikafka_model::Offset;
 
@@ -119,6 +119,9 @@ pub(crate) struct Recorder {
     /// Never shrinks, so that clients can keep indexes into it.
     pub(crate) partitions: Vec<Partition>,
     pub(crate) groups: Vec<GroupRecord>,
+    pub(crate) share: ShareHistory,
+    /// The highest start offsets of the share group, if it runs.
+    pub(crate) share_offsets: Option<GroupOffsets>,
     pub(crate) transactions: TransactionHistory,
     /// The scratch topics that exist. The health of the cluster does not depend on them.
     pub(crate) scratch: BTreeSet<String>,
@@ -137,6 +140,7 @@ impl Recorder {
         let mut report = Report { anomalies, ..Report::default() };
         self.partitions.iter().for_each(|partition| partition.history.check(&mut report));
         self.groups.iter().for_each(|group| group.history.check(&mut report));
+        self.share.check(&mut report);
         let Report { acknowledged, verified, anomalies } = report;
         let expired = self.partitions.iter().map(|partition| partition.log_start.0.unsigned_abs()).sum();
         let mut verdict = Verdict { acknowledged, verified, anomalies, expired, ..self.verdict.clone() };

@@ -36,6 +36,13 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("group.consumer.session.timeout.ms", "2000"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.min.session.timeout.ms", "2000"),
+    ("group.share.delivery.count.limit", "10"),
+    ("group.share.heartbeat.interval.ms", "300"),
+    ("group.share.min.heartbeat.interval.ms", "300"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.min.session.timeout.ms", "2000"),
+    ("group.share.record.lock.duration.ms", "3000"),
+    ("group.share.session.timeout.ms", "2000"),
     ("leader.imbalance.check.interval.seconds", "5"),
     ("log.cleaner.backoff.ms", "500"),
     ("log.flush.offset.checkpoint.interval.ms", "2000"),
@@ -53,6 +60,7 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("replica.fetch.wait.max.ms", "250"),
     ("replica.high.watermark.checkpoint.interval.ms", "1000"),
     ("replica.lag.time.max.ms", "1000"),
+    ("share.coordinator.write.timeout.ms", "1500"),
     ("transaction.state.log.num.partitions", "3"),
 ];
 

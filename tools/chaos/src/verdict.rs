@@ -46,6 +46,8 @@ pub struct Verdict {
     pub group_commits: u64,
     /// Assignments that group members received.
     pub group_assignments: u64,
+    /// Records whose acceptance or rejection by the share group was confirmed.
+    pub share_settled: u64,
     /// Records that retention deleted.
     pub expired: u64,
     /// Reassignments that the controller accepted.
@@ -112,6 +114,7 @@ impl fmt::Display for Verdict {
         writeln!(f, "seed {seed}: {faults} faults in {} s", self.elapsed_ms / 1000)?;
         writeln!(f, "writes: {acknowledged} acknowledged, {verified} verified, {expired} expired")?;
         writeln!(f, "groups: {} commits, {} assignments", self.group_commits, self.group_assignments)?;
+        writeln!(f, "share group: {} records accepted or rejected", self.share_settled)?;
         if let Some(TransactionReport { committed, aborted, unknown, .. }) = &self.transactions {
             writeln!(f, "transactions: {committed} committed, {aborted} aborted, {unknown} unknown")?;
         }

@@ -63,6 +63,7 @@ const TOOLS: &[(&str, &str, Main)] = &[
     ("kafka-metadata-quorum", "MetadataQuorumCommand", metadata_quorum::main),
     ("kafka-reassign-partitions", "ReassignPartitionsCommand", reassign_partitions::main),
     ("kafka-run-class", "RunClass", run_class),
+    ("kafka-share-groups", "ShareGroupCommand", consumer_groups::share::main),
     ("kafka-topics", "TopicCommand", topics::main),
     ("kafka-transactions", "TransactionsCommand", transactions::main),
 ];

@@ -1,4 +1,4 @@
-//! Lists and describes consumer groups, and resets their offsets.
+//! Lists and describes groups, and resets their offsets.
 
 use std::collections::BTreeMap;
 
@@ -126,10 +126,13 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
         if let Some(obstacle) = row.obstacle {
             obstacles.entry(obstacle).or_insert((0, row.topic, row.partition)).0 += 1;
         }
-        if let Some(member) = row.member {
-            let (count, lag) = lags.entry(member).or_default();
-            (*count, *lag) = (*count + 1, lag.saturating_add(row.lag.unwrap_or(0)));
-        }
+    }
+    // In a share group, a partition counts for each of its members.
+    for member in description.iter().flat_map(|it| &it.members) {
+        let lag = member.assignment.iter().filter_map(|(topic, index)| {
+            rows[rows.binary_search_by_key(&(&**topic, *index), |it| (it.topic, it.partition)).ok()?].lag
+        });
+        lags.insert(&member.id, (member.assignment.len(), lag.fold(0, i64::saturating_add)));
     }
     let members = status.iter().flat_map(|it| &it.members).take(MAX_MEMBERS).map(|member| {
         let (mut row, (count, lag)) =
@@ -220,7 +223,7 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
             let indexes = partition.map_or(0..=count - 1, |index| index..=index);
             let targets = indexes.map(|index| ((topic.clone(), index), to)).collect();
             let (plan, current) =
-                tokio::try_join!(admin.plan_offset_reset(id, &targets), admin.group_offsets(id))?;
+                tokio::try_join!(admin.plan_offset_reset(id, &targets), admin.group_positions(id))?;
             let rows = plan.iter().map(|(key, new)| {
                 let from = current.get(key).map(|it| it.offset.0);
                 json!({"partition": key.1, "from": from, "to": new.offset.0})
@@ -238,8 +241,8 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
                     "offset {at} is not in the log of {topic}-{index}; preview again"
                 )));
             }
-            admin.alter_group_offsets(id, &plan).await.map_err(|error| match error {
-                minikafka_client::Error::Broker { error, .. } if error.code == ErrorCode::UnknownMemberId => {
+            admin.reset_group(id, &plan).await.map_err(|error| match error {
+                minikafka_client::Error::Broker { error, .. } if matches!(error.code, ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => {
                     Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
                 }
                 other => other.into(),

@@ -9,6 +9,7 @@ mod configs;
 mod denial_log;
 mod groups;
 mod records;
+mod share_groups;
 mod topics;
 mod transactions;
 mod verdict;

@@ -135,11 +135,13 @@ fn of_topic(
 
 fn of_group(name: &str, image: &Image, settings: &BrokerSettings, extras: Extras) -> Vec<ConfigEntry> {
     let describe = |key: &GroupKey| {
-        let default =
-            of_broker_key(broker_key(key.default)?, &settings.config, dynamic(image, settings), extras);
-        Some(group_configs::describe(key, name, image, default))
+        let default = match broker_key(key.default) {
+            Some(default) => of_broker_key(default, &settings.config, dynamic(image, settings), extras),
+            None => group_configs::built_in(key, extras.synonyms),
+        };
+        group_configs::describe(key, name, image, default)
     };
-    GroupKey::ALL.iter().filter_map(describe).collect()
+    GroupKey::ALL.iter().map(describe).collect()
 }
 
 fn of_broker(

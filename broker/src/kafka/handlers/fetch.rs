@@ -37,9 +37,9 @@ const BY_ID: i16 = 13;
 const REPLICA_STATE: i16 = 15;
 const SENDS_LEADERS: i16 = 16;
 /// Limit on unsent response bytes over all connections. Each fetch may exceed it by one batch.
-const UNSENT_LIMIT: usize = 256 << 20;
+pub(super) const UNSENT_LIMIT: usize = 256 << 20;
 /// Upper limit on `max_wait_ms`.
-const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 /// Added to `max_wait_ms`, which a client has rounded down from its own deadline.
 const WAIT_ROUNDING: Duration = Duration::from_millis(1);
 

@@ -1,4 +1,4 @@
-//! ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
+//! ListGroups, DescribeGroups, ConsumerGroupDescribe, ShareGroupDescribe and DeleteGroups.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +12,7 @@ use minikafka_wire::consumer_group_describe::{
 use minikafka_wire::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse, GroupResult};
 use minikafka_wire::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup};
 use minikafka_wire::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
+use minikafka_wire::share_group_describe::{self, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
 use crate::coordinator::GroupCoordinator;
 
@@ -101,6 +102,31 @@ pub(crate) fn describe_consumer(
         groups: distinct(request.group_ids).map(describe).collect(),
         ..Default::default()
     }
+}
+
+pub(crate) fn describe_share(
+    request: ShareGroupDescribeRequest,
+    groups: &GroupCoordinator,
+) -> ShareGroupDescribeResponse {
+    use share_group_describe::DescribedGroup;
+    let failed = |code: ErrorCode, error_message| DescribedGroup {
+        error_code: code.code(),
+        error_message,
+        ..Default::default()
+    };
+    let describe = |group_id: String| {
+        let group = match groups.read(&group_id, |groups| groups.describe_share(&group_id)) {
+            _ if group_id.is_empty() => failed(ErrorCode::InvalidGroupId, None),
+            Ok(Ok(group)) if request.include_authorized_operations => {
+                DescribedGroup { authorized_operations: GROUP_OPERATIONS, ..group }
+            }
+            Ok(Ok(group)) => group,
+            Ok(Err((code, message))) => failed(code, Some(message)),
+            Err(code) => failed(code, None),
+        };
+        DescribedGroup { group_id, ..group }
+    };
+    ShareGroupDescribeResponse { groups: distinct(request.group_ids).map(describe).collect(), ..Default::default() }
 }
 
 pub(crate) fn delete(

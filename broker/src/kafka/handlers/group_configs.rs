@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use minikafka_group::share::StartAt;
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{GroupKey, Resolved};
+use minikafka_model::config::{ConfigSource, GroupKey, GroupValue, Kind, Resolved};
 use minikafka_proto::cluster::config_resource::Of;
 use minikafka_proto::cluster::{
     self, ChangedResource, ConfigChange, ConfigOperation, IncrementalAlterConfigs,
@@ -25,6 +26,22 @@ pub(super) fn configured(image: &Image) -> BTreeSet<&str> {
 
 fn own_value<'a>(key: &GroupKey, group: &str, image: &'a Image) -> Option<&'a str> {
     image.config(ConfigResource::ClusterDefault, &key.stored_name(group))
+}
+
+/// Returns the default of a key that has no broker key.
+pub(super) fn built_in(key: &GroupKey, with_synonyms: bool) -> ConfigEntry {
+    let (name, value, source) = (key.name.to_owned(), Some(key.default.to_owned()), ConfigSource::Default.code());
+    let synonyms = with_synonyms.then(|| ConfigSynonym { name: name.clone(), value: value.clone(), source });
+    let kind = if key.value == GroupValue::Boolean { Kind::Boolean } else { Kind::String };
+    ConfigEntry {
+        name,
+        value,
+        config_source: source,
+        synonyms: Vec::from_iter(synonyms),
+        config_type: kind.code(),
+        documentation: None,
+        ..ConfigEntry::default()
+    }
 }
 
 /// Describes a group's key, given the entry of the broker key that supplies its default.
@@ -67,24 +84,38 @@ pub(super) fn translate(
     for key in GroupKey::ALL.iter().filter(|key| touched(key)) {
         let value = new_value(key).map(|text| parse(key, text, config)).transpose().map_err(invalid)?;
         let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
-        translated.push(ConfigChange {
-            key: key.stored_name(group),
-            operation: operation.into(),
-            value: value.map(|it| it.to_string()),
-        });
+        translated.push(ConfigChange { key: key.stored_name(group), operation: operation.into(), value });
     }
     let effective = |key: &GroupKey| {
         let text = if touched(key) { new_value(key) } else { own_value(key, group, image) };
         text.and_then(|text| text.parse().ok()).unwrap_or_else(|| config.int(key.default))
     };
-    let (session, heartbeat) = (GroupKey::SESSION_TIMEOUT, GroupKey::HEARTBEAT_INTERVAL);
-    if effective(&session) <= effective(&heartbeat) {
-        return Err(invalid(format!("{} must be greater than {}", session.name, heartbeat.name)));
+    for (session, heartbeat) in [
+        (GroupKey::SESSION_TIMEOUT, GroupKey::HEARTBEAT_INTERVAL),
+        (GroupKey::SHARE_SESSION_TIMEOUT, GroupKey::SHARE_HEARTBEAT_INTERVAL),
+    ] {
+        if effective(&session) <= effective(&heartbeat) {
+            return Err(invalid(format!("{} must be greater than {}", session.name, heartbeat.name)));
+        }
     }
     Ok(translated)
 }
 
-fn parse(key: &GroupKey, text: &str, config: &Resolved) -> Result<i64, String> {
+/// Returns the value to store.
+fn parse(key: &GroupKey, text: &str, config: &Resolved) -> Result<String, String> {
+    let expected = match key.value {
+        GroupValue::Int => return parse_number(key, text, config).map(|it| it.to_string()),
+        GroupValue::Boolean if text.to_lowercase().parse::<bool>().is_ok() => return Ok(text.to_lowercase()),
+        GroupValue::Boolean => "Expected value to be either true or false".to_owned(),
+        GroupValue::OneOf(words) if words.contains(&text) => return Ok(text.to_owned()),
+        GroupValue::OneOf(words) => format!("String must be one of: {}", words.join(", ")),
+        GroupValue::OffsetReset if StartAt::parse(text).is_some() => return Ok(text.to_owned()),
+        GroupValue::OffsetReset => "The value must be earliest, latest or by_duration:PnDTnHnMn.nS".to_owned(),
+    };
+    Err(format!("Invalid value {text} for configuration {}: {expected}", key.name))
+}
+
+fn parse_number(key: &GroupKey, text: &str, config: &Resolved) -> Result<i64, String> {
     let (name, min, max) = (key.name, config.int(key.min), config.int(key.max));
     match text.parse::<i32>().map(i64::from) {
         Err(_) => Err(format!("Invalid value {text} for configuration {name}: Not a number of type INT")),

@@ -1,4 +1,4 @@
-//! JoinGroup, SyncGroup, Heartbeat, LeaveGroup and ConsumerGroupHeartbeat.
+//! JoinGroup, SyncGroup, Heartbeat, LeaveGroup, ConsumerGroupHeartbeat and ShareGroupHeartbeat.
 
 use std::mem::take;
 
@@ -11,6 +11,7 @@ use minikafka_wire::consumer_group_heartbeat::{
 use minikafka_wire::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse};
 use minikafka_wire::leave_group::{LeaveGroupRequest, LeaveGroupResponse, LeavingMember, MemberResult};
+use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use minikafka_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::coordinator::GroupCoordinator;
@@ -106,6 +107,21 @@ pub(crate) fn consumer_heartbeat(
     groups.submit(take(&mut request.group_id), caller, Body::ConsumerHeartbeat(request)).map(|result| {
         result.unwrap_or_else(|code| ConsumerGroupHeartbeatResponse {
             error_code: code.code(),
+            ..Default::default()
+        })
+    })
+}
+
+pub(crate) fn share_heartbeat(
+    mut request: ShareGroupHeartbeatRequest,
+    caller: Caller,
+    groups: &GroupCoordinator,
+) -> impl Future<Output = ShareGroupHeartbeatResponse> + use<> {
+    let is_unnamed = request.group_id.trim().is_empty();
+    groups.submit(take(&mut request.group_id), caller, Body::ShareHeartbeat(request)).map(move |result| {
+        result.unwrap_or_else(|code| ShareGroupHeartbeatResponse {
+            error_code: code.code(),
+            error_message: is_unnamed.then(|| "GroupId can't be empty.".to_owned()),
             ..Default::default()
         })
     })

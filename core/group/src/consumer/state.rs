@@ -10,7 +10,7 @@ use minikafka_wire::embedded;
 use minikafka_wire::leave_group::LeavingMember;
 
 use super::member::{JOIN, Member};
-use super::partitions::Partitions;
+use super::partitions::{Partitions, hash_topics};
 use super::pattern::Pattern;
 use crate::operation::Operation;
 use crate::record::{CONSUMER_GROUP, Key, MEMBER, REGEX, TARGET_EPOCH};
@@ -94,20 +94,12 @@ impl ConsumerGroup {
         topics
     }
 
-    /// FNV-1a, because the value is stored and must not change between releases.
     fn hash_topics(&mut self, op: &Operation) -> i64 {
         self.hashed_version = Some(op.topics_version);
         if self.members.is_empty() {
             return 0;
         }
-        let topics = self.subscribed_topics().into_iter().filter_map(|name| op.cx.image.topic_by_name(name));
-        let bytes = topics
-            .flat_map(|it| it.id.0.to_bytes().into_iter().chain((it.partitions.len() as u32).to_be_bytes()));
-        bytes
-            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-                (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-            })
-            .cast_signed()
+        hash_topics(self.subscribed_topics(), op.cx.image)
     }
 
     fn store_epoch(&mut self, op: &mut Operation) {

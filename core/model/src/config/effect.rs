@@ -55,6 +55,23 @@ const IMPLEMENTED: &[&str] = &[
     "group.max.session.timeout.ms",
     "group.max.size",
     "group.min.session.timeout.ms",
+    "group.share.delivery.count.limit",
+    "group.share.heartbeat.interval.ms",
+    "group.share.max.delivery.count.limit",
+    "group.share.max.heartbeat.interval.ms",
+    "group.share.max.partition.max.record.locks",
+    "group.share.max.record.lock.duration.ms",
+    "group.share.max.session.timeout.ms",
+    "group.share.max.share.sessions",
+    "group.share.max.size",
+    "group.share.min.delivery.count.limit",
+    "group.share.min.heartbeat.interval.ms",
+    "group.share.min.partition.max.record.locks",
+    "group.share.min.record.lock.duration.ms",
+    "group.share.min.session.timeout.ms",
+    "group.share.partition.max.record.locks",
+    "group.share.record.lock.duration.ms",
+    "group.share.session.timeout.ms",
     "initial.broker.registration.timeout.ms",
     "inter.broker.listener.name",
     "leader.imbalance.check.interval.seconds",
@@ -130,6 +147,7 @@ const IMPLEMENTED: &[&str] = &[
     "sasl.jaas.config",
     "sasl.server.max.receive.size",
     "security.inter.broker.protocol",
+    "share.coordinator.write.timeout.ms",
     "socket.request.max.bytes",
     "ssl.allow.dn.changes",
     "ssl.allow.san.changes",
@@ -172,7 +190,7 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 const JAVA_PROVIDERS: &str = "TLS uses rustls instead of Java's security providers";
-const SHARE_GROUPS: &str = "share groups are not implemented";
+const DEAD_LETTERS: &str = "share groups have no dead-letter queue";
 const TIERED_STORAGE: &str = "tiered storage is not implemented";
 const ONE_DIRECTORY: &str = "a broker has one log directory";
 const METADATA_LOG: &str = "the metadata log is trimmed by snapshots and has no other settings";
@@ -194,8 +212,11 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.", TIERED_STORAGE),
     ("local.retention", TIERED_STORAGE),
     ("tiered", TIERED_STORAGE),
-    ("share.", SHARE_GROUPS),
-    ("deadletterqueue", SHARE_GROUPS),
+    ("share.dlq", DEAD_LETTERS),
+    ("deadletterqueue", DEAD_LETTERS),
+    ("share.coordinator.", "the state of share groups is stored in __consumer_offsets"),
+    ("share.fetch.", "completed requests are removed immediately"),
+    ("group.share.", "a share group is assigned at once by the simple assignor, and keeps its own state"),
     ("group.streams", "streams groups are not implemented; Kafka Streams uses classic groups"),
     ("group.consumer.regex", "regular expressions are matched again whenever topics change"),
     ("group.", "the group coordinator runs on the network threads and batches writes without a delay"),

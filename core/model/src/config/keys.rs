@@ -44,6 +44,8 @@ keys! {
     GROUP_MAX_SESSION_TIMEOUT_MS: i64 = "group.max.session.timeout.ms";
     GROUP_MAX_SIZE: usize = "group.max.size";
     GROUP_MIN_SESSION_TIMEOUT_MS: i64 = "group.min.session.timeout.ms";
+    GROUP_SHARE_MAX_SHARE_SESSIONS: usize = "group.share.max.share.sessions";
+    GROUP_SHARE_MAX_SIZE: usize = "group.share.max.size";
     INITIAL_BROKER_REGISTRATION_TIMEOUT_MS: Duration = "initial.broker.registration.timeout.ms";
     INTER_BROKER_LISTENER_NAME: Text = "inter.broker.listener.name";
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: Duration = "leader.imbalance.check.interval.seconds";
@@ -100,6 +102,7 @@ keys! {
     REPLICA_SELECTOR_CLASS: Text = "replica.selector.class";
     REQUEST_TIMEOUT_MS: Duration = "request.timeout.ms";
     SECURITY_INTER_BROKER_PROTOCOL: Text = "security.inter.broker.protocol";
+    SHARE_COORDINATOR_WRITE_TIMEOUT_MS: Duration = "share.coordinator.write.timeout.ms";
     SOCKET_REQUEST_MAX_BYTES: usize = "socket.request.max.bytes";
     SSL_ALLOW_DN_CHANGES: bool = "ssl.allow.dn.changes";
     SSL_ALLOW_SAN_CHANGES: bool = "ssl.allow.san.changes";

@@ -27,7 +27,7 @@ pub use effect::{
     RACK_AWARE_SELECTOR, STANDARD_AUTHORIZER, STORE_KEYS, Scope, is_security_key, is_store_key,
     min_isr_warning, setting_warning, topic_no_effect,
 };
-pub use group_keys::GroupKey;
+pub use group_keys::{GroupKey, GroupValue};
 pub use key::{BadValue, Check, KeyDef, Kind, Update};
 pub use layers::{Given, Problem, Resolution, nearest_key, resolve};
 pub use listeners::{Listener, Roles, Voter};

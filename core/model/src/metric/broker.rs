@@ -159,6 +159,20 @@ metrics! {
         "Completed rebalances of classic groups.";
     CONSUMER_REBALANCES = Counter, "kafka_server_group_coordinator_metrics_consumer_group_rebalance_count" []
         "Target assignments computed for KIP-848 groups.";
+    SHARE_REBALANCES = Counter, "kafka_server_group_coordinator_metrics_share_group_rebalance_count" []
+        "Assignments computed for share groups.";
+    SHARE_SESSIONS = Gauge, "kafka_server_sharesessioncache_sharesessionscount" []
+        "Open share sessions.";
+    SHARE_PARTITIONS = Gauge, "minikafka_share_partitions" []
+        "Pairs of a share group and a partition whose state this leader has in memory.";
+    SHARE_ACQUIRED = Counter, "minikafka_share_records_acquired_total" []
+        "Records locked for members of share groups.";
+    SHARE_ACKNOWLEDGED = Counter, "minikafka_share_records_acknowledged_total" ["type"]
+        "Records that members have accepted, released, rejected, renewed or reported as a gap.";
+    SHARE_LOCKS_EXPIRED = Counter, "minikafka_share_locks_expired_total" []
+        "Records that were not acknowledged within share.record.lock.duration.ms.";
+    SHARE_DELIVERY_LIMIT = Counter, "minikafka_share_records_at_delivery_limit_total" []
+        "Records that were archived after share.delivery.count.limit deliveries.";
     TRANSACTIONAL_IDS = Gauge, "minikafka_transactional_ids" ["state"]
         "Transactional ids that this broker coordinates.";
     TRANSACTIONS_ENDED = Counter, "minikafka_transactions" ["outcome"]

@@ -3,6 +3,7 @@
 mod commits;
 mod loading;
 mod rebalance;
+mod share;
 mod subject;
 
 use std::time::Duration;
@@ -21,7 +22,7 @@ const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) fn groups(args: &Groups) -> Outcome {
     let baseline = machine::CpuBaseline::begin();
     let metrics = cluster::run(Box::pin(measure(args)))?;
-    let Groups { repeat, committers, members, offsets, .. } = args;
+    let Groups { repeat, committers, members, offsets, share_records, .. } = args;
     let results = Results {
         schema: 1,
         bench: "groups".to_owned(),
@@ -29,7 +30,7 @@ pub(crate) fn groups(args: &Groups) -> Outcome {
         kafka_version: kafka::VERSION.to_owned(),
         command: format!(
             "minikafka bench groups --repeat {repeat} --duration {:?} --warmup {:?} \
-             --committers {committers} --members {members} --offsets {offsets}",
+             --committers {committers} --members {members} --offsets {offsets} --share-records {share_records}",
             args.duration, args.warmup
         ),
         metrics,
@@ -47,8 +48,11 @@ pub(crate) fn markdown(results: &Results) -> String {
          Memory is that of the largest broker, with the offsets topic. Each committer has its own group\n\
          and connection, and commits one offset at a time. A rebalance lasts from the last join until\n\
          all members are assigned, with heartbeats {HEARTBEAT_MS} ms apart. Loading lasts from a leader\n\
-         election until the new coordinator returns the offsets.\n",
-        results.table().markdown()
+         election until the new coordinator returns the offsets. The share group has {} members, which\n\
+         accept all records of {} bytes, up to 500 per fetch.\n",
+        results.table().markdown(),
+        share::MEMBERS,
+        share::RECORD_BYTES,
     )
 }
 
@@ -93,6 +97,13 @@ async fn measure(args: &Groups) -> Outcome<Vec<Metric>> {
         async |subject| loading::millis(subject, args.offsets.get()).await,
     )
     .await?;
+
+    let records = args.share_records as usize;
+    for subject in &subjects {
+        subject.explained(share::fill(subject, records).await).await?;
+    }
+    let metric = Metric::rate("records accepted by a share group per second");
+    runs.alternate(metric, WARMUP_RUNS, async |subject| share::rate(subject, records).await).await?;
     Ok(runs.metrics)
 }
 

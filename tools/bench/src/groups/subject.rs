@@ -21,12 +21,15 @@ const OFFSETS_PARTITIONS: i32 = 50;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Both systems get these. Deliberate delays are removed so that a rebalance measures work.
-const NODE_SETTINGS: [(&str, &str); 6] = [
+const NODE_SETTINGS: [(&str, &str); 9] = [
     ("auto.leader.rebalance.enable", "false"),
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.heartbeat.interval.ms", HEARTBEAT_MS),
     ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT_MS),
     ("group.initial.rebalance.delay.ms", "0"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.heartbeat.interval.ms", HEARTBEAT_MS),
+    ("group.share.min.heartbeat.interval.ms", HEARTBEAT_MS),
     ("min.insync.replicas", "2"),
 ];
 

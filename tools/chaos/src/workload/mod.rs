@@ -6,6 +6,7 @@ mod group;
 mod operator;
 mod producer;
 mod read_committed;
+mod share;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -161,6 +162,8 @@ impl<'a> Workload<'a> {
                     tasks.consumers.spawn(context.clone().run(self.client(&settings)?));
                 }
             }
+            let clients = (0..share::MEMBERS).map(|_| self.client(&share::SETTINGS)).collect::<Result<_, _>>()?;
+            tasks.consumers.spawn(share::ShareContext::register(self.recorder.clone()).run(clients));
         }
         Ok(())
     }

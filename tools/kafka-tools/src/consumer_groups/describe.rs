@@ -21,7 +21,7 @@ pub(super) async fn describe(admin: &Admin, args: &ParsedOptions) -> Result<(), 
     }
     let verbose = args.has("verbose");
     for id in selection::groups(admin, args).await? {
-        let group = admin.describe_group(&id).await.map_err(failed("describeConsumerGroups"))?;
+        let group = selection::consumer_group(admin.describe_group(&id).await)?;
         match group.state.as_str() {
             "Empty" => err(format_args!("\nConsumer group '{id}' has no active members.")),
             "Stable" => {}
@@ -93,7 +93,7 @@ fn members(group: &GroupDescription, verbose: bool) {
 }
 
 /// Formats partitions as `a:0,1;b:2`.
-fn assignment(partitions: &BTreeSet<TopicPartition>) -> String {
+pub(super) fn assignment(partitions: &BTreeSet<TopicPartition>) -> String {
     let topic = |partitions: &[&TopicPartition]| {
         let indexes: Vec<String> = partitions.iter().map(|(_, index)| index.to_string()).collect();
         format!("{}:{}", partitions[0].0, indexes.join(","))

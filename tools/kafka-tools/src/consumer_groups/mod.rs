@@ -7,6 +7,7 @@ mod output;
 mod plan_file;
 mod reset;
 mod selection;
+pub(crate) mod share;
 
 use std::time::Duration;
 

@@ -84,11 +84,16 @@ pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Sto
         }
         rows.extend(plan.into_iter().map(|((topic, index), new)| (group.clone(), topic, index, new.offset)));
     }
-    if args.has("export") {
-        plan_file::print(&rows, single);
+    print_plan(&rows, args.has("export"), single);
+    Ok(())
+}
+
+pub(super) fn print_plan(rows: &[(String, String, i32, Offset)], as_csv: bool, single: bool) {
+    if as_csv {
+        plan_file::print(rows, single);
         out("");
     } else {
-        let mut table = Table::new(&rows);
+        let mut table = Table::new(rows);
         table.column("GROUP", 15, |row| &row.0);
         table.column("TOPIC", 15, |row| &row.1);
         table.column("PARTITION", 10, |row| row.2);
@@ -96,11 +101,10 @@ pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Sto
         out("");
         table.print();
     }
-    Ok(())
 }
 
 /// Returns the target of all partitions, or `None` for `--from-file`.
-fn scenario(args: &ParsedOptions) -> Result<Option<ResetTo>, Stop> {
+pub(super) fn scenario(args: &ParsedOptions) -> Result<Option<ResetTo>, Stop> {
     let Some(index) = SCENARIOS.iter().position(|name| args.has(name)) else {
         let all = SCENARIOS.join("], [");
         return Err(Stop::Usage(format!(
@@ -133,7 +137,7 @@ fn scenario(args: &ParsedOptions) -> Result<Option<ResetTo>, Stop> {
 async fn is_inactive(admin: &Admin, id: &str) -> Result<bool, Exception> {
     let state = match admin.describe_group(id).await {
         Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => return Ok(true),
-        result => result.map_err(failed("describeConsumerGroups"))?.state,
+        result => selection::consumer_group(result)?.state,
     };
     if state != "Empty" {
         print_error(format_args!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use minikafka_client::{Admin, BrokerError, GroupListing, TopicPartition};
+use minikafka_client::{Admin, BrokerError, Error, GroupDescription, GroupListing, TopicPartition};
 
 use super::output::failed;
 use crate::cause;
@@ -31,6 +31,16 @@ pub(super) async fn groups(admin: &Admin, args: &ParsedOptions) -> Result<BTreeS
         return Ok(all_groups(admin).await?.into_iter().map(|group| group.id).collect());
     }
     Ok(args.values("group").into_iter().map(str::to_owned).collect())
+}
+
+/// Fails for a share group, which Kafka's tool does not know.
+pub(super) fn consumer_group(described: Result<GroupDescription, Error>) -> Result<GroupDescription, Exception> {
+    let group = described.map_err(failed("describeConsumerGroups"))?;
+    if group.is_share_group {
+        let text = format!("Group {} is not a consumer group.", group.id);
+        return Err(Exception::new("org.apache.kafka.common.errors.GroupIdNotFoundException", text).in_a_future());
+    }
+    Ok(group)
 }
 
 /// Expands each `--topic`, which is `name` or `name:0,1`.

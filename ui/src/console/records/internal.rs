@@ -4,7 +4,7 @@ use bytes::Bytes;
 use minikafka_model::batch::Record;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_wire::consumer_offsets::{
-    ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
+    ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey, SharePartitionState,
     OffsetCommit, OffsetKey, ResolvedRegex, TargetAssignment, TargetAssignmentMetadata,
 };
 use minikafka_wire::table::{Table, Type};
@@ -41,6 +41,9 @@ fn layouts(topic: &str, kind: i16) -> Option<(Table, Table, i16)> {
         (OFFSETS_TOPIC, 6) => (GroupKey::TABLE, TargetAssignmentMetadata::TABLE, 0),
         (OFFSETS_TOPIC, 7) => (GroupItemKey::TABLE, TargetAssignment::TABLE, 0),
         (OFFSETS_TOPIC, 8) => (GroupItemKey::TABLE, CurrentAssignment::TABLE, 0),
+        (OFFSETS_TOPIC, 10) => (GroupItemKey::TABLE, ShareMemberMetadata::TABLE, 0),
+        (OFFSETS_TOPIC, 11) => (GroupKey::TABLE, ShareGroupMetadata::TABLE, 0),
+        (OFFSETS_TOPIC, 1000) => (SharePartitionKey::TABLE, SharePartitionState::TABLE, 0),
         (OFFSETS_TOPIC, 16) => (GroupItemKey::TABLE, ResolvedRegex::TABLE, 0),
         _ => return None,
     })

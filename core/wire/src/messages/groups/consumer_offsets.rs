@@ -15,12 +15,12 @@ wire_structs! {
         partition: i32 = Partition(0+),
     }
 
-    /// The key of types 2, 3, 4 and 6.
+    /// The key of types 2, 3, 4, 6 and 11.
     pub struct GroupKey {
         group: String = Group(0+),
     }
 
-    /// The key of types 5, 7, 8 and 16.
+    /// The key of types 5, 7, 8, 10 and 16.
     pub struct GroupItemKey {
         group: String = Group(0+),
         /// The member id, or the regular expression of type 16.
@@ -118,5 +118,46 @@ wire_structs! {
         /// The metadata offset at which the topics were matched.
         version: i64 = Version(0+),
         timestamp: i64 = Timestamp(0+),
+    }
+
+    /// Type 10: a member of a share group.
+    pub struct ShareMemberMetadata {
+        rack_id: Option<String> = RackId(0+) null(0+),
+        client_id: String = ClientId(0+),
+        client_host: String = ClientHost(0+),
+        subscribed_topic_names: Vec<String> = SubscribedTopicNames(0+),
+    }
+
+    /// Type 11: the epoch of a share group.
+    pub struct ShareGroupMetadata {
+        epoch: i32 = Epoch(0+),
+        metadata_hash: i64 = MetadataHash(0+),
+    }
+
+    /// The key of type 1000, which Kafka does not have.
+    pub struct SharePartitionKey {
+        group: String = Group(0+),
+        topic_id: Uuid = TopicId(0+),
+        partition: i32 = Partition(0+),
+    }
+
+    /// Type 1000: what a share group has done with the records of one partition.
+    pub struct SharePartitionState {
+        state_epoch: i64 = StateEpoch(0+),
+        leader_epoch: i32 = LeaderEpoch(0+),
+        sequence: i64 = Sequence(0+),
+        start_offset: i64 = StartOffset(0+),
+        /// In ascending order. The other offsets from the start on have never been delivered.
+        ranges: Vec<DeliveryRange> = Ranges(0+),
+    }
+
+    /// Offsets that are settled, or have been delivered and released.
+    pub struct DeliveryRange {
+        first_offset: i64 = FirstOffset(0+),
+        /// The offset after the last.
+        end_offset: i64 = EndOffset(0+),
+        /// Whether they were accepted, rejected or archived.
+        settled: bool = Settled(0+),
+        delivery_count: i16 = DeliveryCount(0+),
     }
 }

@@ -1,0 +1,162 @@
+//! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::FutureExt;
+use minikafka_group::share::ShareOffset;
+use minikafka_group::{Body, Caller};
+use minikafka_metadata::Image;
+use minikafka_model::{ErrorCode, Offset, PartitionIndex, TopicPartition, Uuid};
+use minikafka_wire::alter_share_group_offsets::{
+    self as alter, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+};
+use minikafka_wire::delete_share_group_offsets::{
+    self as delete, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+};
+use minikafka_wire::describe_share_group_offsets::{
+    self as describe, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupResponse,
+    RequestGroup, RequestTopic,
+};
+
+use crate::coordinator::{GroupCoordinator, SharePartitionManager};
+
+const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
+
+fn topic_id(image: &Image, name: &str) -> Uuid {
+    image.topic_id(name).map_or(Uuid::ZERO, |id| id.0)
+}
+
+fn find(image: &Image, topic: &str, index: i32) -> Option<TopicPartition> {
+    let at = TopicPartition { topic: image.topic_id(topic)?, partition: PartitionIndex(index) };
+    image.partition(at).map(|_| at)
+}
+
+/// Kafka's message for an error of the entire group.
+fn group_message(code: ErrorCode, id: &str, groups: &GroupCoordinator) -> Option<String> {
+    match code {
+        ErrorCode::NonEmptyGroup => Some("The group is not empty.".to_owned()),
+        ErrorCode::GroupIdNotFound => Some(groups.read(id, |it| it.describe_share(id)).ok()?.err()?.1),
+        _ => None,
+    }
+}
+
+pub(crate) async fn describe(
+    request: DescribeShareGroupOffsetsRequest,
+    image: Arc<Image>,
+    groups: Arc<GroupCoordinator>,
+    shares: Arc<SharePartitionManager>,
+) -> DescribeShareGroupOffsetsResponse {
+    // Without this, a small request could repeat a group's offsets until memory runs out.
+    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+    for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
+        let stored = groups.submit::<Vec<_>>(group.group_id.clone(), Caller::broker(), Body::ShareOffsets);
+        found.push((group, stored));
+    }
+    let mut stored: Vec<(RequestGroup, Result<Vec<(TopicPartition, Option<ShareOffset>)>, _>)> = Vec::new();
+    for (group, offsets) in found {
+        stored.push((group, offsets.await));
+    }
+    let started = stored.iter().flat_map(|(_, offsets)| offsets.iter().flatten()).filter(|(_, it)| it.is_some());
+    let ends = shares.high_watermarks(BTreeSet::from_iter(started.map(|(at, _)| *at)).into_iter()).await;
+    let describe = |(RequestGroup { group_id, topics }, offsets): (_, Result<_, ErrorCode>)| match offsets {
+        Ok(offsets) => GroupResponse { group_id, topics: described(topics, offsets, &ends, &image), ..Default::default() },
+        Err(code) => GroupResponse { group_id, error_code: code.code(), ..Default::default() },
+    };
+    DescribeShareGroupOffsetsResponse { groups: stored.into_iter().map(describe).collect(), ..Default::default() }
+}
+
+fn described(
+    requested: Option<Vec<RequestTopic>>,
+    offsets: Vec<(TopicPartition, Option<ShareOffset>)>,
+    ends: &BTreeMap<TopicPartition, Offset>,
+    image: &Image,
+) -> Vec<describe::TopicResponse> {
+    let all = || {
+        let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).filter_map(|topic| {
+            let topic_name = image.topic_name(topic[0].0.topic)?.to_string();
+            Some(RequestTopic { topic_name, partitions: topic.iter().map(|(at, _)| at.partition.0).collect() })
+        });
+        topics.collect()
+    };
+    let (topics, offsets) = (requested.unwrap_or_else(all), BTreeMap::from_iter(offsets));
+    let topic = |RequestTopic { topic_name, partitions }| {
+        let partition = |partition_index| {
+            let at = find(image, &topic_name, partition_index);
+            let (offset, end) = (at.and_then(|at| *offsets.get(&at)?), at.and_then(|at| ends.get(&at)));
+            describe::PartitionResponse {
+                partition_index,
+                start_offset: offset.map_or(-1, |it| it.start_offset.0),
+                leader_epoch: offset.map_or(0, |it| it.leader_epoch.0),
+                lag: offset.zip(end).map_or(-1, |(it, end)| (end.since(it.start_offset) - it.settled).max(0)),
+                ..Default::default()
+            }
+        };
+        let partitions = partitions.into_iter().map(partition).collect();
+        describe::TopicResponse { topic_id: topic_id(image, &topic_name), topic_name, partitions }
+    };
+    topics.into_iter().map(topic).collect()
+}
+
+pub(crate) fn alter(
+    request: AlterShareGroupOffsetsRequest,
+    image: &Image,
+    groups: &Arc<GroupCoordinator>,
+) -> impl Future<Output = AlterShareGroupOffsetsResponse> + use<> {
+    let (mut offsets, mut responses) = (Vec::new(), Vec::new());
+    for alter::RequestTopic { topic_name, partitions } in request.topics {
+        let partition = |alter::RequestPartition { partition_index, start_offset }| {
+            let (code, message) = match find(image, &topic_name, partition_index) {
+                None => (ErrorCode::UnknownTopicOrPartition, Some(UNKNOWN_PARTITION)),
+                Some(_) if start_offset < 0 => (ErrorCode::InvalidRequest, Some("StartOffset can't be negative.")),
+                Some(at) => {
+                    offsets.push((at, Offset(start_offset)));
+                    (ErrorCode::None, None)
+                }
+            };
+            alter::PartitionResponse { partition_index, error_code: code.code(), error_message: message.map(String::from) }
+        };
+        let partitions = partitions.into_iter().map(partition).collect();
+        responses.push(alter::TopicResponse { topic_id: topic_id(image, &topic_name), topic_name, partitions });
+    }
+    let (id, groups) = (request.group_id, Arc::clone(groups));
+    groups.submit(id.clone(), Caller::broker(), Body::ResetShareOffsets(offsets)).map(move |result| match result {
+        Ok(()) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
+        Err(code) => AlterShareGroupOffsetsResponse {
+            error_code: code.code(),
+            error_message: group_message(code, &id, &groups),
+            ..Default::default()
+        },
+    })
+}
+
+pub(crate) fn delete(
+    request: DeleteShareGroupOffsetsRequest,
+    image: &Image,
+    groups: &Arc<GroupCoordinator>,
+) -> impl Future<Output = DeleteShareGroupOffsetsResponse> + use<> {
+    let topics: Vec<_> = request.topics.into_iter().map(|it| (image.topic_id(&it.topic_name), it.topic_name)).collect();
+    let (id, groups) = (request.group_id, Arc::clone(groups));
+    let body = Body::DeleteShareOffsets(topics.iter().filter_map(|(id, _)| *id).collect());
+    groups.submit::<Vec<ErrorCode>>(id.clone(), Caller::broker(), body).map(move |result| {
+        let mut codes = match result {
+            Ok(codes) => codes.into_iter(),
+            Err(code) => {
+                let error_message = group_message(code, &id, &groups);
+                return DeleteShareGroupOffsetsResponse { error_code: code.code(), error_message, ..Default::default() };
+            }
+        };
+        let topic = |(id, topic_name): (Option<minikafka_model::TopicId>, _)| {
+            let message = match id.map(|id| (id, codes.next())) {
+                Some((id, Some(ErrorCode::None))) => {
+                    return delete::TopicResponse { topic_name, topic_id: id.0, ..Default::default() };
+                }
+                Some(_) => "There is no offset information to delete.",
+                None => UNKNOWN_PARTITION,
+            };
+            let (error_code, error_message) = (ErrorCode::UnknownTopicOrPartition.code(), Some(message.to_owned()));
+            delete::TopicResponse { topic_name, topic_id: Uuid::ZERO, error_code, error_message }
+        };
+        DeleteShareGroupOffsetsResponse { responses: topics.into_iter().map(topic).collect(), ..Default::default() }
+    })
+}

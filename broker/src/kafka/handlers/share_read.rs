@@ -1,0 +1,194 @@
+//! Reads and locks records for a ShareFetch request, and waits if there are none.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+use minikafka_group::share::{FetchLimits, LogBatch};
+use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use minikafka_replication::{ConsumerFetch, Isolation, NotServed, ReadLimit};
+use minikafka_storage::ReadStop;
+use minikafka_wire::share_fetch::{LeaderIdAndEpoch, PartitionResponse, ShareFetchRequest};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+
+use super::fetch::{MAX_WAIT, UNSENT_LIMIT};
+use super::share_fetch::{Responses, ShareRequest};
+use crate::replica_manager::{ReadRequest, ReadResult};
+
+/// The read size before the size of a partition's records is known, and the smallest one after that.
+const FIRST_READ_BYTES: usize = 1 << 20;
+const MIN_READ_BYTES: usize = 16 << 10;
+/// The `ShareAcquireMode` in which `MaxRecords` is a strict limit (KIP-1206).
+const RECORD_LIMIT: i8 = 1;
+
+/// Batches that have been read and not locked yet.
+struct Read {
+    leader_epoch: LeaderEpoch,
+    from: Offset,
+    batches: Vec<LogBatch>,
+    bytes: usize,
+    /// Whether the read stopped before the end of the log.
+    has_more: bool,
+}
+
+/// One pass over the partitions.
+struct Round<'a> {
+    share: &'a ShareRequest,
+    limits: FetchLimits,
+    bytes_left: usize,
+    has_records: bool,
+    /// The high watermark to wait at, for each partition that was read.
+    wait_at: Vec<(TopicPartition, Offset)>,
+    /// Set if a position has moved although nothing was acquired.
+    repeat: bool,
+}
+
+/// Returns the partitions that have acquired records or an error, after at most `max_wait_ms`.
+pub(super) async fn read(
+    share: &ShareRequest,
+    partitions: &[TopicPartition],
+    request: &ShareFetchRequest,
+) -> Responses {
+    if partitions.is_empty() || request.max_records <= 0 {
+        return Responses::new();
+    }
+    let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
+    let deadline = Instant::now() + wait;
+    loop {
+        let (sender, moved) = oneshot::channel();
+        let is_open = share.shares.update(|leader, _| leader.park(&share.key, sender));
+        let (mut round, is_last) = (Round::new(share, request), !is_open || Instant::now() >= deadline);
+        let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(round.bytes_left);
+        if is_last || min_bytes <= 1 || round.has_bytes(partitions, min_bytes) {
+            let responses = round.acquire_all(partitions);
+            if is_last || !responses.is_empty() {
+                return responses;
+            }
+        }
+        let mut watcher = share.fetch.replicas.watch_partitions();
+        let is_parked = !round.repeat && round.wait_at.iter().all(|(at, position)| watcher.park(*at, *position));
+        tokio::select! {
+            Some(()) = OptionFuture::from((!is_parked).then(tokio::task::yield_now)) => {}
+            () = watcher.changed() => {}
+            // Another fetch of this session has replaced this one.
+            moved = moved => if moved.is_err() {
+                return Responses::new();
+            },
+            () = sleep_until(deadline) => {}
+        }
+    }
+}
+
+impl<'a> Round<'a> {
+    fn new(share: &'a ShareRequest, request: &ShareFetchRequest) -> Round<'a> {
+        let unsent = UNSENT_LIMIT.saturating_sub(share.fetch.unsent.load(Ordering::Relaxed));
+        Round {
+            share,
+            limits: FetchLimits {
+                max_records: request.max_records.into(),
+                is_exact: request.share_acquire_mode == RECORD_LIMIT,
+                batch_size: if request.batch_size > 0 { request.batch_size.into() } else { i64::MAX },
+            },
+            bytes_left: usize::try_from(request.max_bytes).unwrap_or(0).min(share.fetch.max_bytes).min(unsent),
+            has_records: false,
+            wait_at: Vec::new(),
+            repeat: false,
+        }
+    }
+
+    /// Whether the fetch need not wait for more bytes.
+    fn has_bytes(&mut self, partitions: &[TopicPartition], min_bytes: usize) -> bool {
+        let mut bytes = 0;
+        partitions.iter().any(|at| match self.read(*at) {
+            Ok(None) => false,
+            Ok(Some(read)) => {
+                bytes += read.bytes;
+                read.has_more || bytes >= min_bytes
+            }
+            Err(_) => true,
+        })
+    }
+
+    fn acquire_all(&mut self, partitions: &[TopicPartition]) -> Responses {
+        let mut responses = Responses::new();
+        for at in partitions {
+            if self.limits.max_records <= 0 || (self.has_records && self.bytes_left == 0) {
+                break;
+            }
+            let response = match self.read(*at) {
+                Ok(read) => read.and_then(|read| self.acquire(*at, &read)),
+                Err(code) => Some(PartitionResponse { error_code: code.code(), ..Default::default() }),
+            };
+            responses.extend(response.map(|response| (*at, response)));
+        }
+        responses
+    }
+
+    fn read(&mut self, at: TopicPartition) -> Result<Option<Read>, ErrorCode> {
+        let ShareRequest { key, settings, shares, fetch, .. } = self.share;
+        self.share.check(at)?;
+        let leader_epoch = shares.leader_epoch(at)?;
+        let position = shares.update(|leader, now| leader.position(now, (key, at), (leader_epoch, settings)))?;
+        let Some((from, record_bytes)) = position else { return Ok(None) };
+        let records = self.limits.max_records as usize;
+        let expected = record_bytes.map_or(FIRST_READ_BYTES, |size| (size + 1 + size / 8).saturating_mul(records));
+        let limit =
+            ReadLimit { max_bytes: expected.max(MIN_READ_BYTES).min(self.bytes_left), at_least_one: !self.has_records };
+        let request = ReadRequest {
+            at,
+            isolation: if settings.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
+            params: ConsumerFetch {
+                leader_epoch: Some(leader_epoch),
+                position: from,
+                last_epoch: None,
+                follower_may_serve: false,
+                limit,
+            },
+        };
+        match fetch.replicas.read_counting(&request, false) {
+            ReadResult::Records { records, aborted, stop, bounds, .. } => {
+                self.wait_at.push((at, from.max(bounds.high_watermark)));
+                let aborted: Vec<_> = aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
+                let bytes = records.iter().map(bytes::Bytes::len).sum();
+                let has_more = matches!(stop, ReadStop::SizeLimit | ReadStop::OlderSegment);
+                let batches = LogBatch::split(records, &aborted);
+                Ok((!batches.is_empty()).then_some(Read { leader_epoch, from, batches, bytes, has_more }))
+            }
+            ReadResult::OutOfRange => {
+                let hosted = fetch.replicas.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
+                let bounds = hosted.lock().replica.bounds().ok_or(ErrorCode::KafkaStorageError)?;
+                // A follower may have truncated its log since the read.
+                shares.leader_epoch(at).ok().filter(|it| *it == leader_epoch).ok_or(ErrorCode::NotLeaderOrFollower)?;
+                shares.update(|leader, now| leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end));
+                self.repeat = true;
+                Ok(None)
+            }
+            ReadResult::Refused(NotServed::Offline) => Err(ErrorCode::KafkaStorageError),
+            ReadResult::Refused(_) | ReadResult::NotHosted | ReadResult::Diverging { .. } => {
+                Err(ErrorCode::NotLeaderOrFollower)
+            }
+        }
+    }
+
+    fn acquire(&mut self, at: TopicPartition, read: &Read) -> Option<PartitionResponse> {
+        let ShareRequest { key, shares, fetch, .. } = self.share;
+        let fetched = (read.leader_epoch, read.from, &read.batches[..]);
+        let acquired = shares.update(|leader, now| leader.acquire(now, (key, at), fetched, self.limits));
+        if acquired.count == 0 {
+            self.repeat = true;
+            return None;
+        }
+        let bytes = acquired.batches.iter().map(bytes::Bytes::len).sum();
+        fetch.replicas.get(at).inspect(|hosted| hosted.traffic.bytes_out.add(bytes as u64));
+        self.limits.max_records -= acquired.count;
+        (self.bytes_left, self.has_records) = (self.bytes_left.saturating_sub(bytes), true);
+        Some(PartitionResponse {
+            // Locks hold within one leader epoch. Kafka names the leader only in errors.
+            current_leader: LeaderIdAndEpoch { leader_id: shares.broker().0, leader_epoch: read.leader_epoch.0 },
+            records: acquired.batches.into(),
+            acquired_records: acquired.ranges,
+            ..Default::default()
+        })
+    }
+}

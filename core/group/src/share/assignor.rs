@@ -1,0 +1,44 @@
+//! The `simple` assignor. Members need not revoke a partition, so an assignment depends only on the members
+//! and their topics. It is never stored: a new coordinator computes the same one.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::Uuid;
+
+use crate::consumer::partitions::Partitions;
+
+/// Takes each member's topics with their partition counts. Every subscriber gets a partition of the topic,
+/// and all of its partitions get the same number of members.
+pub(super) fn assign(members: &[Vec<(Uuid, i32)>]) -> Vec<Partitions> {
+    let mut topics = BTreeMap::<(Uuid, i32), Vec<usize>>::new();
+    for (member, subscribed) in members.iter().enumerate() {
+        subscribed.iter().for_each(|topic| topics.entry(*topic).or_default().push(member));
+    }
+    let (mut assignments, mut dealt) = (vec![Partitions::new(); members.len()], 0);
+    for ((id, count), subscribers) in topics {
+        let sharing = subscribers.len().div_ceil(count.max(1) as usize);
+        for index in (0..count).flat_map(|index| std::iter::repeat_n(index, sharing)) {
+            assignments[subscribers[dealt % subscribers.len()]].insert((id, index));
+            dealt += 1;
+        }
+    }
+    assignments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_member_and_every_partition_is_used_evenly() {
+        for (members, partitions) in (1..12).flat_map(|members| (1..12).map(move |count| (members, count))) {
+            let assignments = assign(&vec![vec![(Uuid(1), partitions), (Uuid(2), partitions)]; members]);
+            let sizes: Vec<_> = assignments.iter().map(Partitions::len).collect();
+            assert!(sizes.iter().all(|size| *size >= 2 && size.abs_diff(sizes[0]) <= 1), "{sizes:?}");
+            for index in 0..partitions {
+                let sharing = assignments.iter().filter(|it| it.contains(&(Uuid(2), index))).count();
+                assert_eq!(sharing, members.div_ceil(partitions as usize));
+            }
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The batches that a leader has read for a share fetch.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use minikafka_model::batch::{BatchHeader, split_batches};
+use minikafka_model::{Offset, ProducerId};
+
+/// One batch of the log.
+#[derive(Debug, Clone)]
+pub struct LogBatch {
+    pub(super) offsets: Range<i64>,
+    /// False for markers, aborted records and batches that compaction has emptied.
+    pub(super) is_deliverable: bool,
+    pub(super) bytes: Bytes,
+}
+
+impl LogBatch {
+    /// Splits the result of a read. `aborted` has the producer, the first offset and the marker's offset of
+    /// each transaction to skip.
+    pub fn split(records: Vec<Bytes>, aborted: &[(ProducerId, Offset, Offset)]) -> Vec<LogBatch> {
+        let batch = |bytes: Bytes| {
+            let header = BatchHeader::parse(&bytes).ok()?;
+            let is_aborted = header.is_transactional()
+                && aborted.iter().any(|(producer, first, marker)| {
+                    header.producer_id == Some(*producer) && (*first..*marker).contains(&header.base_offset)
+                });
+            let is_deliverable = header.count > 0 && !header.is_control() && !is_aborted;
+            Some(LogBatch { offsets: header.base_offset.0..header.next_offset().0, is_deliverable, bytes })
+        };
+        // Skipping an unreadable batch would archive its offsets as a gap.
+        records.into_iter().flat_map(split_batches).map_while(|bytes| batch(bytes.ok()?)).collect()
+    }
+}

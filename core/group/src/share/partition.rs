@@ -1,0 +1,260 @@
+//! One share group's state on the leader of one partition, and its exchange with the coordinator.
+//!
+//! An acknowledgement changes the window at once, and is confirmed when the coordinator has committed that
+//! window or a later one. One call is in flight at a time, so the changes of many members share a write. A
+//! failed write is repeated and never rolled back, because it may have committed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_coordinator::SeededBug;
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, seeded_bug};
+use minikafka_wire::consumer_offsets::SharePartitionState;
+
+use super::settings::ShareSettings;
+use super::window::{Acknowledgements, ShareCounts, Window};
+
+/// The delay before a failed call is repeated. It doubles with each failure.
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+
+/// A call to the group's coordinator. Pass its result to [`ShareLeader::complete`](super::ShareLeader).
+#[derive(Debug, Clone)]
+pub struct StateCall {
+    /// Unique on this broker.
+    pub id: u64,
+    /// The share group.
+    pub group: Arc<str>,
+    /// The partition.
+    pub at: TopicPartition,
+    /// The epoch in which this broker leads it.
+    pub leader_epoch: LeaderEpoch,
+    /// The state to write, or `None` to load it.
+    pub write: Option<SharePartitionState>,
+}
+
+/// Something for the runtime to send. `W` identifies a waiting request.
+#[derive(Debug)]
+pub enum ShareOutput<W> {
+    /// Calls the coordinator.
+    Call(StateCall),
+    /// The result of an acknowledgement, or NONE for a parked fetch that should read again.
+    Complete(W, ErrorCode),
+}
+
+/// What the partitions of a broker share.
+#[derive(Debug)]
+pub(super) struct Shared<W> {
+    pub(super) outputs: Vec<ShareOutput<W>>,
+    pub(super) counts: ShareCounts,
+    /// How long an acknowledgement waits for its write.
+    pub(super) write_timeout: Duration,
+    pub(super) seeded: Option<SeededBug>,
+    pub(super) last_call: u64,
+}
+
+#[derive(Debug)]
+enum Link {
+    Idle,
+    Calling { id: u64, written: Option<i64>, deadline: Mono },
+    BackingOff { until: Mono },
+    /// A later leader has loaded the state.
+    Fenced,
+}
+
+#[derive(Debug)]
+struct Waiter<W> {
+    sequence: i64,
+    deadline: Mono,
+    request: W,
+}
+
+#[derive(Debug)]
+pub(super) struct SharePartition<W> {
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) settings: ShareSettings,
+    /// `None` until the state has been loaded.
+    pub(super) window: Option<Window>,
+    /// Whether the state was loaded after the last session added the partition. Before that member joined,
+    /// the group may have been empty and its offsets reset.
+    is_current: bool,
+    state_epoch: i64,
+    /// The highest sequence that the coordinator has committed.
+    committed: i64,
+    link: Link,
+    backoff: Duration,
+    waiters: VecDeque<Waiter<W>>,
+    /// The mean size of the records last read, which decides how much to read next.
+    pub(super) record_bytes: Option<usize>,
+}
+
+impl<W> SharePartition<W> {
+    pub(super) fn new(leader_epoch: LeaderEpoch, settings: ShareSettings) -> SharePartition<W> {
+        SharePartition {
+            leader_epoch,
+            settings,
+            window: None,
+            is_current: false,
+            state_epoch: -1,
+            committed: 0,
+            link: Link::Idle,
+            backoff: MIN_BACKOFF,
+            waiters: VecDeque::new(),
+            record_bytes: None,
+        }
+    }
+
+    /// The window, if fetches may acquire from it.
+    pub(super) fn serving(&self) -> Option<&Window> {
+        self.window.as_ref().filter(|_| self.is_current)
+    }
+
+    pub(super) fn position(&self) -> Option<Offset> {
+        self.serving()?.position(&self.settings)
+    }
+
+    /// Checks the replica's leader epoch. In a new one the state is loaded again, because another broker may
+    /// have led in between.
+    pub(super) fn lead(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        settings: &ShareSettings,
+        shared: &mut Shared<W>,
+    ) -> Result<(), ErrorCode> {
+        if leader_epoch > self.leader_epoch {
+            self.unload(ErrorCode::NotLeaderOrFollower, shared);
+            *self = SharePartition::new(leader_epoch, *settings);
+        }
+        self.settings = *settings;
+        let is_deposed = leader_epoch < self.leader_epoch || matches!(self.link, Link::Fenced);
+        if is_deposed { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
+    }
+
+    /// Whether dropping it would lose no lock and no change.
+    pub(super) fn is_idle(&self) -> bool {
+        self.window.as_ref().is_none_or(|it| it.sequence == self.committed && it.next_expiry().is_none())
+    }
+
+    /// Loads the state again before the next fetch.
+    pub(super) fn revalidate(&mut self) {
+        self.is_current = false;
+        if matches!(self.link, Link::Calling { written: None, .. } | Link::BackingOff { .. }) {
+            self.link = Link::Idle;
+        }
+    }
+
+    pub(super) fn acknowledge(
+        &mut self,
+        (member, now): (&str, Mono),
+        acknowledgements: &Acknowledgements,
+        request: W,
+        shared: &mut Shared<W>,
+    ) {
+        let applied = self.window.as_mut().ok_or(ErrorCode::InvalidRecordState).and_then(|window| {
+            window.acknowledge((member, now), acknowledgements, &self.settings, &mut shared.counts)?;
+            Ok(window.sequence)
+        });
+        let committed = self.committed;
+        seeded_bug!(shared.seeded, ShareConfirmBeforeWrite => let committed = i64::MAX);
+        match applied {
+            Ok(sequence) if sequence > committed => {
+                let deadline = now.after(shared.write_timeout);
+                self.waiters.push_back(Waiter { sequence, deadline, request });
+            }
+            _ => shared.outputs.push(ShareOutput::Complete(request, applied.err().unwrap_or(ErrorCode::None))),
+        }
+    }
+
+    pub(super) fn expire_locks(&mut self, now: Mono, counts: &mut ShareCounts) {
+        if let Some(window) = &mut self.window {
+            let expired = window.release_where(|_, expires| expires <= now, &self.settings, counts);
+            counts.expired += expired;
+        }
+    }
+
+    /// Handles the result of a call, which has the state after a load.
+    pub(super) fn complete(
+        &mut self,
+        (call, now): (u64, Mono),
+        result: Result<Option<SharePartitionState>, ErrorCode>,
+        shared: &mut Shared<W>,
+    ) {
+        let written = match self.link {
+            Link::Calling { id, written, .. } if id == call => written,
+            _ => return,
+        };
+        self.link = Link::Idle;
+        let backoff = std::mem::replace(&mut self.backoff, MIN_BACKOFF);
+        match (result, written) {
+            (Ok(_), Some(sequence)) => {
+                self.committed = sequence;
+                while let Some(waiter) = self.waiters.pop_front_if(|it| it.sequence <= sequence) {
+                    shared.outputs.push(ShareOutput::Complete(waiter.request, ErrorCode::None));
+                }
+            }
+            (Ok(Some(state)), None) => {
+                if self.window.is_none() || state.state_epoch != self.state_epoch {
+                    self.unload(ErrorCode::InvalidRecordState, shared);
+                    self.window = Some(Window::restore(state.start_offset, &state.ranges, state.sequence));
+                    (self.state_epoch, self.committed) = (state.state_epoch, state.sequence);
+                }
+                self.is_current = true;
+            }
+            (Err(ErrorCode::FencedStateEpoch), _) => self.unload(ErrorCode::InvalidRecordState, shared),
+            (Err(ErrorCode::FencedLeaderEpoch), _) => {
+                self.unload(ErrorCode::NotLeaderOrFollower, shared);
+                self.link = Link::Fenced;
+            }
+            (Err(_) | Ok(None), _) => {
+                self.link = Link::BackingOff { until: now.after(backoff) };
+                self.backoff = MAX_BACKOFF.min(backoff * 2);
+            }
+        }
+    }
+
+    /// Drops the window with its locks, and fails the waiting acknowledgements.
+    fn unload(&mut self, code: ErrorCode, shared: &mut Shared<W>) {
+        (self.window, self.is_current) = (None, false);
+        shared.outputs.extend(self.waiters.drain(..).map(|it| ShareOutput::Complete(it.request, code)));
+    }
+
+    /// Times out waits and starts the next call. Returns when it must run again.
+    pub(super) fn drive(
+        &mut self,
+        (group, at): (&Arc<str>, TopicPartition),
+        now: Mono,
+        is_fetched: bool,
+        shared: &mut Shared<W>,
+    ) -> Option<Mono> {
+        while let Some(waiter) = self.waiters.pop_front_if(|it| it.deadline <= now) {
+            shared.outputs.push(ShareOutput::Complete(waiter.request, ErrorCode::CoordinatorNotAvailable));
+        }
+        if self.link_deadline().is_some_and(|deadline| deadline <= now) {
+            self.link = Link::Idle;
+        }
+        let must_load = is_fetched && !self.is_current;
+        let changed = self.window.as_ref().filter(|it| it.sequence > self.committed);
+        if matches!(self.link, Link::Idle) && (must_load || changed.is_some()) {
+            let write = changed.map(|window| {
+                let (start_offset, ranges) = window.snapshot();
+                let (state_epoch, leader_epoch) = (self.state_epoch, self.leader_epoch.0);
+                SharePartitionState { state_epoch, leader_epoch, sequence: window.sequence, start_offset, ranges }
+            });
+            shared.last_call += 1;
+            let (id, written) = (shared.last_call, write.as_ref().map(|it| it.sequence));
+            self.link = Link::Calling { id, written, deadline: now.after(shared.write_timeout) };
+            let (group, leader_epoch) = (Arc::clone(group), self.leader_epoch);
+            shared.outputs.push(ShareOutput::Call(StateCall { id, group, at, leader_epoch, write }));
+        }
+        let expiry = self.window.as_ref().and_then(Window::next_expiry);
+        [expiry, self.link_deadline(), self.waiters.front().map(|it| it.deadline)].into_iter().flatten().min()
+    }
+
+    fn link_deadline(&self) -> Option<Mono> {
+        match self.link {
+            Link::Calling { deadline, .. } | Link::BackingOff { until: deadline } => Some(deadline),
+            Link::Idle | Link::Fenced => None,
+        }
+    }
+}

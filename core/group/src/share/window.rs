@@ -1,0 +1,386 @@
+//! The records of one partition that are in flight in one share group.
+//!
+//! ```text
+//!            start                                                  end
+//!   settled  | acquired | settled | available | acquired | settled  |  never delivered
+//! ```
+//!
+//! A fetch acquires available records. An acknowledgement settles or releases them, and so does the expiry of
+//! their lock. A record that is released at the delivery limit is settled too.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use minikafka_model::{ErrorCode, Mono, Offset};
+use minikafka_wire::consumer_offsets::DeliveryRange;
+use minikafka_wire::share_fetch::{AcknowledgementBatch, AcquiredRecords};
+
+use super::fetched::LogBatch;
+use super::settings::ShareSettings;
+use crate::limits::MAX_SHARE_WINDOW;
+
+/// The acknowledge types.
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+/// How much one fetch may acquire.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchLimits {
+    /// The number of records.
+    pub max_records: i64,
+    /// Whether `max_records` may end in the middle of a batch. Otherwise it is rounded up.
+    pub is_exact: bool,
+    /// The preferred size of each acquired range.
+    pub batch_size: i64,
+}
+
+/// The records that a fetch has locked.
+#[derive(Debug, Default)]
+pub struct Acquisition {
+    /// Their offsets and delivery counts, in ascending order.
+    pub ranges: Vec<AcquiredRecords>,
+    /// The batches that hold them.
+    pub batches: Vec<Bytes>,
+    /// Their number.
+    pub count: i64,
+}
+
+/// What has happened to records since the broker started.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct ShareCounts {
+    /// Locked for a member.
+    pub acquired: i64,
+    /// Acknowledged, by type: gap, accept, release, reject, renew.
+    pub acknowledged: [i64; 5],
+    /// Released by the expiry of their lock.
+    pub expired: i64,
+    /// Archived at the delivery limit.
+    pub exhausted: i64,
+}
+
+/// Well-formed acknowledgements: ascending runs of offsets, each with one type.
+#[derive(Debug)]
+pub struct Acknowledgements(Vec<(Range<i64>, i8)>);
+
+impl Acknowledgements {
+    /// Validates the batches of one partition. `is_renew` is the request's flag.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST if they are malformed.
+    pub fn new(batches: &[AcknowledgementBatch], is_renew: bool) -> Result<Acknowledgements, ErrorCode> {
+        let (mut runs, mut next) = (Vec::new(), 0);
+        let known = GAP..=if is_renew { RENEW } else { REJECT };
+        for AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types } in batches {
+            let is_valid = (next..=*last).contains(first)
+                && *last < i64::MAX
+                && (types.len() == 1 || types.len() as i64 == last - first + 1)
+                && types.iter().all(|kind| known.contains(kind));
+            if !is_valid {
+                return Err(ErrorCode::InvalidRequest);
+            }
+            next = *first;
+            for run in types.chunk_by(PartialEq::eq) {
+                let end = if types.len() == 1 { last + 1 } else { next + run.len() as i64 };
+                runs.push((std::mem::replace(&mut next, end)..end, run[0]));
+            }
+            // No window has that many offsets.
+            if runs.len() as i64 > 2 * MAX_SHARE_WINDOW {
+                return Err(ErrorCode::InvalidRequest);
+            }
+        }
+        Ok(Acknowledgements(runs))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum State {
+    Available,
+    Acquired { member: Arc<str>, expires: Mono },
+    Settled,
+}
+
+/// Consecutive offsets in the same state.
+#[derive(Debug, Clone)]
+struct Span {
+    end: i64,
+    state: State,
+    deliveries: i16,
+}
+
+impl Span {
+    fn settle(&mut self) {
+        (self.state, self.deliveries) = (State::Settled, 0);
+    }
+
+    fn release(&mut self, first: i64, settings: &ShareSettings, counts: &mut ShareCounts) {
+        self.state = State::Available;
+        if self.deliveries >= settings.delivery_limit {
+            counts.exhausted += self.end - first;
+            self.settle();
+        }
+    }
+
+    /// A record that crashes its consumer must not take its neighbours to the delivery limit. So from half of
+    /// the limit on, each delivery has fewer records, and the last has one.
+    fn delivery_size(&self, len: i64, settings: &ShareSettings) -> Option<i64> {
+        let suspicious_from = ((settings.delivery_limit + 1) / 2).max(2);
+        match self.deliveries {
+            count if count < suspicious_from => None,
+            count if count + 1 >= settings.delivery_limit => Some(1),
+            count => Some((len >> (count - suspicious_from + 1)).max(1)),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Window {
+    start: i64,
+    end: i64,
+    /// By first offset. They cover `start..end`, and the first is not settled.
+    spans: BTreeMap<i64, Span>,
+    /// Rises with each change that must be stored. Locks are not stored.
+    pub(super) sequence: i64,
+}
+
+impl Window {
+    pub(super) fn restore(start: i64, ranges: &[DeliveryRange], sequence: i64) -> Window {
+        let mut window = Window { start, end: start, spans: BTreeMap::new(), sequence };
+        for range in ranges {
+            window.extend(range.end_offset);
+            for (_, span) in window.spans_in(range.first_offset..range.end_offset) {
+                span.deliveries = range.delivery_count;
+                if range.settled {
+                    span.settle();
+                }
+            }
+        }
+        window.tidy();
+        window
+    }
+
+    /// Returns the start offset, and the ranges that differ from records that were never delivered.
+    pub(super) fn snapshot(&self) -> (i64, Vec<DeliveryRange>) {
+        let range = |(first, span): (&i64, &Span)| DeliveryRange {
+            first_offset: *first,
+            end_offset: span.end,
+            settled: span.state == State::Settled,
+            // After a failover, an unfinished delivery does not count.
+            delivery_count: span.deliveries - i16::from(matches!(span.state, State::Acquired { .. })),
+        };
+        (self.start, self.spans.iter().map(range).filter(|it| it.settled || it.delivery_count > 0).collect())
+    }
+
+    /// The first offset that a fetch may acquire, or `None` while the oldest lock is too far behind.
+    pub(super) fn position(&self, settings: &ShareSettings) -> Option<Offset> {
+        let released = self.spans.iter().find(|(_, span)| span.state == State::Available);
+        released.map(|(first, _)| *first).or(self.has_space(settings).then_some(self.end)).map(Offset)
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Mono> {
+        let expiry = |span: &Span| match span.state {
+            State::Acquired { expires, .. } => Some(expires),
+            State::Available | State::Settled => None,
+        };
+        self.spans.values().filter_map(expiry).min()
+    }
+
+    /// Locks available records of `batches`, which were read at `from`.
+    pub(super) fn acquire(
+        &mut self,
+        (member, now): (&Arc<str>, Mono),
+        (from, batches): (Offset, &[LogBatch]),
+        limits: FetchLimits,
+        settings: &ShareSettings,
+    ) -> Acquisition {
+        let lock = State::Acquired { member: Arc::clone(member), expires: now.after(settings.lock_duration) };
+        let (mut acquired, mut next, mut left) = (Acquisition::default(), from.0, limits.max_records);
+        for batch in batches {
+            // Compaction has removed the records between two batches.
+            self.archive(next..if batch.is_deliverable { batch.offsets.start } else { batch.offsets.end });
+            next = batch.offsets.end;
+            if !batch.is_deliverable {
+                continue;
+            }
+            if left <= 0 || (batch.offsets.start >= self.end && !self.has_space(settings)) {
+                break;
+            }
+            if self.has_space(settings) {
+                self.extend(next.min(self.start + MAX_SHARE_WINDOW));
+            }
+            let available = self.spans_in(batch.offsets.clone()).filter(|(_, it)| it.state == State::Available);
+            let available: Vec<_> = available.map(|(first, span)| (first, span.clone())).collect();
+            let before = acquired.count;
+            for (first, span) in available {
+                let reduced = span.delivery_size(span.end - first, settings);
+                if (reduced.is_some() && acquired.count > 0) || (limits.is_exact && left <= 0) {
+                    left = 0;
+                    break;
+                }
+                let len = reduced.unwrap_or(span.end - first).min(if limits.is_exact { left } else { i64::MAX });
+                let deliveries = span.deliveries.saturating_add(1);
+                for (_, span) in self.spans_in(first..first + len) {
+                    (span.state, span.deliveries) = (lock.clone(), deliveries);
+                }
+                acquired.add(first..first + len, deliveries, limits.batch_size);
+                left -= len;
+                if reduced.is_some() {
+                    left = 0;
+                    break;
+                }
+            }
+            if acquired.count > before {
+                acquired.batches.push(batch.bytes.clone());
+            }
+        }
+        self.tidy();
+        acquired
+    }
+
+    /// Applies all of the acknowledgements, or none. As in Kafka, offsets below the start are ignored.
+    pub(super) fn acknowledge(
+        &mut self,
+        (member, now): (&str, Mono),
+        Acknowledgements(runs): &Acknowledgements,
+        settings: &ShareSettings,
+        counts: &mut ShareCounts,
+    ) -> Result<(), ErrorCode> {
+        let is_held = |span: &Span| matches!(&span.state, State::Acquired { member: it, .. } if **it == *member);
+        for (run, kind) in runs {
+            if run.end > self.end {
+                return Err(ErrorCode::InvalidRequest);
+            }
+            let mut spans = self.spans.range(..run.end).rev().take_while(|(_, span)| span.end > run.start);
+            if !spans.all(|(_, span)| is_held(span)) || (*kind == RENEW && !settings.may_renew) {
+                return Err(ErrorCode::InvalidRecordState);
+            }
+        }
+        let mut has_changed = false;
+        for (run, kind) in runs {
+            for (first, span) in self.spans_in(run.clone()) {
+                counts.acknowledged[*kind as usize] += span.end - first;
+                has_changed |= *kind != RENEW;
+                match (*kind, &mut span.state) {
+                    (GAP | ACCEPT | REJECT, _) => span.settle(),
+                    (RELEASE, _) => span.release(first, settings, counts),
+                    (_, State::Acquired { expires, .. }) => *expires = now.after(settings.lock_duration),
+                    (_, State::Available | State::Settled) => unreachable!("the member holds the lock"),
+                }
+            }
+        }
+        self.sequence += i64::from(has_changed);
+        self.tidy();
+        Ok(())
+    }
+
+    /// Releases the records whose member and expiry `select` accepts. Returns their number.
+    pub(super) fn release_where(
+        &mut self,
+        select: impl Fn(&str, Mono) -> bool,
+        settings: &ShareSettings,
+        counts: &mut ShareCounts,
+    ) -> i64 {
+        let mut released = 0;
+        for (first, span) in &mut self.spans {
+            if matches!(&span.state, State::Acquired { member, expires } if select(member, *expires)) {
+                released += span.end - first;
+                span.release(*first, settings, counts);
+            }
+        }
+        if released > 0 {
+            self.sequence += 1;
+            self.tidy();
+        }
+        released
+    }
+
+    /// Forgets the offsets that the log does not have: retention has deleted those below it, and an unclean
+    /// election has lost those above it, whose offsets new records will take.
+    pub(super) fn fit(&mut self, log: Range<Offset>) {
+        let fitted = |offset: i64| offset.max(log.start.0).min(log.end.0);
+        let (start, end) = (fitted(self.start), fitted(self.end));
+        if (start, end) != (self.start, self.end) {
+            self.spans = self.spans_in(start..end).map(|(first, span)| (first, span.clone())).collect();
+            (self.start, self.end, self.sequence) = (start, end, self.sequence + 1);
+            self.tidy();
+        }
+    }
+
+    fn has_space(&self, settings: &ShareSettings) -> bool {
+        self.end - self.start < settings.max_locks
+    }
+
+    fn extend(&mut self, end: i64) {
+        if end > self.end {
+            self.spans.insert(self.end, Span { end, state: State::Available, deliveries: 0 });
+            self.end = end;
+        }
+    }
+
+    /// Settles offsets without a record to deliver. A member that holds some keeps them.
+    fn archive(&mut self, offsets: Range<i64>) {
+        if offsets.is_empty() || offsets.start > self.end {
+            return;
+        }
+        self.extend(offsets.end);
+        let available = self.spans_in(offsets).filter(|(_, span)| span.state == State::Available);
+        let archived = available.map(|(_, span)| span.settle()).count();
+        self.sequence += i64::from(archived > 0);
+        self.advance_start();
+    }
+
+    /// Splits the spans at both ends of `offsets`, and returns those in between.
+    fn spans_in(&mut self, offsets: Range<i64>) -> impl Iterator<Item = (i64, &mut Span)> {
+        for at in [offsets.start, offsets.end] {
+            if let Some((_, span)) = self.spans.range_mut(..at).next_back().filter(|(_, it)| it.end > at) {
+                let tail = span.clone();
+                span.end = at;
+                self.spans.insert(at, tail);
+            }
+        }
+        self.spans.range_mut(offsets.start..offsets.end.max(offsets.start)).map(|(first, it)| (*first, it))
+    }
+
+    fn advance_start(&mut self) {
+        while let Some(first) = self.spans.first_entry().filter(|it| it.get().state == State::Settled) {
+            self.start = first.remove().end;
+        }
+    }
+
+    /// Advances the start, and joins equal neighbours.
+    fn tidy(&mut self) {
+        self.advance_start();
+        let mut joined: Vec<(i64, Span)> = Vec::with_capacity(self.spans.len());
+        for (first, span) in std::mem::take(&mut self.spans) {
+            match joined.last_mut() {
+                Some((_, last)) if last.state == span.state && last.deliveries == span.deliveries => {
+                    last.end = span.end;
+                }
+                _ => joined.push((first, span)),
+            }
+        }
+        self.spans = BTreeMap::from_iter(joined);
+    }
+}
+
+impl Acquisition {
+    fn add(&mut self, offsets: Range<i64>, delivery_count: i16, batch_size: i64) {
+        self.count += offsets.end - offsets.start;
+        let continues = |last: &&mut AcquiredRecords| {
+            (last.last_offset + 1, last.delivery_count) == (offsets.start, delivery_count)
+                && offsets.start - last.first_offset < batch_size
+        };
+        match self.ranges.last_mut().filter(continues) {
+            Some(last) => last.last_offset = offsets.end - 1,
+            None => self.ranges.push(AcquiredRecords {
+                first_offset: offsets.start,
+                last_offset: offsets.end - 1,
+                delivery_count,
+            }),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Records per second that the members of a share group acquire and accept, from a topic that is filled first.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use futures::future::try_join_all;
+use minikafka_client::{Offset, Record};
+use minikafka_command::{Failure, Outcome};
+use tokio::sync::SetOnce;
+
+use super::subject::{Subject, in_time};
+use crate::args::TopicShape;
+use crate::topic;
+
+const TOPIC: &str = "share";
+const PARTITIONS: i32 = 3;
+pub(super) const MEMBERS: usize = 3;
+pub(super) const RECORD_BYTES: usize = 100;
+
+pub(super) async fn fill(subject: &Subject, records: usize) -> Outcome {
+    let client = subject.client(&[])?;
+    let shape = TopicShape { partitions: PARTITIONS, replication_factor: Some(3), ..TopicShape::default() };
+    topic::create_if_missing(&client, TOPIC, &shape, &[]).await?;
+    let (producer, value) = (client.producer(), bytes::Bytes::from(vec![b'x'; RECORD_BYTES]));
+    for chunk in Vec::from_iter((0..PARTITIONS).cycle().take(records)).chunks(50_000) {
+        let mut deliveries = Vec::new();
+        for partition in chunk {
+            let record = Record::to(TOPIC).partition(*partition).value(value.clone());
+            deliveries.push(producer.send(record).await.map_err(Failure::error)?);
+        }
+        try_join_all(deliveries).await.map_err(Failure::error)?;
+    }
+    Ok(())
+}
+
+/// A new group reads the topic. The clock runs from when every member has records until the last acceptance is
+/// confirmed, so it excludes joining.
+pub(super) async fn rate(subject: &Subject, records: usize) -> Outcome<f64> {
+    let group = format!("share-{:08x}", rand::random::<u32>());
+    let client = subject.client(&[("group.id", &group), ("fetch.max.wait.ms", "50")])?;
+    let start = (0..PARTITIONS).map(|index| ((TOPIC.to_owned(), index), Offset(0))).collect();
+    client.admin().alter_share_group_offsets(&group, &start).await?;
+    let mut members = Vec::from_iter((0..MEMBERS).map(|_| client.share_consumer().subscribe([TOPIC])));
+    let assigned = async {
+        loop {
+            let members = client.admin().describe_group(&group).await?.members;
+            if members.iter().filter(|it| !it.assignment.is_empty()).count() == MEMBERS {
+                return Outcome::Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    in_time("joining a share group", assigned).await?;
+    // Every member has seen the final assignment after a few more heartbeats.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let first = in_time("the first fetch", async { Ok(try_join_all(members.iter_mut().map(|it| it.poll())).await?) });
+    let early: usize = first.await?.iter().map(Vec::len).sum();
+    let (started, received, done) = (Instant::now(), Cell::new(early), SetOnce::new());
+    let consume = members.iter_mut().map(async |member| {
+        while received.get() < records {
+            tokio::select! {
+                polled = member.poll() => received.set(received.get() + polled?.len()),
+                _ = done.wait() => {}
+            }
+        }
+        let _ = done.set(());
+        Outcome::Ok(member.commit().await?)
+    });
+    in_time("share consumption", try_join_all(consume)).await?;
+    let seconds = started.elapsed().as_secs_f64();
+    try_join_all(members.into_iter().map(|member| member.close())).await?;
+    let lag: Option<i64> = client.admin().share_group_offsets(&group).await?.values().map(|it| it.lag).sum();
+    if (received.get(), lag) != (records, Some(0)) {
+        let text = format!("group {group} received {} of {records} records, with lag {lag:?}", received.get());
+        return Err(Failure::error(text));
+    }
+    Ok((records - early) as f64 / seconds)
+}

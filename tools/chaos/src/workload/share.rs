@@ -1,0 +1,129 @@
+//! A share group whose members come and go, and accept, reject, release or abandon their records.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use minikafka_client::{AcknowledgeType, Client, Error, ErrorCode, ShareConsumer, ShareRecord};
+use minikafka_model::{Mono, Offset};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::recorder::Recorder;
+use crate::topics::ARCHIVE;
+
+pub(super) const GROUP: &str = "share";
+pub(super) const MEMBERS: usize = 3;
+pub(super) const SETTINGS: [(&str, &str); 2] = [("fetch.min.bytes", "16384"), ("group.id", GROUP)];
+
+/// Members see only the deliveries whose responses arrive. `group.share.delivery.count.limit` is 10.
+const MIN_SEEN_DELIVERIES: i16 = 6;
+/// Longer than `group.share.record.lock.duration.ms`.
+const STALL: Duration = Duration::from_millis(3500);
+const LIFETIME_MS: std::ops::Range<u64> = 5_000..30_000;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(super) struct ShareContext {
+    recorder: Arc<Mutex<Recorder>>,
+    started: Instant,
+}
+
+/// One record in a thousand is always released, and so reaches the delivery limit.
+fn decide(record: &ShareRecord) -> AcknowledgeType {
+    match (record.record.offset.0 % 1000, rand::random_range(0..100)) {
+        (0, _) | (_, 0) => AcknowledgeType::Release,
+        (_, 1) => AcknowledgeType::Reject,
+        _ => AcknowledgeType::Accept,
+    }
+}
+
+fn position(record: &ShareRecord) -> (i32, Offset) {
+    (record.record.partition.0, record.record.offset)
+}
+
+impl ShareContext {
+    pub(super) fn register(recorder: Arc<Mutex<Recorder>>) -> ShareContext {
+        recorder.lock().share_offsets = Some(Default::default());
+        ShareContext { recorder, started: Instant::now() }
+    }
+
+    /// Starts the group at offset 0, and then runs the members and follows their progress.
+    pub(super) async fn run(self, clients: Vec<Client>) {
+        let (admin, start) = (clients[0].admin(), (0..3).map(|index| ((ARCHIVE.to_owned(), index), Offset(0))).collect());
+        while admin.alter_share_group_offsets(GROUP, &start).await.is_err() {
+            sleep(PROGRESS_INTERVAL).await;
+        }
+        let members = futures::future::join_all(clients.iter().map(|client| self.run_members(client)));
+        tokio::join!(members, self.follow_progress(&clients[0]));
+    }
+
+    fn mono(&self, time: Instant) -> Mono {
+        Mono(0).after(time.saturating_duration_since(self.started))
+    }
+
+    /// Runs one member after another. Half of them leave without closing.
+    async fn run_members(&self, client: &Client) {
+        loop {
+            let mut consumer = client.share_consumer().subscribe([ARCHIVE]);
+            let end = Instant::now() + Duration::from_millis(rand::random_range(LIFETIME_MS));
+            while let Ok(polled) = timeout(end.saturating_duration_since(Instant::now()), consumer.poll()).await {
+                match polled {
+                    Ok(records) => self.process(&mut consumer, &records).await,
+                    Err(error) => return self.failed(&error),
+                }
+                if Instant::now() >= end {
+                    break;
+                }
+            }
+            if rand::random() {
+                drop(consumer.close().await);
+            }
+        }
+    }
+
+    async fn process(&self, consumer: &mut ShareConsumer, records: &[ShareRecord]) {
+        let (received, decisions) = (Instant::now(), records.iter().map(decide).collect::<Vec<_>>());
+        let settled = || records.iter().zip(&decisions).filter(|(_, it)| **it != AcknowledgeType::Release);
+        for it in records {
+            self.recorder.lock().share.delivered(position(it), it.delivery_count, it.lock_epoch, self.mono(it.requested));
+        }
+        if rand::random_ratio(1, 200) {
+            sleep(STALL).await;
+        }
+        for (record, decision) in records.iter().zip(&decisions) {
+            consumer.acknowledge(record, *decision).unwrap_or_else(|error| self.failed(&error));
+        }
+        settled().for_each(|(it, _)| self.recorder.lock().share.settling(position(it)));
+        let sent = Instant::now();
+        let result = consumer.commit().await;
+        let Recorder { share, verdict, .. } = &mut *self.recorder.lock();
+        // After these results the session is known to have lasted, and with it the unexpired locks.
+        if result.as_ref().err().is_none_or(|it| it.kafka_code() == Some(ErrorCode::InvalidRecordState)) {
+            for it in records {
+                share.locked(position(it), it.lock_epoch, self.mono(received)..self.mono(sent.min(it.locked_until)));
+            }
+        }
+        if result.is_ok() {
+            verdict.share_settled += settled().count() as u64;
+            settled().for_each(|(it, _)| share.settled(position(it), it.lock_epoch, self.mono(Instant::now())));
+        }
+    }
+
+    async fn follow_progress(&self, client: &Client) {
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            let Ok(offsets) = client.admin().share_group_offsets(GROUP).await else { continue };
+            let Recorder { share, share_offsets, .. } = &mut *self.recorder.lock();
+            for ((_, partition), offset) in offsets {
+                let known = share_offsets.get_or_insert_default().entry(partition).or_insert(Offset(0));
+                let start = offset.start_offset.unwrap_or(Offset(0)).max(*known);
+                (known.0..start.0).for_each(|offset| share.passed((partition, Offset(offset)), MIN_SEEN_DELIVERIES));
+                *known = start;
+            }
+        }
+    }
+
+    fn failed(&self, error: &Error) {
+        self.recorder.lock().verdict.fatal_client_errors.add(1, error);
+    }
+}
