@@ -51,8 +51,8 @@ pub use admin::{
     ConfigSource, ConfigSynonym, CreatedTopic, ElectionType, EligibleLeaders, EpochEnd, FeatureChange,
     FeatureUpdate, FoundOffset, GroupDescription, GroupListing, GroupMember, LogDir, LogDirReplica,
     MorePartitions, NewTopic, OffsetSpec, PartitionLag, QuorumDescription, QuorumReplica, QuotaEntity,
-    QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, ShareGroupOffset, TopicDescription, TransactionDescription,
-    TransactionFilter, TransactionListing, VoterEndpoint,
+    QuotaFilter, Reassignment, ResetTo, ScramCredentialInfo, ShareGroupOffset, TopicDescription,
+    TransactionDescription, TransactionFilter, TransactionListing, VoterEndpoint,
 };
 pub use client::{Client, ClientBuilder};
 pub use config::{

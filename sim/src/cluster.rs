@@ -16,7 +16,9 @@ use minikafka_storage::{DirectoryError, SimDisk, SimFault};
 use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS, PAYMENTS};
 use crate::broker::Broker;
 use crate::checker::Checker;
-use crate::client::{Client, CommittedConsumer, Consumer, GroupClient, Producer, ShareClient, TransactionalProducer};
+use crate::client::{
+    Client, CommittedConsumer, Consumer, GroupClient, Producer, ShareClient, TransactionalProducer,
+};
 use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
 use crate::controller::Controller;
 use crate::coverage::Event;

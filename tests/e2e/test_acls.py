@@ -22,7 +22,7 @@ from standalone import Standalone
 
 KAFKA = json.loads(cases.RECORDED.read_text())
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
-TOPIC_DENIED, INVALID_REQUEST, SECURITY_DISABLED = 29, 42, 54
+TOPIC_DENIED, GROUP_DENIED, INVALID_REQUEST, SECURITY_DISABLED = 29, 30, 42, 54
 
 
 @pytest.fixture
@@ -168,6 +168,40 @@ def test_auto_creation_needs_describe_and_create(admin, alice):
     response = alice.call("Metadata", 12, Topics=[{"Name": name} for name in "abc"])
     assert values(response, "ErrorCode") == [TOPIC_DENIED, TOPIC_DENIED, 3]
     assert eventually("a topic", lambda: values(admin.call("Metadata", 12, Topics=None), "Name"), 30) == ["c"]
+
+
+def test_share_requests_need_their_group_and_topic(admin, alice):
+    id = create(admin, "a")["a"]
+    admin.retry("FindCoordinator", 3, Key="a")
+    admin.retry("AlterShareGroupOffsets", 0, GroupId="a", Topics=[{"TopicName": "a", "Partitions": [{}]}])
+    session = {"GroupId": "a", "MemberId": "m", "Topics": [{"TopicId": id, "Partitions": [{}]}]}
+    named = {"GroupId": "a", "Topics": [{"TopicName": "a", "Partitions": [{}]}]}
+    listed = [{"GroupId": "a", "Topics": [{"TopicName": "a", "Partitions": [0]}]}]
+    member = {"GroupId": "a", "MemberId": "m"}
+
+    def errors():
+        responses = [
+            alice.call("AlterShareGroupOffsets", 0, **named),
+            alice.call("DescribeShareGroupOffsets", 1, Groups=listed),
+            alice.call("DeleteShareGroupOffsets", 0, GroupId="a", Topics=[{"TopicName": "a"}]),
+            alice.call("ShareGroupHeartbeat", 1, **member, SubscribedTopicNames=["a"]),
+            alice.call("ShareFetch", 2, **session, MaxRecords=1),
+            alice.call("ShareAcknowledge", 2, **session, ShareSessionEpoch=-1),
+        ]
+        return [max(values(response, "ErrorCode")) for response in responses]
+
+    assert errors() == [GROUP_DENIED] * 6
+    assert values(alice.call("ShareGroupDescribe", 1, GroupIds=["a"]), "ErrorCode") == [GROUP_DENIED]
+    grant(admin, acl("alice", "Read Group"), acl("alice", "Delete Group"))
+    assert errors() == [TOPIC_DENIED] * 6
+    assert values(
+        alice.call("DescribeShareGroupOffsets", 1, Groups=[{"GroupId": "a", "Topics": None}]), "Topics"
+    ) == [[]]
+    admin.retry("ShareGroupHeartbeat", 1, **member, SubscribedTopicNames=["a"])
+    assert values(alice.call("ShareGroupDescribe", 1, GroupIds=["a"]), "ErrorCode") == [TOPIC_DENIED]
+    admin.retry("ShareGroupHeartbeat", 1, **member, MemberEpoch=-1)
+    grant(admin, acl("alice", "Read Topic"))
+    assert errors() == [0] * 6
 
 
 def test_a_regex_follows_the_subscribers_acls(node, admin):

@@ -87,7 +87,10 @@ impl SharePartitionManager {
     }
 
     pub(crate) fn connect(self: &Arc<Self>) -> ShareConnection {
-        ShareConnection { id: self.last_connection.fetch_add(1, Ordering::Relaxed), manager: Arc::clone(self) }
+        ShareConnection {
+            id: self.last_connection.fetch_add(1, Ordering::Relaxed),
+            manager: Arc::clone(self),
+        }
     }
 
     pub(crate) fn broker(&self) -> BrokerId {
@@ -144,14 +147,20 @@ impl SharePartitionManager {
             let (group, at, leader_epoch) = (&*call.group, call.at, call.leader_epoch);
             let request = match call.write.take() {
                 Some(state) => StateRequest::Write(state),
-                None => StateRequest::Load { leader_epoch, initial_offset: self.initial_offset(&call).await? },
+                None => {
+                    StateRequest::Load { leader_epoch, initial_offset: self.initial_offset(&call).await? }
+                }
             };
             let (broker, epoch) = self.coordinator_of(group).ok_or(ErrorCode::CoordinatorNotAvailable)?;
             if broker == self.context.id {
                 return self.submit(group.to_owned(), at, epoch, request).await;
             }
             let operation = Operation::ShareState(encode(group, at, epoch, request));
-            self.peers.send(broker, operation).await.ok_or(ErrorCode::NetworkException).and_then(decode_result)
+            self.peers
+                .send(broker, operation)
+                .await
+                .ok_or(ErrorCode::NetworkException)
+                .and_then(decode_result)
         };
         let result = result.await;
         if let Err(code) = result {
@@ -181,13 +190,18 @@ impl SharePartitionManager {
             StartAt::Earliest => look_up(OffsetSpec::Earliest),
             StartAt::Age(age) => {
                 let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-                look_up(OffsetSpec::AtOrAfter(WallMs(self.context.clock.now().wall.0.saturating_sub(age).max(0))))
+                look_up(OffsetSpec::AtOrAfter(WallMs(
+                    self.context.clock.now().wall.0.saturating_sub(age).max(0),
+                )))
             }
         };
         let found = match found {
             ListOffsetsResult::Lookup(lookup) => {
-                let found = tokio::task::spawn_blocking(|| lookup.run()).await.or(Err(ErrorCode::NotCoordinator))?;
-                found.inspect_err(|it| replicas.read_failed(&hosted, it)).or(Err(ErrorCode::KafkaStorageError))?
+                let found =
+                    tokio::task::spawn_blocking(|| lookup.run()).await.or(Err(ErrorCode::NotCoordinator))?;
+                found
+                    .inspect_err(|it| replicas.read_failed(&hosted, it))
+                    .or(Err(ErrorCode::KafkaStorageError))?
             }
             found => found,
         };
@@ -217,7 +231,11 @@ impl SharePartitionManager {
                 initial_offset: Offset(call.initial_offset),
             },
         };
-        Some(self.submit(call.group_id, at, LeaderEpoch(call.coordinator_epoch), request).map(encode_result).boxed())
+        Some(
+            self.submit(call.group_id, at, LeaderEpoch(call.coordinator_epoch), request)
+                .map(encode_result)
+                .boxed(),
+        )
     }
 
     /// Serves another broker's call as a partition leader.
@@ -230,7 +248,8 @@ impl SharePartitionManager {
                 _ => None,
             }
         };
-        let offsets = call.partitions.iter().map(|key| key.try_into().ok().and_then(high_watermark).unwrap_or(-1));
+        let offsets =
+            call.partitions.iter().map(|key| key.try_into().ok().and_then(high_watermark).unwrap_or(-1));
         TransactionResult { offsets: offsets.collect(), ..TransactionResult::default() }
     }
 
@@ -251,7 +270,9 @@ impl SharePartitionManager {
                     true => ready(Some(self.serve_high_watermarks(&call))).boxed(),
                     false => self.peers.send(*leader, Operation::HighWatermarks(call)).boxed(),
                 };
-                calls.push(async move { Vec::from_iter(chunk.iter().zip(result.await.unwrap_or_default().offsets)) });
+                calls.push(async move {
+                    Vec::from_iter(chunk.iter().zip(result.await.unwrap_or_default().offsets))
+                });
             }
         }
         let found = join_all(calls).await.into_iter().flatten();
@@ -275,9 +296,15 @@ fn encode_state(state: &SharePartitionState) -> bytes::Bytes {
     embedded::encode(state, 0, true).expect("a window is small and has no strings")
 }
 
-fn encode(group: &str, at: TopicPartition, coordinator_epoch: LeaderEpoch, request: StateRequest) -> ShareState {
+fn encode(
+    group: &str,
+    at: TopicPartition,
+    coordinator_epoch: LeaderEpoch,
+    request: StateRequest,
+) -> ShareState {
     let (group_id, partition) = (group.to_owned(), Some(at.into()));
-    let call = ShareState { group_id, partition, coordinator_epoch: coordinator_epoch.0, ..ShareState::default() };
+    let call =
+        ShareState { group_id, partition, coordinator_epoch: coordinator_epoch.0, ..ShareState::default() };
     match request {
         StateRequest::Write(state) => ShareState { write: Some(encode_state(&state)), ..call },
         StateRequest::Load { leader_epoch, initial_offset } => {

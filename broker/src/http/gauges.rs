@@ -9,7 +9,7 @@ use minikafka_model::metric::broker as list;
 use minikafka_node::{Clock, Scrape};
 use minikafka_replication::{ReplicaStatus, RoleName};
 
-use crate::coordinator::{SharePartitionManager, GroupCoordinator, TransactionCoordinator};
+use crate::coordinator::{GroupCoordinator, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::kafka::FetchSessions;

@@ -34,14 +34,15 @@ use super::handlers::{
     describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions, diagnostics,
     elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets, init_producer_id,
     list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, sasl,
-    scram_credentials, share_fetch, share_offsets, transaction, transaction_admin, txn_offset_commit, unregister_broker, update_features,
+    scram_credentials, share_fetch, share_offsets, transaction, transaction_admin, txn_offset_commit,
+    unregister_broker, update_features,
 };
 use super::intercept::Interceptor;
 use super::offload::{Work, Workers};
 use super::quota::{QuotaManager, Throttler, metered};
 use super::reply::{CloseReason, Reply};
 use crate::controller_link::{Forwarder, ProducerIds};
-use crate::coordinator::{SharePartitionManager, GroupCoordinator, TransactionCoordinator};
+use crate::coordinator::{GroupCoordinator, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::explain::Explainer;
@@ -191,7 +192,9 @@ impl KafkaApis {
             }),
             ApiKey::ShareFetch => call.read_limited()?.when_ready(|it: ShareFetchRequest| {
                 let view = ClusterView { image: &self.metadata.load(), listener: &client.listener };
-                client.activity.share_fetches(it.topics.iter().map(|topic| view.topic_name("", topic.topic_id)));
+                client
+                    .activity
+                    .share_fetches(it.topics.iter().map(|topic| view.topic_name("", topic.topic_id)));
                 share_fetch::fetch(it, client, access, (&self.shares, &self.fetch))
             }),
             ApiKey::ShareAcknowledge => call
@@ -328,11 +331,15 @@ impl KafkaApis {
             ApiKey::DeleteGroups => {
                 call.read_limited()?.when_ready(|it| group_admin::delete(it, &caller(), groups))
             }
-            ApiKey::ShareGroupHeartbeat => call.read_limited()?.when_ready(|it: ShareGroupHeartbeatRequest| {
-                client.activity.uses_group(&it.group_id);
-                group_membership::share_heartbeat(it, caller(), groups)
-            }),
-            ApiKey::ShareGroupDescribe => call.read_limited()?.now(|it| group_admin::describe_share(it, groups)),
+            ApiKey::ShareGroupHeartbeat => {
+                call.read_limited()?.when_ready(|it: ShareGroupHeartbeatRequest| {
+                    client.activity.uses_group(&it.group_id);
+                    group_membership::share_heartbeat(it, caller(), groups)
+                })
+            }
+            ApiKey::ShareGroupDescribe => {
+                call.read_limited()?.now(|it| group_admin::describe_share(it, groups))
+            }
             ApiKey::DescribeShareGroupOffsets => call.read_limited()?.later(|it| {
                 share_offsets::describe(it, Arc::clone(&image), Arc::clone(groups), Arc::clone(&self.shares))
             }),

@@ -88,7 +88,12 @@ impl Components {
         let fetchers = Arc::new(ReplicaFetcherManager::new(Arc::clone(&context)));
         let producer_ids = Arc::new(ProducerIds::default());
         let peers = Peers::new(Arc::clone(&context));
-        let transactions = Arc::new(TransactionCoordinator::new(&context, Arc::clone(&groups), Arc::clone(&producer_ids), Arc::clone(&peers)));
+        let transactions = Arc::new(TransactionCoordinator::new(
+            &context,
+            Arc::clone(&groups),
+            Arc::clone(&producer_ids),
+            Arc::clone(&peers),
+        ));
         let shares = Arc::new(SharePartitionManager::new(context, Arc::clone(&groups), peers));
         let sessions = Arc::new(FetchSessions::new(settings.fetch_session_slots));
         Components {

@@ -203,7 +203,10 @@ async fn describe(admin: &Admin, id: &str, output: Output) -> Outcome {
         ]
     });
     parts.push(match protocol == "share" {
-        true => table(["TOPIC", "PARTITION", "START", "END", "LAG"], rows.map(|[a, b, c, d, e, _]| [a, b, c, d, e])),
+        true => table(
+            ["TOPIC", "PARTITION", "START", "END", "LAG"],
+            rows.map(|[a, b, c, d, e, _]| [a, b, c, d, e]),
+        ),
         false => table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"], rows),
     });
     print(output, &parts.join("\n\n"), group)

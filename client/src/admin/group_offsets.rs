@@ -87,9 +87,16 @@ impl Admin {
     ///
     /// # Errors
     /// A request times out or is rejected.
-    pub async fn group_positions(&self, group: &str) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+    pub async fn group_positions(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
         let committed = self.group_offsets(group).await?;
-        if committed.is_empty() { Ok(start_offsets(&self.share_group_offsets(group).await?)) } else { Ok(committed) }
+        if committed.is_empty() {
+            Ok(start_offsets(&self.share_group_offsets(group).await?))
+        } else {
+            Ok(committed)
+        }
     }
 
     /// Returns the lag of every partition that is assigned or has a committed offset, in sorted order.
@@ -253,6 +260,8 @@ impl Admin {
     }
 }
 
-fn start_offsets(offsets: &BTreeMap<TopicPartition, ShareGroupOffset>) -> BTreeMap<TopicPartition, CommittedOffset> {
+fn start_offsets(
+    offsets: &BTreeMap<TopicPartition, ShareGroupOffset>,
+) -> BTreeMap<TopicPartition, CommittedOffset> {
     offsets.iter().filter_map(|(key, it)| Some((key.clone(), it.start_offset?.into()))).collect()
 }

@@ -33,7 +33,10 @@ impl Admin {
     ///
     /// # Errors
     /// The request times out or is rejected.
-    pub async fn share_group_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>, Error> {
+    pub async fn share_group_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>, Error> {
         let coordinator = &Coordinator::new(&self.shared, group);
         let groups = vec![RequestGroup { group_id: group.to_owned(), topics: None }];
         let request = &DescribeShareGroupOffsetsRequest { groups };
@@ -43,13 +46,16 @@ impl Admin {
                 if connection.offered().of(ApiKey::DescribeShareGroupOffsets).is_none() {
                     return Ok(offsets);
                 }
-                let group = coordinator.single(connection.call(request, coordinator.request_timeout()).await?.groups)?;
+                let group = coordinator
+                    .single(connection.call(request, coordinator.request_timeout()).await?.groups)?;
                 coordinator.check(group.error_code, group.error_message)?;
-                for (topic, it) in flatten(group.topics.into_iter().map(|it| (it.topic_name, it.partitions))) {
+                for (topic, it) in flatten(group.topics.into_iter().map(|it| (it.topic_name, it.partitions)))
+                {
                     coordinator.check(it.error_code, it.error_message)?;
                     let start_offset = (it.start_offset >= 0).then_some(Offset(it.start_offset));
                     let leader_epoch = start_offset.map(|_| LeaderEpoch(it.leader_epoch));
-                    let offset = ShareGroupOffset { start_offset, leader_epoch, lag: (it.lag >= 0).then_some(it.lag) };
+                    let offset =
+                        ShareGroupOffset { start_offset, leader_epoch, lag: (it.lag >= 0).then_some(it.lag) };
                     offsets.insert((topic, it.partition_index), offset);
                 }
                 Ok(offsets)
@@ -70,16 +76,20 @@ impl Admin {
         let partitions = offsets.iter().map(|((topic, index), offset)| {
             (topic.clone(), alter::RequestPartition { partition_index: *index, start_offset: offset.0 })
         });
-        let topics = by_topic(partitions).map(|(topic_name, partitions)| alter::RequestTopic { topic_name, partitions });
+        let topics = by_topic(partitions)
+            .map(|(topic_name, partitions)| alter::RequestTopic { topic_name, partitions });
         let request = &AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics: topics.collect() };
         coordinator
             .retry("resetting the offsets of", |connection| async move {
                 let response = connection.call(request, coordinator.request_timeout()).await?;
                 coordinator.check(response.error_code, response.error_message)?;
-                flatten(response.responses.into_iter().map(|it| (it.topic_name, it.partitions))).try_for_each(|(topic, it)| {
-                    BrokerError::check(it.error_code, it.error_message)
-                        .map_err(|error| Error::broker(format!("partition {topic}-{}", it.partition_index), error))
-                })
+                flatten(response.responses.into_iter().map(|it| (it.topic_name, it.partitions))).try_for_each(
+                    |(topic, it)| {
+                        BrokerError::check(it.error_code, it.error_message).map_err(|error| {
+                            Error::broker(format!("partition {topic}-{}", it.partition_index), error)
+                        })
+                    },
+                )
             })
             .await
     }
@@ -101,7 +111,9 @@ impl Admin {
                 let response = connection.call(request, coordinator.request_timeout()).await?;
                 coordinator.check(response.error_code, response.error_message)?;
                 let results = response.responses.into_iter();
-                Ok(results.map(|it| (it.topic_name, BrokerError::check(it.error_code, it.error_message))).collect())
+                Ok(results
+                    .map(|it| (it.topic_name, BrokerError::check(it.error_code, it.error_message)))
+                    .collect())
             })
             .await
     }
@@ -115,7 +127,8 @@ pub(super) async fn describe_share(
     if connection.offered().of(ApiKey::ShareGroupDescribe).is_none() {
         return Ok(None);
     }
-    let request = ShareGroupDescribeRequest { group_ids: vec![coordinator.key.clone()], ..Default::default() };
+    let request =
+        ShareGroupDescribeRequest { group_ids: vec![coordinator.key.clone()], ..Default::default() };
     let group = coordinator.single(connection.call(&request, coordinator.request_timeout()).await?.groups)?;
     if let Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion | ErrorCode::InvalidGroupId) =
         ErrorCode::from_code(group.error_code)
@@ -130,7 +143,10 @@ pub(super) async fn describe_share(
         host: member.client_host,
         protocol: GroupProtocol::Consumer,
         epoch: Some(member.member_epoch),
-        assignment: flatten(member.assignment.topic_partitions.into_iter().map(|it| (it.topic_name, it.partitions))).collect(),
+        assignment: flatten(
+            member.assignment.topic_partitions.into_iter().map(|it| (it.topic_name, it.partitions)),
+        )
+        .collect(),
         target_assignment: None,
     });
     Ok(Some(GroupDescription {

@@ -14,7 +14,7 @@ mod membership;
 mod rebalancer;
 mod subscription;
 
-pub(crate) use consumer_protocol::random_id;
 pub use consumer::{GroupConsumer, GroupConsumerBuilder};
+pub(crate) use consumer_protocol::random_id;
 pub use handle::Group;
 pub use rebalancer::{Rebalance, RebalanceKind};

@@ -48,9 +48,11 @@ impl ShareConsumerBuilder {
     /// Joins the share group `group.id`. The first poll reports a failure.
     pub fn subscribe(self, topics: impl IntoIterator<Item = impl Into<String>>) -> ShareConsumer {
         let ShareConsumerBuilder { shared, max_records } = self;
-        let (topics, id): (Vec<String>, _) = (topics.into_iter().map(Into::into).collect(), Uuid(random_id()).to_string());
+        let (topics, id): (Vec<String>, _) =
+            (topics.into_iter().map(Into::into).collect(), Uuid(random_id()).to_string());
         topics.iter().for_each(|topic| shared.metadata_cache.track(topic, Interest::Read));
-        let member = Arc::new(Member { coordinator: Coordinator::dedicated(&shared), id: id.clone(), topics });
+        let member =
+            Arc::new(Member { coordinator: Coordinator::dedicated(&shared), id: id.clone(), topics });
         let (sender, assignment) = watch::channel(Ok(BTreeSet::new()));
         let mut heartbeats = JoinSet::new();
         heartbeats.spawn(Arc::clone(&member).run(sender));
@@ -160,7 +162,11 @@ impl ShareConsumer {
         }
         let ShareRecord { record, .. } = record;
         let subject = format!("offset {} of {}-{}", record.offset, record.topic, record.partition);
-        Err(Error::local(subject, ErrorCode::InvalidRecordState, "it is not from the last poll, or was committed"))
+        Err(Error::local(
+            subject,
+            ErrorCode::InvalidRecordState,
+            "it is not from the last poll, or was committed",
+        ))
     }
 
     /// Sends the acknowledgements of the last poll, accepting records that have none, and waits until these
@@ -195,19 +201,26 @@ impl ShareConsumer {
 
     /// Starts a fetch on every session that has none. Returns whether all partitions have a known leader.
     fn start_fetches(&mut self) -> Result<bool, Error> {
-        let (view, assignment) = (self.link.shared.metadata_cache.view(), self.assignment.borrow_and_update().clone()?);
-        let names: BTreeMap<Uuid, &str> = view.topics.values().filter_map(|it| Some((it.id?.0, &*it.name))).collect();
+        let (view, assignment) =
+            (self.link.shared.metadata_cache.view(), self.assignment.borrow_and_update().clone()?);
+        let names: BTreeMap<Uuid, &str> =
+            view.topics.values().filter_map(|it| Some((it.id?.0, &*it.name))).collect();
         let mut wanted: BTreeMap<BrokerId, BTreeSet<Key>> = BTreeMap::new();
         for key in &assignment {
-            if let Some(leader) = names.get(&key.0).and_then(|name| view.leader(name, PartitionIndex(key.1))) {
+            if let Some(leader) = names.get(&key.0).and_then(|name| view.leader(name, PartitionIndex(key.1)))
+            {
                 wanted.entry(leader.id).or_default().insert(*key);
             }
         }
         let is_complete = wanted.values().map(BTreeSet::len).sum::<usize>() == assignment.len();
-        self.idle.values().filter(|it| !it.is_unused()).for_each(|it| _ = wanted.entry(it.broker).or_default());
+        self.idle
+            .values()
+            .filter(|it| !it.is_unused())
+            .for_each(|it| _ = wanted.entry(it.broker).or_default());
         wanted.retain(|broker, _| !self.fetches.busy.contains_key(broker));
         for (broker, partitions) in wanted {
-            let mut session = self.idle.remove(&broker).unwrap_or_else(|| Session::new(Arc::clone(&self.link), broker));
+            let mut session =
+                self.idle.remove(&broker).unwrap_or_else(|| Session::new(Arc::clone(&self.link), broker));
             self.fetches.busy.insert(broker, session.holds_records());
             let not_before = self.not_before.remove(&broker);
             self.fetches.running.spawn(async move {
@@ -221,7 +234,11 @@ impl ShareConsumer {
         Ok(is_complete)
     }
 
-    fn receive(&mut self, mut session: Session, result: Result<Acquired, Error>) -> Result<Vec<ShareRecord>, Error> {
+    fn receive(
+        &mut self,
+        mut session: Session,
+        result: Result<Acquired, Error>,
+    ) -> Result<Vec<ShareRecord>, Error> {
         let (records, result) = result.map_or_else(|error| (Vec::new(), Err(error)), |it| session.hold(it));
         let broker = session.broker;
         self.fetches.busy.remove(&broker);

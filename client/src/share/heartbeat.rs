@@ -37,15 +37,16 @@ impl Member {
                         let topics = new.topic_partitions.into_iter().map(|it| (it.topic_id, it.partitions));
                         assignment.send_modify(|old| *old = Ok(flatten(topics).collect()));
                     }
-                    sleep(Duration::from_millis(response.heartbeat_interval_ms.max(1).unsigned_abs().into())).await;
+                    sleep(Duration::from_millis(response.heartbeat_interval_ms.max(1).unsigned_abs().into()))
+                        .await;
                     continue;
                 }
                 Err(error) => error,
             };
             match error.kafka_code() {
-                Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound)
-                    if epoch != JOIN_EPOCH =>
-                {
+                Some(
+                    ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound,
+                ) if epoch != JOIN_EPOCH => {
                     epoch = JOIN_EPOCH;
                 }
                 _ if error.is_retriable() => {}

@@ -105,7 +105,10 @@ impl Session {
     }
 
     /// Accepts the undecided records and fetches from `wanted`. Returns the results of both.
-    pub(super) async fn fetch(&mut self, wanted: BTreeSet<Key>) -> (Result<(), Error>, Result<Acquired, Error>) {
+    pub(super) async fn fetch(
+        &mut self,
+        wanted: BTreeSet<Key>,
+    ) -> (Result<(), Error>, Result<Acquired, Error>) {
         let mut named = self.take_acknowledgements(AcknowledgeType::Accept);
         let has_acknowledgements = !named.is_empty();
         wanted.difference(&self.partitions).for_each(|key| _ = named.entry(*key).or_default());
@@ -124,21 +127,33 @@ impl Session {
             max_bytes: config.fetch_max_bytes.try_into().unwrap_or(i32::MAX),
             max_records,
             batch_size: max_records,
-            topics: by_topic(partitions).map(|(topic_id, partitions)| FetchTopic { topic_id, partitions }).collect(),
-            forgotten_topics_data: forgotten.map(|(topic_id, partitions)| ForgottenTopic { topic_id, partitions }).collect(),
+            topics: by_topic(partitions)
+                .map(|(topic_id, partitions)| FetchTopic { topic_id, partitions })
+                .collect(),
+            forgotten_topics_data: forgotten
+                .map(|(topic_id, partitions)| ForgottenTopic { topic_id, partitions })
+                .collect(),
             ..Default::default()
         };
         self.partitions = wanted;
         let sent = Instant::now();
-        let response = self.call(&request, config.fetch_max_wait, |it| (it.error_code, it.error_message.clone()));
+        let response =
+            self.call(&request, config.fetch_max_wait, |it| (it.error_code, it.error_message.clone()));
         let response = match response.await {
             Ok(response) => response,
-            Err(error) => return (if has_acknowledgements { Err(error.clone()) } else { Ok(()) }, Err(error)),
+            Err(error) => {
+                return (if has_acknowledgements { Err(error.clone()) } else { Ok(()) }, Err(error));
+            }
         };
         let lock = Duration::from_millis(response.acquisition_lock_timeout_ms.max(0).unsigned_abs().into());
-        let partitions: Vec<_> = flatten(response.responses.into_iter().map(|it| (it.topic_id, it.partitions))).collect();
+        let partitions: Vec<_> =
+            flatten(response.responses.into_iter().map(|it| (it.topic_id, it.partitions))).collect();
         let acknowledged = partitions.iter().try_for_each(|(topic, it)| {
-            self.check((*topic, it.partition_index), it.acknowledge_error_code, it.acknowledge_error_message.clone())
+            self.check(
+                (*topic, it.partition_index),
+                it.acknowledge_error_code,
+                it.acknowledge_error_message.clone(),
+            )
         });
         (acknowledged, Ok(Acquired { partitions, requested: sent, locked_until: sent + lock }))
     }
@@ -158,11 +173,15 @@ impl Session {
             member_id: Some(self.link.member_id.clone()),
             share_session_epoch: if is_last { CLOSE_EPOCH } else { self.epoch },
             is_renew_ack: false,
-            topics: by_topic(partitions).map(|(topic_id, partitions)| AcknowledgeTopic { topic_id, partitions }).collect(),
+            topics: by_topic(partitions)
+                .map(|(topic_id, partitions)| AcknowledgeTopic { topic_id, partitions })
+                .collect(),
         };
-        let response = self.call(&request, Duration::ZERO, |it| (it.error_code, it.error_message.clone())).await?;
-        flatten(response.responses.into_iter().map(|it| (it.topic_id, it.partitions)))
-            .try_for_each(|(topic, it)| self.check((topic, it.partition_index), it.error_code, it.error_message))
+        let response =
+            self.call(&request, Duration::ZERO, |it| (it.error_code, it.error_message.clone())).await?;
+        flatten(response.responses.into_iter().map(|it| (it.topic_id, it.partitions))).try_for_each(
+            |(topic, it)| self.check((topic, it.partition_index), it.error_code, it.error_message),
+        )
     }
 
     /// Decodes a response, and holds its records. Returns them with the first error of any partition.
@@ -176,7 +195,8 @@ impl Session {
                 continue;
             }
             let place = (self.topic_name(topic_id).into(), PartitionIndex(key.1));
-            let decoded = decode_all(place, &response.records.into_bytes(), self.link.shared.config.check_crcs);
+            let decoded =
+                decode_all(place, &response.records.into_bytes(), self.link.shared.config.check_crcs);
             // Unreadable records are released, so that they reach the delivery limit.
             let missing = if decoded.is_ok() { GAP } else { AcknowledgeType::Release as i8 };
             result = result.and(decoded.as_ref().map(drop).map_err(Error::clone));
@@ -189,12 +209,21 @@ impl Session {
                     types.push(UNDECIDED);
                     let lock_epoch = LeaderEpoch(response.current_leader.leader_epoch);
                     let delivery_count = range.delivery_count;
-                    records.push(ShareRecord { record, delivery_count, requested, locked_until, lock_epoch, topic_id });
+                    records.push(ShareRecord {
+                        record,
+                        delivery_count,
+                        requested,
+                        locked_until,
+                        lock_epoch,
+                        topic_id,
+                    });
                 }
                 // The offsets after the last record need only one type, however many they are.
                 let end = range.first_offset + types.len() as i64;
                 let batches = [(range.first_offset, end - 1, types), (end, range.last_offset, vec![missing])];
-                for (first_offset, last_offset, acknowledge_types) in batches.into_iter().filter(|it| it.0 <= it.1) {
+                for (first_offset, last_offset, acknowledge_types) in
+                    batches.into_iter().filter(|it| it.0 <= it.1)
+                {
                     let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types };
                     self.held.entry(key).or_default().push(batch);
                 }
@@ -203,7 +232,10 @@ impl Session {
         (records, result)
     }
 
-    fn take_acknowledgements(&mut self, undecided: AcknowledgeType) -> BTreeMap<Key, Vec<AcknowledgementBatch>> {
+    fn take_acknowledgements(
+        &mut self,
+        undecided: AcknowledgeType,
+    ) -> BTreeMap<Key, Vec<AcknowledgementBatch>> {
         for types in self.held.values_mut().flatten().map(|it| &mut it.acknowledge_types) {
             types.iter_mut().filter(|kind| **kind == UNDECIDED).for_each(|kind| *kind = undecided as i8);
             if types.iter().all(|kind| *kind == types[0]) {
@@ -220,7 +252,8 @@ impl Session {
         wait: Duration,
         error: impl FnOnce(&R::Response) -> (i16, Option<String>),
     ) -> Result<R::Response, Error> {
-        let (epoch, partitions) = (std::mem::replace(&mut self.epoch, OPEN_EPOCH), std::mem::take(&mut self.partitions));
+        let (epoch, partitions) =
+            (std::mem::replace(&mut self.epoch, OPEN_EPOCH), std::mem::take(&mut self.partitions));
         let Link { shared, lane, .. } = &*self.link;
         let connection = shared.broker(self.broker, lane.lane()).await?;
         let response = connection.call(request, shared.config.request_timeout + wait).await?;

@@ -252,7 +252,11 @@ impl Group {
     }
 
     /// Returns the share group. As in Kafka, a group of another kind is never converted, even if it is empty.
-    pub(crate) fn share_group(&mut self, op: &mut Operation, create: bool) -> Result<&mut ShareGroup, Rejection> {
+    pub(crate) fn share_group(
+        &mut self,
+        op: &mut Operation,
+        create: bool,
+    ) -> Result<&mut ShareGroup, Rejection> {
         if create && matches!(self, Group::Absent) {
             *self = Group::Share(ShareGroup::create(op));
         }

@@ -11,7 +11,8 @@ use minikafka_model::batch::Marker;
 use minikafka_wire::codec::Codec;
 use minikafka_wire::consumer_offsets::{
     ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
-    OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey, SharePartitionState, TargetAssignment, TargetAssignmentMetadata,
+    OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey,
+    SharePartitionState, TargetAssignment, TargetAssignmentMetadata,
 };
 use minikafka_wire::{WireError, embedded};
 
@@ -21,8 +22,8 @@ use crate::consumer::{ConsumerGroup, Member, Pattern, Progress};
 use crate::group::Group;
 use crate::offsets::Offsets;
 use crate::record::{
-    CLASSIC_GROUP, CONSUMER_GROUP, CURRENT, LEGACY_OFFSET, MEMBER, OFFSET, REGEX, SHARE_GROUP, SHARE_MEMBER, SHARE_PARTITION, TARGET, TARGET_EPOCH,
-    newest_version,
+    CLASSIC_GROUP, CONSUMER_GROUP, CURRENT, LEGACY_OFFSET, MEMBER, OFFSET, REGEX, SHARE_GROUP, SHARE_MEMBER,
+    SHARE_PARTITION, TARGET, TARGET_EPOCH, newest_version,
 };
 use crate::share::{ShareGroup, ShareMember};
 
@@ -104,7 +105,13 @@ impl Loader {
                     (_, value) => drop(self.offsets.apply(&group, &topic, partition, value)),
                 }
             }
-            kind @ (CLASSIC_GROUP | CONSUMER_GROUP | MEMBER..=CURRENT | REGEX | SHARE_MEMBER | SHARE_GROUP | SHARE_PARTITION) => {
+            kind @ (CLASSIC_GROUP
+            | CONSUMER_GROUP
+            | MEMBER..=CURRENT
+            | REGEX
+            | SHARE_MEMBER
+            | SHARE_GROUP
+            | SHARE_PARTITION) => {
                 let GroupKey { group } = embedded::decode(key, false)?;
                 let records = self.groups.entry(group.clone()).or_default();
                 // Without the copy, a member's metadata would keep the entire read buffer alive.
@@ -152,8 +159,14 @@ impl GroupRecords {
 
     fn assemble(self) -> Group {
         if let Some(metadata) = self.share {
-            let members = self.share_members.into_iter().map(|(id, it)| (id, ShareMember::from(it))).collect();
-            return Group::Share(ShareGroup { metadata, members, states: self.share_states, hashed_version: None });
+            let members =
+                self.share_members.into_iter().map(|(id, it)| (id, ShareMember::from(it))).collect();
+            return Group::Share(ShareGroup {
+                metadata,
+                members,
+                states: self.share_states,
+                hashed_version: None,
+            });
         }
         let Some(ConsumerGroupMetadata { epoch, metadata_hash }) = self.consumer else {
             return Group::Classic(self.classic.map(ClassicGroup::from_record).unwrap_or_default());

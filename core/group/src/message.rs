@@ -6,16 +6,16 @@ use minikafka_metadata::Requester;
 use minikafka_model::batch::{Marker, ProducerStamp};
 use minikafka_model::group::{GroupType, Rebalance};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
-use minikafka_wire::consumer_offsets::SharePartitionState;
-use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use minikafka_wire::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
+use minikafka_wire::consumer_offsets::SharePartitionState;
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse};
 use minikafka_wire::leave_group::LeavingMember;
 use minikafka_wire::offset_commit::OffsetCommitRequest;
 use minikafka_wire::offset_fetch::{FetchedGroupTopic, RequestGroup};
+use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use minikafka_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::config::GroupConfig;

@@ -33,7 +33,8 @@ impl ShareHistory {
     pub fn delivered(&mut self, at: Position, count: i16, leader: LeaderEpoch, requested: Mono) {
         let trace = self.records.entry(at).or_default();
         trace.highest_count = trace.highest_count.max(count);
-        if let Some((epoch, _)) = trace.settled.filter(|(epoch, time)| *epoch <= leader && *time < requested) {
+        if let Some((epoch, _)) = trace.settled.filter(|(epoch, time)| *epoch <= leader && *time < requested)
+        {
             let text = format!("leader epoch {leader} delivered it after epoch {epoch} had confirmed it");
             self.report(Anomaly::Redelivered, at, &text);
         }
@@ -64,7 +65,8 @@ impl ShareHistory {
     /// Records that the group's start offset has passed a record. Unless a member settled it, it must have been
     /// seen with at least `min_count`: the delivery limit, less the responses that may be lost in a row.
     pub fn passed(&mut self, at: Position, min_count: i16) {
-        let (count, is_settling) = self.records.get(&at).map_or((0, false), |it| (it.highest_count, it.is_settling));
+        let (count, is_settling) =
+            self.records.get(&at).map_or((0, false), |it| (it.highest_count, it.is_settling));
         if !is_settling && count < min_count {
             self.report(Anomaly::SkippedByGroup, at, &format!("it was archived after {count} deliveries"));
         }

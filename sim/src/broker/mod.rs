@@ -80,10 +80,14 @@ impl Broker {
 
     pub(crate) fn step(&mut self, input: Input) {
         match input {
-            Input::Message(_, Message::GroupResponse { stream, result, .. }) if self.shares.awaits(stream) => {
+            Input::Message(_, Message::GroupResponse { stream, result, .. })
+                if self.shares.awaits(stream) =>
+            {
                 self.shares.complete(&self.cx, stream, *result);
             }
-            Input::Message(from, message @ Message::GroupRequest { .. }) => self.receive_from_client(from, &message),
+            Input::Message(from, message @ Message::GroupRequest { .. }) => {
+                self.receive_from_client(from, &message)
+            }
             Input::Message(
                 from,
                 message @ (Message::TransactionRequest { .. }

@@ -7,7 +7,6 @@ use minikafka_group::share::{
     StateCall, StateRequest,
 };
 use minikafka_group::{Body, Caller, Request, Response};
-use minikafka_log_manager::Runtime;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use minikafka_replication::{ConsumerFetch, ConsumerFetchResult, ReadLimit, StreamId};
@@ -69,7 +68,8 @@ impl Broker {
         let (now, at) = (self.cx.now(), request.at);
         let key = SessionKey::new(Some(SHARE_GROUP), Some(&request.member), stream.0)?;
         self.shares.leader.enter(now, &key, request.session_epoch)?;
-        let leader = self.rt.get(at).and_then(|it| it.replica.borrow().leader()).filter(|(id, _)| *id == self.id);
+        let leader =
+            self.rt.get(at).and_then(|it| it.replica.borrow().leader()).filter(|(id, _)| *id == self.id);
         let (_, epoch) = leader.ok_or(ErrorCode::NotLeaderOrFollower)?;
         if request.acknowledgements.is_empty() {
             self.shares.leader.change_session(now, &key, &[at], &[])?;
@@ -81,16 +81,30 @@ impl Broker {
         Ok(None)
     }
 
-    fn acquire(&mut self, key: &SessionKey, at: TopicPartition, epoch: LeaderEpoch) -> Result<Vec<AcquiredRecords>, ErrorCode> {
+    fn acquire(
+        &mut self,
+        key: &SessionKey,
+        at: TopicPartition,
+        epoch: LeaderEpoch,
+    ) -> Result<Vec<AcquiredRecords>, ErrorCode> {
         let (now, leader) = (self.cx.now(), &mut self.shares.leader);
-        let Some((position, _)) = leader.position(now, (key, at), (epoch, &SETTINGS))? else { return Ok(Vec::new()) };
+        let Some((position, _)) = leader.position(now, (key, at), (epoch, &SETTINGS))? else {
+            return Ok(Vec::new());
+        };
         let handle = self.rt.get(at).expect("this broker leads it");
         let limit = ReadLimit { max_bytes: 4000, at_least_one: true };
-        let fetch = ConsumerFetch { leader_epoch: Some(epoch), position, last_epoch: None, follower_may_serve: false, limit };
+        let fetch = ConsumerFetch {
+            leader_epoch: Some(epoch),
+            position,
+            last_epoch: None,
+            follower_may_serve: false,
+            limit,
+        };
         let result = handle.replica.borrow().consumer_fetch(&fetch);
         let batches = match result {
             ConsumerFetchResult::Read { plan, .. } => {
-                let read = plan.run().inspect_err(|error| self.rt.logs.replica_error(&self.rt, &handle, error));
+                let read =
+                    plan.run().inspect_err(|error| self.rt.logs.replica_error(&self.rt, &handle, error));
                 LogBatch::split(read.or(Err(ErrorCode::KafkaStorageError))?.batches, &[])
             }
             ConsumerFetchResult::OutOfRange(bounds) => {
@@ -129,9 +143,13 @@ impl Broker {
 
     /// A call has no deadline, so that an old write can arrive after any later one.
     fn call_share_coordinator(&mut self, call: StateCall) {
-        let offsets = self.image.topic_id(OFFSETS_TOPIC).map(|topic| TopicPartition { topic, partition: PartitionIndex(0) });
+        let offsets = self
+            .image
+            .topic_id(OFFSETS_TOPIC)
+            .map(|topic| TopicPartition { topic, partition: PartitionIndex(0) });
         let state = offsets.and_then(|at| self.image.partition(at));
-        let Some((coordinator, coordinator_epoch)) = state.and_then(|it| Some((it.leader?, it.leader_epoch))) else {
+        let Some((coordinator, coordinator_epoch)) = state.and_then(|it| Some((it.leader?, it.leader_epoch)))
+        else {
             return;
         };
         let load = StateRequest::Load { leader_epoch: call.leader_epoch, initial_offset: Offset(0) };

@@ -47,7 +47,14 @@ pub(crate) struct ShareClient {
 impl ShareClient {
     pub(crate) fn new(number: u16) -> ShareClient {
         let id = format!("member-{number}");
-        ShareClient { id, member_epoch: 0, next_heartbeat: Mono(0), connection: None, held: None, finishing: false }
+        ShareClient {
+            id,
+            member_epoch: 0,
+            next_heartbeat: Mono(0),
+            connection: None,
+            held: None,
+            finishing: false,
+        }
     }
 
     pub(crate) fn step(&mut self, cx: &Context, at: TopicPartition, image: &Image, input: Input) {
@@ -68,7 +75,9 @@ impl ShareClient {
                 }
             }
             Input::Message(_, Message::ShareResponse { stream, response }) => {
-                let Some(connection) = self.connection.as_mut().filter(|it| it.stream == stream) else { return };
+                let Some(connection) = self.connection.as_mut().filter(|it| it.stream == stream) else {
+                    return;
+                };
                 let Some(sent) = connection.sent.take() else { return };
                 connection.session_epoch += 1;
                 self.receive(cx, sent, response);
@@ -78,7 +87,8 @@ impl ShareClient {
     }
 
     fn heartbeat(&mut self, cx: &Context, image: &Image) {
-        let offsets = image.topic_id(OFFSETS_TOPIC).map(|topic| TopicPartition { topic, partition: PartitionIndex(0) });
+        let offsets =
+            image.topic_id(OFFSETS_TOPIC).map(|topic| TopicPartition { topic, partition: PartitionIndex(0) });
         let coordinator = offsets.and_then(|at| image.partition(at)?.leader);
         let Some(coordinator) = coordinator.filter(|_| self.next_heartbeat <= cx.now()) else { return };
         self.next_heartbeat = cx.now().after(ms(300));
@@ -105,7 +115,8 @@ impl ShareClient {
     /// A member stays with a deposed leader until that fails.
     fn send(&mut self, cx: &Context, at: TopicPartition, image: &Image) {
         if self.connection.is_none() {
-            let connect = |broker| Connection { broker, stream: StreamId(cx.next_id()), session_epoch: 0, sent: None };
+            let connect =
+                |broker| Connection { broker, stream: StreamId(cx.next_id()), session_epoch: 0, sent: None };
             self.connection = image.partition(at).and_then(|state| state.leader).map(connect);
         }
         let Some(connection) = self.connection.as_mut().filter(|it| it.sent.is_none()) else { return };
@@ -115,27 +126,50 @@ impl ShareClient {
             if kind != RELEASE {
                 cx.shares.borrow_mut().settling((0, Offset(offset)));
             }
-            let batch = AcknowledgementBatch { first_offset: offset, last_offset: offset, acknowledge_types: vec![kind] };
+            let batch = AcknowledgementBatch {
+                first_offset: offset,
+                last_offset: offset,
+                acknowledge_types: vec![kind],
+            };
             acknowledgements.push(batch);
         }
-        let request = ShareRequest { at, member: self.id.clone(), session_epoch: connection.session_epoch, acknowledgements };
-        cx.send(Node::Broker(connection.broker), Message::ShareRequest { stream: connection.stream, request });
+        let request = ShareRequest {
+            at,
+            member: self.id.clone(),
+            session_epoch: connection.session_epoch,
+            acknowledgements,
+        };
+        cx.send(
+            Node::Broker(connection.broker),
+            Message::ShareRequest { stream: connection.stream, request },
+        );
     }
 
     fn receive(&mut self, cx: &Context, sent: Mono, response: ShareResponse) {
         match (response, self.held.take()) {
             (ShareResponse::Acquired(leader_epoch, ranges), _) => {
                 // Some records are always released, and so reach the delivery limit.
-                let decide = |offset| if offset % 50 == 0 { RELEASE } else { cx.pick(&[ACCEPT, ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT]) };
+                let decide = |offset| {
+                    if offset % 50 == 0 {
+                        RELEASE
+                    } else {
+                        cx.pick(&[ACCEPT, ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT])
+                    }
+                };
                 let offsets = ranges.iter().flat_map(|it| it.first_offset..=it.last_offset);
                 let records: Vec<_> = offsets.map(|offset| (offset, decide(offset))).collect();
                 let (received, expires) = (cx.now(), sent.after(SHARE_LOCK));
-                self.held = (!records.is_empty()).then_some(Held { records, leader_epoch, received, expires });
+                self.held =
+                    (!records.is_empty()).then_some(Held { records, leader_epoch, received, expires });
             }
             (ShareResponse::Acknowledged(epoch, code), Some(held)) => {
                 let mut history = cx.shares.borrow_mut();
                 for (offset, kind) in held.records {
-                    history.locked((0, Offset(offset)), held.leader_epoch, held.received..held.expires.min(sent));
+                    history.locked(
+                        (0, Offset(offset)),
+                        held.leader_epoch,
+                        held.received..held.expires.min(sent),
+                    );
                     if code == ErrorCode::None && kind != RELEASE {
                         history.settled((0, Offset(offset)), epoch, cx.now());
                         cx.count(Event::ShareRecordSettled);

@@ -25,7 +25,11 @@ fn loses_records(setup: &Setup) -> bool {
 #[test]
 fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
     let (mut total, mut void) = (Coverage::default(), 0);
-    for (first, count) in [(1, SEEDS), (Setup::FIRST_TRANSACTIONAL_SEED, TRANSACTIONAL_SEEDS), (Setup::FIRST_SHARE_SEED, SHARE_SEEDS)] {
+    for (first, count) in [
+        (1, SEEDS),
+        (Setup::FIRST_TRANSACTIONAL_SEED, TRANSACTIONAL_SEEDS),
+        (Setup::FIRST_SHARE_SEED, SHARE_SEEDS),
+    ] {
         let setup = |index| Setup::of_seed(first + index);
         simulate_all(count, setup, |outcome, coverage| {
             assert_passed(&outcome);

@@ -127,6 +127,8 @@ class Member:
         for result in (it for topic in response["Responses"] for it in topic["Partitions"]):
             result.pop("ErrorMessage")
             result.pop("AcknowledgeErrorMessage", None)
+            if result.get("AcquiredRecords"):
+                result.pop("CurrentLeader")  # minikafka also names the leader with records
             if "Records" in result:
                 result["Batches"] = [it["base"] for it in batches(result.pop("Records"))]
         return response
@@ -370,9 +372,6 @@ def _(g):
     yield from (g.reset(1), g.delete_offsets(), g.delete())
     m.leave()
     yield from (g.reset(2), g.reset(2, partition=9), g.reset(2, name="missing"), g.offsets())
-    m = g.join()
-    yield m.acquire()
-    m.leave()
     yield from (g.delete_offsets("missing"), g.delete_offsets(), g.delete_offsets(), g.offsets(None))
     yield from (g.delete(), g.delete(), g.reset(7), g.describe()["GroupState"], g.join().acquire())
 

@@ -5,7 +5,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_history::{
-    Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report, ShareHistory, TransactionAnomaly, TransactionHistory,
+    Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report, ShareHistory, TransactionAnomaly,
+    TransactionHistory,
 };
 use minikafka_model::Offset;
 

@@ -242,7 +242,9 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
                 )));
             }
             admin.reset_group(id, &plan).await.map_err(|error| match error {
-                minikafka_client::Error::Broker { error, .. } if matches!(error.code, ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => {
+                minikafka_client::Error::Broker { error, .. }
+                    if matches!(error.code, ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) =>
+                {
                     Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
                 }
                 other => other.into(),

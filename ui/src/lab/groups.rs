@@ -25,7 +25,9 @@ pub(super) async fn perform(hub: &Arc<Hub>, action: GroupAction) -> Result<Group
         _ => error.into(),
     })?;
     if description.is_share_group && !matches!(action, MoveCoordinator { .. }) {
-        return Err(Error::Conflict(format!("{group:?} is a share group; only its coordinator can be moved")));
+        return Err(Error::Conflict(format!(
+            "{group:?} is a share group; only its coordinator can be moved"
+        )));
     }
     let (mut coordinator, mut members) = (description.coordinator.id.0, description.members);
     match &action {

@@ -58,7 +58,10 @@ impl Authorize for share_group_describe::ShareGroupDescribeRequest {
                 access.narrow(&mut group.authorized_operations, ResourceType::Group, &group.group_id);
                 let mut topics = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
                 if topics.any(|it| access.topic(Describe, &it.topic_name).is_err()) {
-                    *group = failed(std::mem::take(&mut group.group_id), ErrorCode::TopicAuthorizationFailed.code());
+                    *group = failed(
+                        std::mem::take(&mut group.group_id),
+                        ErrorCode::TopicAuthorizationFailed.code(),
+                    );
                 }
             }
         })
@@ -76,7 +79,12 @@ impl Authorize for describe_share_group_offsets::DescribeShareGroupOffsetsReques
             |group| access.group(Describe, &group.group_id),
             |response: &mut Self::Response, group, error_code| {
                 let (group_id, error_message) = (group.group_id, message(error_code));
-                response.groups.push(GroupResponse { group_id, topics: Vec::new(), error_code, error_message });
+                response.groups.push(GroupResponse {
+                    group_id,
+                    topics: Vec::new(),
+                    error_code,
+                    error_message,
+                });
             },
         )
         .filter(access, move |response: &mut Self::Response, access| {
@@ -107,7 +115,11 @@ impl Authorize for alter_share_group_offsets::AlterShareGroupOffsetsRequest {
         use alter_share_group_offsets::{AlterShareGroupOffsetsResponse, PartitionResponse, TopicResponse};
         if let Err(code) = access.group(Read, &self.group_id) {
             let (error_code, error_message) = (code.code(), message(code.code()));
-            return Verdict::Deny(AlterShareGroupOffsetsResponse { error_code, error_message, ..Default::default() });
+            return Verdict::Deny(AlterShareGroupOffsetsResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            });
         }
         Verdict::each(
             &mut self.topics,
@@ -130,14 +142,23 @@ impl Authorize for delete_share_group_offsets::DeleteShareGroupOffsetsRequest {
         use delete_share_group_offsets::{DeleteShareGroupOffsetsResponse, TopicResponse};
         if let Err(code) = access.group(Delete, &self.group_id) {
             let (error_code, error_message) = (code.code(), message(code.code()));
-            return Verdict::Deny(DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() });
+            return Verdict::Deny(DeleteShareGroupOffsetsResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            });
         }
         Verdict::each(
             &mut self.topics,
             |topic| access.topic(Read, &topic.topic_name),
             |response: &mut Self::Response, topic, error_code| {
                 let (topic_name, error_message) = (topic.topic_name, message(error_code));
-                response.responses.push(TopicResponse { topic_name, error_code, error_message, ..Default::default() });
+                response.responses.push(TopicResponse {
+                    topic_name,
+                    error_code,
+                    error_message,
+                    ..Default::default()
+                });
             },
         )
     }

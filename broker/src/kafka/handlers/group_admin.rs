@@ -126,7 +126,10 @@ pub(crate) fn describe_share(
         };
         DescribedGroup { group_id, ..group }
     };
-    ShareGroupDescribeResponse { groups: distinct(request.group_ids).map(describe).collect(), ..Default::default() }
+    ShareGroupDescribeResponse {
+        groups: distinct(request.group_ids).map(describe).collect(),
+        ..Default::default()
+    }
 }
 
 pub(crate) fn delete(

@@ -30,7 +30,8 @@ fn own_value<'a>(key: &GroupKey, group: &str, image: &'a Image) -> Option<&'a st
 
 /// Returns the default of a key that has no broker key.
 pub(super) fn built_in(key: &GroupKey, with_synonyms: bool) -> ConfigEntry {
-    let (name, value, source) = (key.name.to_owned(), Some(key.default.to_owned()), ConfigSource::Default.code());
+    let (name, value, source) =
+        (key.name.to_owned(), Some(key.default.to_owned()), ConfigSource::Default.code());
     let synonyms = with_synonyms.then(|| ConfigSynonym { name: name.clone(), value: value.clone(), source });
     let kind = if key.value == GroupValue::Boolean { Kind::Boolean } else { Kind::String };
     ConfigEntry {
@@ -110,7 +111,9 @@ fn parse(key: &GroupKey, text: &str, config: &Resolved) -> Result<String, String
         GroupValue::OneOf(words) if words.contains(&text) => return Ok(text.to_owned()),
         GroupValue::OneOf(words) => format!("String must be one of: {}", words.join(", ")),
         GroupValue::OffsetReset if StartAt::parse(text).is_some() => return Ok(text.to_owned()),
-        GroupValue::OffsetReset => "The value must be earliest, latest or by_duration:PnDTnHnMn.nS".to_owned(),
+        GroupValue::OffsetReset => {
+            "The value must be earliest, latest or by_duration:PnDTnHnMn.nS".to_owned()
+        }
     };
     Err(format!("Invalid value {text} for configuration {}: {expected}", key.name))
 }

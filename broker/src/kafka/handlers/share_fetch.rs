@@ -49,7 +49,9 @@ pub(crate) fn fetch(
     request.max_bytes = request.max_bytes.min(throttler.as_ref().map_or(i32::MAX, |it| it.max_fetch_bytes()));
     let (share, partitions, pending) = match start_fetch(&request, client, access, components) {
         Ok(started) => started,
-        Err(code) => return Either::Left(ready(ShareFetchResponse { error_code: code.code(), ..Default::default() })),
+        Err(code) => {
+            return Either::Left(ready(ShareFetchResponse { error_code: code.code(), ..Default::default() }));
+        }
     };
     // The read overlaps with the write of the acknowledgements.
     Either::Right(async move {
@@ -59,7 +61,8 @@ pub(crate) fn fetch(
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {
             // The records are locked already, so they are sent even above the quota.
-            throttle_time_ms: throttler.map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64)),
+            throttle_time_ms: throttler
+                .map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64).as_millis() as i32),
             acquisition_lock_timeout_ms: share.settings.lock_duration.as_millis() as i32,
             responses: topics.collect(),
             node_endpoints,
@@ -97,7 +100,8 @@ fn start_fetch(
         return Ok((share, Vec::new(), pending));
     }
     let forgotten: Vec<_> = forgotten.collect();
-    let mut partitions = share.shares.update(|it, now| it.change_session(now, &share.key, &added, &forgotten))?;
+    let mut partitions =
+        share.shares.update(|it, now| it.change_session(now, &share.key, &added, &forgotten))?;
     // Otherwise the first partition could use up the limits of every fetch.
     let first = (epoch as usize).checked_rem(partitions.len()).unwrap_or(0);
     partitions.rotate_left(first);
@@ -110,7 +114,8 @@ pub(crate) fn acknowledge(
     access: Option<&Access>,
     components: (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
 ) -> impl Future<Output = ShareAcknowledgeResponse> + use<> {
-    let (ids, epoch) = ((request.group_id.as_deref(), request.member_id.as_deref()), request.share_session_epoch);
+    let (ids, epoch) =
+        ((request.group_id.as_deref(), request.member_id.as_deref()), request.share_session_epoch);
     let acknowledged = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|it| (partition(topic.topic_id, it.partition_index), &it.acknowledgement_batches[..]))
@@ -171,7 +176,9 @@ impl ShareRequest {
     /// Checks that a partition exists and that the client may read it, with the latest ACLs.
     pub(super) fn check(&self, at: TopicPartition) -> Result<(), ErrorCode> {
         let (image, topic) = (self.fetch.metadata.image(), TopicKey::Id(at.topic.0));
-        self.access.iter().try_for_each(|access| access.in_image(&image).topic_by_key(Operation::Read, &topic))?;
+        self.access
+            .iter()
+            .try_for_each(|access| access.in_image(&image).topic_by_key(Operation::Read, &topic))?;
         ClusterView { image: &image, listener: &self.listener }.partition(&topic, at.partition.0).map(drop)
     }
 
@@ -184,9 +191,12 @@ impl ShareRequest {
     ) -> Pending {
         let start = |at, batches| {
             self.check(at)?;
-            let (acknowledgements, (sender, receiver)) = (Acknowledgements::new(batches, is_renew)?, oneshot::channel());
+            let (acknowledgements, (sender, receiver)) =
+                (Acknowledgements::new(batches, is_renew)?, oneshot::channel());
             let leadership = (self.shares.leader_epoch(at), &self.settings);
-            self.shares.update(|it, now| it.acknowledge(now, (&self.key, at), leadership, &acknowledgements, sender));
+            self.shares.update(|it, now| {
+                it.acknowledge(now, (&self.key, at), leadership, &acknowledgements, sender)
+            });
             Ok(receiver)
         };
         let pending = partitions.map(|(at, batches)| (at, start(at, batches))).collect();
@@ -206,15 +216,15 @@ impl ShareRequest {
             // A request may name a partition twice, and must see any error.
             let response = responses.entry(at).or_default();
             if code != ErrorCode::None {
-                (response.acknowledge_error_code, response.acknowledge_error_message) = (code.code(), message(code));
+                (response.acknowledge_error_code, response.acknowledge_error_message) =
+                    (code.code(), message(code));
             }
         }
         let image = self.fetch.metadata.image();
         let (view, mut leaders) = (ClusterView { image: &image, listener: &self.listener }, BTreeSet::new());
         for (at, response) in responses {
             let codes = [response.error_code, response.acknowledge_error_code];
-            if codes.contains(&ErrorCode::NotLeaderOrFollower.code())
-                && response.acquired_records.is_empty()
+            if codes.contains(&ErrorCode::NotLeaderOrFollower.code()) && response.acquired_records.is_empty()
             {
                 let leader = view.leader(*at);
                 let (leader_id, leader_epoch) = leader.map_or((-1, -1), |(id, epoch)| (id.0, epoch.0));
@@ -241,7 +251,9 @@ fn message(code: ErrorCode) -> Option<String> {
             "The group's coordinator did not store the acknowledgements within \
              share.coordinator.write.timeout.ms. They may still take effect."
         }
-        ErrorCode::InvalidRequest => "The acknowledgements are malformed, or name records that were not delivered.",
+        ErrorCode::InvalidRequest => {
+            "The acknowledgements are malformed, or name records that were not delivered."
+        }
         _ => return None,
     };
     Some(text.to_owned())
@@ -250,7 +262,10 @@ fn message(code: ErrorCode) -> Option<String> {
 fn by_topic(responses: Responses) -> impl Iterator<Item = (Uuid, Vec<PartitionResponse>)> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for (at, response) in responses {
-        topics.entry(at.topic.0).or_default().push(PartitionResponse { partition_index: at.partition.0, ..response });
+        topics
+            .entry(at.topic.0)
+            .or_default()
+            .push(PartitionResponse { partition_index: at.partition.0, ..response });
     }
     topics.into_iter()
 }

@@ -21,6 +21,8 @@ use minikafka_wire::describe_share_group_offsets::{
 
 use crate::coordinator::{GroupCoordinator, SharePartitionManager};
 
+type Offsets = Vec<(TopicPartition, Option<ShareOffset>)>;
+
 const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
 
 fn topic_id(image: &Image, name: &str) -> Uuid {
@@ -50,32 +52,43 @@ pub(crate) async fn describe(
     // Without this, a small request could repeat a group's offsets until memory runs out.
     let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
     for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
-        let stored = groups.submit::<Vec<_>>(group.group_id.clone(), Caller::broker(), Body::ShareOffsets);
+        let stored = groups.submit::<Offsets>(group.group_id.clone(), Caller::broker(), Body::ShareOffsets);
         found.push((group, stored));
     }
-    let mut stored: Vec<(RequestGroup, Result<Vec<(TopicPartition, Option<ShareOffset>)>, _>)> = Vec::new();
+    let mut stored = Vec::new();
     for (group, offsets) in found {
         stored.push((group, offsets.await));
     }
-    let started = stored.iter().flat_map(|(_, offsets)| offsets.iter().flatten()).filter(|(_, it)| it.is_some());
+    let started =
+        stored.iter().flat_map(|(_, offsets)| offsets.iter().flatten()).filter(|(_, it)| it.is_some());
     let ends = shares.high_watermarks(BTreeSet::from_iter(started.map(|(at, _)| *at)).into_iter()).await;
     let describe = |(RequestGroup { group_id, topics }, offsets): (_, Result<_, ErrorCode>)| match offsets {
-        Ok(offsets) => GroupResponse { group_id, topics: described(topics, offsets, &ends, &image), ..Default::default() },
+        Ok(offsets) => GroupResponse {
+            group_id,
+            topics: described(topics, offsets, &ends, &image),
+            ..Default::default()
+        },
         Err(code) => GroupResponse { group_id, error_code: code.code(), ..Default::default() },
     };
-    DescribeShareGroupOffsetsResponse { groups: stored.into_iter().map(describe).collect(), ..Default::default() }
+    DescribeShareGroupOffsetsResponse {
+        groups: stored.into_iter().map(describe).collect(),
+        ..Default::default()
+    }
 }
 
 fn described(
     requested: Option<Vec<RequestTopic>>,
-    offsets: Vec<(TopicPartition, Option<ShareOffset>)>,
+    offsets: Offsets,
     ends: &BTreeMap<TopicPartition, Offset>,
     image: &Image,
 ) -> Vec<describe::TopicResponse> {
     let all = || {
         let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).filter_map(|topic| {
             let topic_name = image.topic_name(topic[0].0.topic)?.to_string();
-            Some(RequestTopic { topic_name, partitions: topic.iter().map(|(at, _)| at.partition.0).collect() })
+            Some(RequestTopic {
+                topic_name,
+                partitions: topic.iter().map(|(at, _)| at.partition.0).collect(),
+            })
         });
         topics.collect()
     };
@@ -108,25 +121,37 @@ pub(crate) fn alter(
         let partition = |alter::RequestPartition { partition_index, start_offset }| {
             let (code, message) = match find(image, &topic_name, partition_index) {
                 None => (ErrorCode::UnknownTopicOrPartition, Some(UNKNOWN_PARTITION)),
-                Some(_) if start_offset < 0 => (ErrorCode::InvalidRequest, Some("StartOffset can't be negative.")),
+                Some(_) if start_offset < 0 => {
+                    (ErrorCode::InvalidRequest, Some("StartOffset can't be negative."))
+                }
                 Some(at) => {
                     offsets.push((at, Offset(start_offset)));
                     (ErrorCode::None, None)
                 }
             };
-            alter::PartitionResponse { partition_index, error_code: code.code(), error_message: message.map(String::from) }
+            alter::PartitionResponse {
+                partition_index,
+                error_code: code.code(),
+                error_message: message.map(String::from),
+            }
         };
         let partitions = partitions.into_iter().map(partition).collect();
-        responses.push(alter::TopicResponse { topic_id: topic_id(image, &topic_name), topic_name, partitions });
+        responses.push(alter::TopicResponse {
+            topic_id: topic_id(image, &topic_name),
+            topic_name,
+            partitions,
+        });
     }
     let (id, groups) = (request.group_id, Arc::clone(groups));
-    groups.submit(id.clone(), Caller::broker(), Body::ResetShareOffsets(offsets)).map(move |result| match result {
-        Ok(()) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
-        Err(code) => AlterShareGroupOffsetsResponse {
-            error_code: code.code(),
-            error_message: group_message(code, &id, &groups),
-            ..Default::default()
-        },
+    groups.submit(id.clone(), Caller::broker(), Body::ResetShareOffsets(offsets)).map(move |result| {
+        match result {
+            Ok(()) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
+            Err(code) => AlterShareGroupOffsetsResponse {
+                error_code: code.code(),
+                error_message: group_message(code, &id, &groups),
+                ..Default::default()
+            },
+        }
     })
 }
 
@@ -135,7 +160,8 @@ pub(crate) fn delete(
     image: &Image,
     groups: &Arc<GroupCoordinator>,
 ) -> impl Future<Output = DeleteShareGroupOffsetsResponse> + use<> {
-    let topics: Vec<_> = request.topics.into_iter().map(|it| (image.topic_id(&it.topic_name), it.topic_name)).collect();
+    let topics: Vec<_> =
+        request.topics.into_iter().map(|it| (image.topic_id(&it.topic_name), it.topic_name)).collect();
     let (id, groups) = (request.group_id, Arc::clone(groups));
     let body = Body::DeleteShareOffsets(topics.iter().filter_map(|(id, _)| *id).collect());
     groups.submit::<Vec<ErrorCode>>(id.clone(), Caller::broker(), body).map(move |result| {
@@ -143,7 +169,11 @@ pub(crate) fn delete(
             Ok(codes) => codes.into_iter(),
             Err(code) => {
                 let error_message = group_message(code, &id, &groups);
-                return DeleteShareGroupOffsetsResponse { error_code: code.code(), error_message, ..Default::default() };
+                return DeleteShareGroupOffsetsResponse {
+                    error_code: code.code(),
+                    error_message,
+                    ..Default::default()
+                };
             }
         };
         let topic = |(id, topic_name): (Option<minikafka_model::TopicId>, _)| {
@@ -154,9 +184,13 @@ pub(crate) fn delete(
                 Some(_) => "There is no offset information to delete.",
                 None => UNKNOWN_PARTITION,
             };
-            let (error_code, error_message) = (ErrorCode::UnknownTopicOrPartition.code(), Some(message.to_owned()));
+            let (error_code, error_message) =
+                (ErrorCode::UnknownTopicOrPartition.code(), Some(message.to_owned()));
             delete::TopicResponse { topic_name, topic_id: Uuid::ZERO, error_code, error_message }
         };
-        DeleteShareGroupOffsetsResponse { responses: topics.into_iter().map(topic).collect(), ..Default::default() }
+        DeleteShareGroupOffsetsResponse {
+            responses: topics.into_iter().map(topic).collect(),
+            ..Default::default()
+        }
     })
 }

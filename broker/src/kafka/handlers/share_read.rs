@@ -67,7 +67,8 @@ pub(super) async fn read(
             }
         }
         let mut watcher = share.fetch.replicas.watch_partitions();
-        let is_parked = !round.repeat && round.wait_at.iter().all(|(at, position)| watcher.park(*at, *position));
+        let is_parked =
+            !round.repeat && round.wait_at.iter().all(|(at, position)| watcher.park(*at, *position));
         tokio::select! {
             Some(()) = OptionFuture::from((!is_parked).then(tokio::task::yield_now)) => {}
             () = watcher.changed() => {}
@@ -90,7 +91,10 @@ impl<'a> Round<'a> {
                 is_exact: request.share_acquire_mode == RECORD_LIMIT,
                 batch_size: if request.batch_size > 0 { request.batch_size.into() } else { i64::MAX },
             },
-            bytes_left: usize::try_from(request.max_bytes).unwrap_or(0).min(share.fetch.max_bytes).min(unsent),
+            bytes_left: usize::try_from(request.max_bytes)
+                .unwrap_or(0)
+                .min(share.fetch.max_bytes)
+                .min(unsent),
             has_records: false,
             wait_at: Vec::new(),
             repeat: false,
@@ -129,15 +133,23 @@ impl<'a> Round<'a> {
         let ShareRequest { key, settings, shares, fetch, .. } = self.share;
         self.share.check(at)?;
         let leader_epoch = shares.leader_epoch(at)?;
-        let position = shares.update(|leader, now| leader.position(now, (key, at), (leader_epoch, settings)))?;
+        let position =
+            shares.update(|leader, now| leader.position(now, (key, at), (leader_epoch, settings)))?;
         let Some((from, record_bytes)) = position else { return Ok(None) };
         let records = self.limits.max_records as usize;
-        let expected = record_bytes.map_or(FIRST_READ_BYTES, |size| (size + 1 + size / 8).saturating_mul(records));
-        let limit =
-            ReadLimit { max_bytes: expected.max(MIN_READ_BYTES).min(self.bytes_left), at_least_one: !self.has_records };
+        let expected =
+            record_bytes.map_or(FIRST_READ_BYTES, |size| (size + 1 + size / 8).saturating_mul(records));
+        let limit = ReadLimit {
+            max_bytes: expected.max(MIN_READ_BYTES).min(self.bytes_left),
+            at_least_one: !self.has_records,
+        };
         let request = ReadRequest {
             at,
-            isolation: if settings.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
+            isolation: if settings.read_committed {
+                Isolation::ReadCommitted
+            } else {
+                Isolation::ReadUncommitted
+            },
             params: ConsumerFetch {
                 leader_epoch: Some(leader_epoch),
                 position: from,
@@ -149,7 +161,8 @@ impl<'a> Round<'a> {
         match fetch.replicas.read_counting(&request, false) {
             ReadResult::Records { records, aborted, stop, bounds, .. } => {
                 self.wait_at.push((at, from.max(bounds.high_watermark)));
-                let aborted: Vec<_> = aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
+                let aborted: Vec<_> =
+                    aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
                 let bytes = records.iter().map(bytes::Bytes::len).sum();
                 let has_more = matches!(stop, ReadStop::SizeLimit | ReadStop::OlderSegment);
                 let batches = LogBatch::split(records, &aborted);
@@ -159,8 +172,14 @@ impl<'a> Round<'a> {
                 let hosted = fetch.replicas.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
                 let bounds = hosted.lock().replica.bounds().ok_or(ErrorCode::KafkaStorageError)?;
                 // A follower may have truncated its log since the read.
-                shares.leader_epoch(at).ok().filter(|it| *it == leader_epoch).ok_or(ErrorCode::NotLeaderOrFollower)?;
-                shares.update(|leader, now| leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end));
+                shares
+                    .leader_epoch(at)
+                    .ok()
+                    .filter(|it| *it == leader_epoch)
+                    .ok_or(ErrorCode::NotLeaderOrFollower)?;
+                shares.update(|leader, now| {
+                    leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end)
+                });
                 self.repeat = true;
                 Ok(None)
             }
@@ -185,7 +204,10 @@ impl<'a> Round<'a> {
         (self.bytes_left, self.has_records) = (self.bytes_left.saturating_sub(bytes), true);
         Some(PartitionResponse {
             // Locks hold within one leader epoch. Kafka names the leader only in errors.
-            current_leader: LeaderIdAndEpoch { leader_id: shares.broker().0, leader_epoch: read.leader_epoch.0 },
+            current_leader: LeaderIdAndEpoch {
+                leader_id: shares.broker().0,
+                leader_epoch: read.leader_epoch.0,
+            },
             records: acquired.batches.into(),
             acquired_records: acquired.ranges,
             ..Default::default()

@@ -5,7 +5,8 @@ use minikafka_wire::{
     ApiKey, Frame, RequestFrame, Response, WireError, add_offsets_to_txn, add_partitions_to_txn,
     consumer_group_heartbeat, create_topics, delete_topics, encode_response, end_txn, fetch,
     find_coordinator, heartbeat, init_producer_id, join_group, leave_group, list_offsets, metadata,
-    offset_commit, offset_fetch, offset_for_leader_epoch, produce, share_acknowledge, share_fetch, share_group_heartbeat, sync_group, txn_offset_commit,
+    offset_commit, offset_fetch, offset_for_leader_epoch, produce, share_acknowledge, share_fetch,
+    share_group_heartbeat, sync_group, txn_offset_commit,
 };
 
 use super::subject::decode;

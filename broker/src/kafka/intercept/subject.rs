@@ -160,10 +160,12 @@ impl Subject {
             ApiKey::ShareGroupHeartbeat => {
                 decode::<wire::share_group_heartbeat::ShareGroupHeartbeatRequest>(request)?.group_id
             }
-            ApiKey::ShareFetch => decode::<wire::share_fetch::ShareFetchRequest>(request)?.group_id.unwrap_or_default(),
-            ApiKey::ShareAcknowledge => {
-                decode::<wire::share_acknowledge::ShareAcknowledgeRequest>(request)?.group_id.unwrap_or_default()
+            ApiKey::ShareFetch => {
+                decode::<wire::share_fetch::ShareFetchRequest>(request)?.group_id.unwrap_or_default()
             }
+            ApiKey::ShareAcknowledge => decode::<wire::share_acknowledge::ShareAcknowledgeRequest>(request)?
+                .group_id
+                .unwrap_or_default(),
             ApiKey::OffsetFetch => {
                 let request: wire::offset_fetch::OffsetFetchRequest = decode(request)?;
                 self.groups.extend(request.groups.into_iter().map(|it| it.group_id));

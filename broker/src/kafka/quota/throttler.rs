@@ -74,7 +74,7 @@ impl Throttler {
     }
 
     /// Charges for work that is done, mutes the connection if necessary, and returns the throttle time.
-    pub(super) fn charge(&self, kind: QuotaType, amount: f64) -> Duration {
+    pub(crate) fn charge(&self, kind: QuotaType, amount: f64) -> Duration {
         let Some(quota) = self.quota(kind) else { return Duration::ZERO };
         let time = self.manager.with_bucket(quota, |bucket| bucket.charge(amount));
         let time = if kind == QuotaType::Request { time.min(self.manager.window) } else { time };

@@ -44,12 +44,10 @@ pub(crate) fn named(
 /// Hashes the ids and partition counts of the topics that exist. It uses FNV-1a, because the value is stored and
 /// must not change between releases.
 pub(crate) fn hash_topics(names: BTreeSet<&String>, image: &Image) -> i64 {
-        let topics = names.into_iter().filter_map(|name| image.topic_by_name(name));
-        let bytes = topics
-            .flat_map(|it| it.id.0.to_bytes().into_iter().chain((it.partitions.len() as u32).to_be_bytes()));
-        bytes
-            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-                (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-            })
-            .cast_signed()
+    let topics = names.into_iter().filter_map(|name| image.topic_by_name(name));
+    let bytes = topics
+        .flat_map(|it| it.id.0.to_bytes().into_iter().chain((it.partitions.len() as u32).to_be_bytes()));
+    bytes
+        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+        .cast_signed()
 }

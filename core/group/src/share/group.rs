@@ -215,7 +215,8 @@ impl ShareGroup {
 
     fn assign(&mut self, image: &Image) {
         let topics = |member: &ShareMember| {
-            let known = member.metadata.subscribed_topic_names.iter().filter_map(|it| image.topic_by_name(it));
+            let known =
+                member.metadata.subscribed_topic_names.iter().filter_map(|it| image.topic_by_name(it));
             known.map(|topic| (topic.id.0, topic.partitions.len() as i32)).collect()
         };
         let assignments = assign(&self.members.values().map(topics).collect::<Vec<_>>());

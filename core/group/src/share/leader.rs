@@ -241,7 +241,8 @@ impl<W> ShareLeader<W> {
         let acquired = self.update(now, &key.group, at, |partition, shared| {
             partition.serving().filter(|_| partition.leader_epoch == leader_epoch)?;
             let offsets = batches.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>() as usize;
-            partition.record_bytes = batches.iter().map(|it| it.bytes.len()).sum::<usize>().checked_div(offsets);
+            partition.record_bytes =
+                batches.iter().map(|it| it.bytes.len()).sum::<usize>().checked_div(offsets);
             let window = partition.window.as_mut()?;
             let acquired = window.acquire((&key.member, now), (from, batches), limits, &partition.settings);
             shared.counts.acquired += acquired.count;

@@ -54,7 +54,9 @@ impl ShareGroup {
         match request {
             StateRequest::Load { leader_epoch, initial_offset } => {
                 let state = match self.states.get(&key) {
-                    Some(old) if old.leader_epoch > leader_epoch.0 => return Err(ErrorCode::FencedLeaderEpoch),
+                    Some(old) if old.leader_epoch > leader_epoch.0 => {
+                        return Err(ErrorCode::FencedLeaderEpoch);
+                    }
                     Some(old) => old.clone(),
                     None if self.subscribes_to(at.topic, op.cx.image) => new_state(op, initial_offset),
                     None => return Err(ErrorCode::UnknownTopicOrPartition),
@@ -84,7 +86,12 @@ impl ShareGroup {
         image.topic_name(topic).is_some_and(|name| self.subscribed_topics().contains(&name.to_string()))
     }
 
-    fn store(&mut self, op: &mut Operation, key: Partition, new: SharePartitionState) -> Result<(), ErrorCode> {
+    fn store(
+        &mut self,
+        op: &mut Operation,
+        key: Partition,
+        new: SharePartitionState,
+    ) -> Result<(), ErrorCode> {
         // Leaders retry, so a log that cannot commit would grow without end.
         if op.cx.stalled {
             return Err(ErrorCode::CoordinatorNotAvailable);
@@ -102,7 +109,12 @@ impl ShareGroup {
         topics.extend(self.subscribed_topics().into_iter().filter_map(|name| image.topic_id(name)));
         let offset = |state: &SharePartitionState| ShareOffset {
             start_offset: Offset(state.start_offset),
-            settled: state.ranges.iter().filter(|it| it.settled).map(|it| it.end_offset - it.first_offset).sum(),
+            settled: state
+                .ranges
+                .iter()
+                .filter(|it| it.settled)
+                .map(|it| it.end_offset - it.first_offset)
+                .sum(),
             leader_epoch: LeaderEpoch(state.leader_epoch.max(0)),
         };
         let partitions = topics.into_iter().filter_map(|id| image.topic(id)).flat_map(|topic| {

@@ -57,8 +57,14 @@ pub(super) struct Shared<W> {
 #[derive(Debug)]
 enum Link {
     Idle,
-    Calling { id: u64, written: Option<i64>, deadline: Mono },
-    BackingOff { until: Mono },
+    Calling {
+        id: u64,
+        written: Option<i64>,
+        deadline: Mono,
+    },
+    BackingOff {
+        until: Mono,
+    },
     /// A later leader has loaded the state.
     Fenced,
 }
@@ -162,7 +168,9 @@ impl<W> SharePartition<W> {
                 let deadline = now.after(shared.write_timeout);
                 self.waiters.push_back(Waiter { sequence, deadline, request });
             }
-            _ => shared.outputs.push(ShareOutput::Complete(request, applied.err().unwrap_or(ErrorCode::None))),
+            _ => {
+                shared.outputs.push(ShareOutput::Complete(request, applied.err().unwrap_or(ErrorCode::None)))
+            }
         }
     }
 
@@ -239,7 +247,13 @@ impl<W> SharePartition<W> {
             let write = changed.map(|window| {
                 let (start_offset, ranges) = window.snapshot();
                 let (state_epoch, leader_epoch) = (self.state_epoch, self.leader_epoch.0);
-                SharePartitionState { state_epoch, leader_epoch, sequence: window.sequence, start_offset, ranges }
+                SharePartitionState {
+                    state_epoch,
+                    leader_epoch,
+                    sequence: window.sequence,
+                    start_offset,
+                    ranges,
+                }
             });
             shared.last_call += 1;
             let (id, written) = (shared.last_call, write.as_ref().map(|it| it.sequence));

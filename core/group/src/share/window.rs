@@ -75,7 +75,9 @@ impl Acknowledgements {
     pub fn new(batches: &[AcknowledgementBatch], is_renew: bool) -> Result<Acknowledgements, ErrorCode> {
         let (mut runs, mut next) = (Vec::new(), 0);
         let known = GAP..=if is_renew { RENEW } else { REJECT };
-        for AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types } in batches {
+        for AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types } in
+            batches
+        {
             let is_valid = (next..=*last).contains(first)
                 && *last < i64::MAX
                 && (types.len() == 1 || types.len() as i64 == last - first + 1)
@@ -212,7 +214,8 @@ impl Window {
             if self.has_space(settings) {
                 self.extend(next.min(self.start + MAX_SHARE_WINDOW));
             }
-            let available = self.spans_in(batch.offsets.clone()).filter(|(_, it)| it.state == State::Available);
+            let available =
+                self.spans_in(batch.offsets.clone()).filter(|(_, it)| it.state == State::Available);
             let available: Vec<_> = available.map(|(first, span)| (first, span.clone())).collect();
             let before = acquired.count;
             for (first, span) in available {
@@ -221,7 +224,8 @@ impl Window {
                     left = 0;
                     break;
                 }
-                let len = reduced.unwrap_or(span.end - first).min(if limits.is_exact { left } else { i64::MAX });
+                let len =
+                    reduced.unwrap_or(span.end - first).min(if limits.is_exact { left } else { i64::MAX });
                 let deliveries = span.deliveries.saturating_add(1);
                 for (_, span) in self.spans_in(first..first + len) {
                     (span.state, span.deliveries) = (lock.clone(), deliveries);
@@ -249,7 +253,8 @@ impl Window {
         settings: &ShareSettings,
         counts: &mut ShareCounts,
     ) -> Result<(), ErrorCode> {
-        let is_held = |span: &Span| matches!(&span.state, State::Acquired { member: it, .. } if **it == *member);
+        let is_held =
+            |span: &Span| matches!(&span.state, State::Acquired { member: it, .. } if **it == *member);
         for (run, kind) in runs {
             if run.end > self.end {
                 return Err(ErrorCode::InvalidRequest);

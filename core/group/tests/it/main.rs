@@ -7,4 +7,5 @@ mod migration;
 mod offsets;
 mod requests;
 mod runtime;
+mod share;
 mod transactions;

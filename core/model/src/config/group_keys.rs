@@ -57,7 +57,8 @@ impl GroupKey {
     /// Accepted for Kafka's sake. A share group is assigned at once.
     const SHARE_ASSIGNMENT_INTERVAL: GroupKey = number!("share", "assignment.interval.ms");
     /// Where a share group starts in a partition that it has never read.
-    pub const SHARE_OFFSET_RESET: GroupKey = text("share.auto.offset.reset", GroupValue::OffsetReset, "latest");
+    pub const SHARE_OFFSET_RESET: GroupKey =
+        text("share.auto.offset.reset", GroupValue::OffsetReset, "latest");
     /// The deliveries after which a released record is archived.
     pub const SHARE_DELIVERY_LIMIT: GroupKey = number!("share", "delivery.count.limit");
     /// The time between the heartbeats of a share group's member.

@@ -53,7 +53,8 @@ pub(super) async fn rate(subject: &Subject, records: usize) -> Outcome<f64> {
     in_time("joining a share group", assigned).await?;
     // Every member has seen the final assignment after a few more heartbeats.
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let first = in_time("the first fetch", async { Ok(try_join_all(members.iter_mut().map(|it| it.poll())).await?) });
+    let first =
+        in_time("the first fetch", async { Ok(try_join_all(members.iter_mut().map(|it| it.poll())).await?) });
     let early: usize = first.await?.iter().map(Vec::len).sum();
     let (started, received, done) = (Instant::now(), Cell::new(early), SetOnce::new());
     let consume = members.iter_mut().map(async |member| {
@@ -71,7 +72,8 @@ pub(super) async fn rate(subject: &Subject, records: usize) -> Outcome<f64> {
     try_join_all(members.into_iter().map(|member| member.close())).await?;
     let lag: Option<i64> = client.admin().share_group_offsets(&group).await?.values().map(|it| it.lag).sum();
     if (received.get(), lag) != (records, Some(0)) {
-        let text = format!("group {group} received {} of {records} records, with lag {lag:?}", received.get());
+        let text =
+            format!("group {group} received {} of {records} records, with lag {lag:?}", received.get());
         return Err(Failure::error(text));
     }
     Ok((records - early) as f64 / seconds)

@@ -162,7 +162,8 @@ impl<'a> Workload<'a> {
                     tasks.consumers.spawn(context.clone().run(self.client(&settings)?));
                 }
             }
-            let clients = (0..share::MEMBERS).map(|_| self.client(&share::SETTINGS)).collect::<Result<_, _>>()?;
+            let clients =
+                (0..share::MEMBERS).map(|_| self.client(&share::SETTINGS)).collect::<Result<_, _>>()?;
             tasks.consumers.spawn(share::ShareContext::register(self.recorder.clone()).run(clients));
         }
         Ok(())

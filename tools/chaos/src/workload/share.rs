@@ -49,7 +49,8 @@ impl ShareContext {
 
     /// Starts the group at offset 0, and then runs the members and follows their progress.
     pub(super) async fn run(self, clients: Vec<Client>) {
-        let (admin, start) = (clients[0].admin(), (0..3).map(|index| ((ARCHIVE.to_owned(), index), Offset(0))).collect());
+        let (admin, start) =
+            (clients[0].admin(), (0..3).map(|index| ((ARCHIVE.to_owned(), index), Offset(0))).collect());
         while admin.alter_share_group_offsets(GROUP, &start).await.is_err() {
             sleep(PROGRESS_INTERVAL).await;
         }
@@ -66,7 +67,9 @@ impl ShareContext {
         loop {
             let mut consumer = client.share_consumer().subscribe([ARCHIVE]);
             let end = Instant::now() + Duration::from_millis(rand::random_range(LIFETIME_MS));
-            while let Ok(polled) = timeout(end.saturating_duration_since(Instant::now()), consumer.poll()).await {
+            while let Ok(polled) =
+                timeout(end.saturating_duration_since(Instant::now()), consumer.poll()).await
+            {
                 match polled {
                     Ok(records) => self.process(&mut consumer, &records).await,
                     Err(error) => return self.failed(&error),
@@ -85,7 +88,12 @@ impl ShareContext {
         let (received, decisions) = (Instant::now(), records.iter().map(decide).collect::<Vec<_>>());
         let settled = || records.iter().zip(&decisions).filter(|(_, it)| **it != AcknowledgeType::Release);
         for it in records {
-            self.recorder.lock().share.delivered(position(it), it.delivery_count, it.lock_epoch, self.mono(it.requested));
+            self.recorder.lock().share.delivered(
+                position(it),
+                it.delivery_count,
+                it.lock_epoch,
+                self.mono(it.requested),
+            );
         }
         if rand::random_ratio(1, 200) {
             sleep(STALL).await;
@@ -100,12 +108,17 @@ impl ShareContext {
         // After these results the session is known to have lasted, and with it the unexpired locks.
         if result.as_ref().err().is_none_or(|it| it.kafka_code() == Some(ErrorCode::InvalidRecordState)) {
             for it in records {
-                share.locked(position(it), it.lock_epoch, self.mono(received)..self.mono(sent.min(it.locked_until)));
+                share.locked(
+                    position(it),
+                    it.lock_epoch,
+                    self.mono(received)..self.mono(sent.min(it.locked_until)),
+                );
             }
         }
         if result.is_ok() {
             verdict.share_settled += settled().count() as u64;
-            settled().for_each(|(it, _)| share.settled(position(it), it.lock_epoch, self.mono(Instant::now())));
+            settled()
+                .for_each(|(it, _)| share.settled(position(it), it.lock_epoch, self.mono(Instant::now())));
         }
     }
 
@@ -117,7 +130,8 @@ impl ShareContext {
             for ((_, partition), offset) in offsets {
                 let known = share_offsets.get_or_insert_default().entry(partition).or_insert(Offset(0));
                 let start = offset.start_offset.unwrap_or(Offset(0)).max(*known);
-                (known.0..start.0).for_each(|offset| share.passed((partition, Offset(offset)), MIN_SEEN_DELIVERIES));
+                (known.0..start.0)
+                    .for_each(|offset| share.passed((partition, Offset(offset)), MIN_SEEN_DELIVERIES));
                 *known = start;
             }
         }

@@ -34,11 +34,15 @@ pub(super) async fn groups(admin: &Admin, args: &ParsedOptions) -> Result<BTreeS
 }
 
 /// Fails for a share group, which Kafka's tool does not know.
-pub(super) fn consumer_group(described: Result<GroupDescription, Error>) -> Result<GroupDescription, Exception> {
+pub(super) fn consumer_group(
+    described: Result<GroupDescription, Error>,
+) -> Result<GroupDescription, Exception> {
     let group = described.map_err(failed("describeConsumerGroups"))?;
     if group.is_share_group {
         let text = format!("Group {} is not a consumer group.", group.id);
-        return Err(Exception::new("org.apache.kafka.common.errors.GroupIdNotFoundException", text).in_a_future());
+        return Err(
+            Exception::new("org.apache.kafka.common.errors.GroupIdNotFoundException", text).in_a_future()
+        );
     }
     Ok(group)
 }

@@ -43,7 +43,8 @@ const OPTIONS: &[Opt] = &[
 
 const ABOUT: &str = "This tool helps to list, describe, delete and manage the offsets of share groups.";
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
-const SCENARIOS: [&str; 6] = ["from-file", "to-current", "to-datetime", "to-earliest", "to-latest", "to-offset"];
+const SCENARIOS: [&str; 6] =
+    ["from-file", "to-current", "to-datetime", "to-earliest", "to-latest", "to-offset"];
 const STATES: [&str; 3] = ["Dead", "Stable", "Empty"];
 const NOT_FOUND: &str = "org.apache.kafka.common.errors.GroupIdNotFoundException";
 
@@ -89,7 +90,10 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
         }
         "reset-offsets" if !args.has("group") => usage("Option [reset-offsets] takes the option: [group]")?,
         "reset-offsets" if !SCENARIOS.iter().any(|name| args.has(name)) => {
-            usage(format!("Option [reset-offsets] takes one of these options: [{}]", SCENARIOS.join("], [")))?;
+            usage(format!(
+                "Option [reset-offsets] takes one of these options: [{}]",
+                SCENARIOS.join("], [")
+            ))?;
         }
         _ => {}
     }
@@ -225,7 +229,9 @@ async fn delete(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
                 "org.apache.kafka.common.errors.GroupNotEmptyException",
                 format!("Share group '{id}' is not EMPTY."),
             )),
-            Some(_) => admin.delete_group(&id).await.map_err(|it| Exception::of_call("deleteShareGroups", &it)),
+            Some(_) => {
+                admin.delete_group(&id).await.map_err(|it| Exception::of_call("deleteShareGroups", &it))
+            }
         };
         match result {
             Ok(()) => deleted.push(format!("'{id}'")),
@@ -251,7 +257,10 @@ async fn delete_offsets(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop>
     let group = args.value("group")?.unwrap_or_default();
     let topics = Vec::from_iter(BTreeSet::from_iter(args.values("topic").into_iter().map(str::to_owned)));
     let rows: Vec<_> = match admin.delete_share_group_offsets(group, &topics).await {
-        Ok(results) => results.into_iter().map(|(topic, it)| (topic, it.err().as_ref().map(Exception::of_broker))).collect(),
+        Ok(results) => results
+            .into_iter()
+            .map(|(topic, it)| (topic, it.err().as_ref().map(Exception::of_broker)))
+            .collect(),
         Err(error) => {
             let exception = Exception::of_call("deleteShareGroupOffsets", &error);
             print_error(exception.message());
@@ -260,7 +269,9 @@ async fn delete_offsets(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop>
     };
     let mut table = Table::new(&rows);
     table.column("TOPIC", 15, |(topic, _)| topic);
-    table.column("STATUS", 0, |(_, error)| error.as_ref().map_or("Successful".to_owned(), |it| format!("Error: {}", it.message())));
+    table.column("STATUS", 0, |(_, error)| {
+        error.as_ref().map_or("Successful".to_owned(), |it| format!("Error: {}", it.message()))
+    });
     out("");
     table.print();
     Ok(())
@@ -276,7 +287,8 @@ async fn reset_offsets(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> 
     }
     let targets: BTreeMap<_, _> = match reset::scenario(args)? {
         None => {
-            let mut plans = plan_file::read(args.value("from-file")?.unwrap_or_default(), &[id.to_owned()], true)?;
+            let mut plans =
+                plan_file::read(args.value("from-file")?.unwrap_or_default(), &[id.to_owned()], true)?;
             plans.remove(id).unwrap_or_default()
         }
         Some(target) if args.has("all-topics") => {
@@ -293,7 +305,8 @@ async fn reset_offsets(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> 
     if args.has("execute") && !plan.is_empty() {
         admin.alter_share_group_offsets(id, &plan).await.map_err(failed("alterShareGroupOffsets"))?;
     }
-    let rows: Vec<_> = plan.into_iter().map(|((topic, index), new)| (id.to_owned(), topic, index, new)).collect();
+    let rows: Vec<_> =
+        plan.into_iter().map(|((topic, index), new)| (id.to_owned(), topic, index, new)).collect();
     reset::print_plan(&rows, args.has("export"), true);
     Ok(())
 }

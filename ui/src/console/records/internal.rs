@@ -4,8 +4,9 @@ use bytes::Bytes;
 use minikafka_model::batch::Record;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_wire::consumer_offsets::{
-    ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey, SharePartitionState,
-    OffsetCommit, OffsetKey, ResolvedRegex, TargetAssignment, TargetAssignmentMetadata,
+    ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
+    OffsetCommit, OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey,
+    SharePartitionState, TargetAssignment, TargetAssignmentMetadata,
 };
 use minikafka_wire::table::{Table, Type};
 use minikafka_wire::transaction_state::{TransactionKey, TransactionValue};

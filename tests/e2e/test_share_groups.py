@@ -1,0 +1,313 @@
+"""Share groups on real processes. The probe compares single requests with Kafka's responses."""
+
+import collections
+import concurrent.futures
+import contextlib
+import json
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+
+import confluent_kafka
+import pytest
+from cluster import BINARY, Cluster, eventually, probe
+from config_support import covers
+
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "compatibility"))
+import cases_share as share
+import programs
+from cases_share import ACCEPT, RELEASE, batch, ranges, results
+
+BOUNDS = {
+    "heartbeat.interval.ms": (100, 200, 300),
+    "session.timeout.ms": (2000, 50_000, 55_000),
+    "record.lock.duration.ms": (1000, 40_000, 50_000),
+    "delivery.count.limit": (3, 8, 9),
+    "partition.max.record.locks": (150, 1500, 3000),
+}
+BOUND_KEYS = {
+    f"group.share.{bound}{name}": value
+    for name, values in BOUNDS.items()
+    for bound, value in zip(("min.", "", "max."), values, strict=True)
+}
+CONFIG = BOUND_KEYS | {
+    "offsets.topic.num.partitions": 1,
+    "min.insync.replicas": 2,
+    "share.coordinator.write.timeout.ms": 4000,
+    "group.share.max.size": 4,
+    "group.share.max.share.sessions": 20,
+    "log.cleaner.backoff.ms": 100,
+}
+NOT_AVAILABLE, INVALID_CONFIG, GROUP_FULL, INVALID_RECORD_STATE, SESSION_LIMIT = 15, 40, 81, 121, 133
+
+
+@pytest.fixture(scope="module")
+def c():
+    with Cluster(config=CONFIG) as running:
+        yield running
+
+
+@pytest.fixture
+def g(whole):
+    context = probe.Ctx(probe.discover(whole.bootstrap), "share")
+    yield share.Group(context)
+    context.close()
+
+
+def coordinator(c):
+    return c.brokers[c.partition("__consumer_offsets")["leader"]]
+
+
+def metric(node, name):
+    with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=10) as page:
+        return sum(
+            float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(name)
+        )
+
+
+def acknowledged(member, *acks):
+    return results(member.acknowledge(*acks))[0]["ErrorCode"]
+
+
+@covers(*BOUND_KEYS)
+def test_a_group_has_the_brokers_defaults_and_bounds(g):
+    for name, (low, default, high) in BOUNDS.items():
+        assert g.configs(0)[f"share.{name}"]["Value"] == str(default)
+        codes = [g.configure(**{name: value})["ErrorCode"] for value in (low - 1, high + 1, low, high)]
+        assert codes == [INVALID_CONFIG, INVALID_CONFIG, 0, 0], name
+    member = g.join()
+    assert member.heartbeat()["HeartbeatIntervalMs"] == 300
+    assert member.fetch(MaxWaitMs=0)["AcquisitionLockTimeoutMs"] == 50_000
+
+
+@covers("group.share.max.size", "group.share.max.share.sessions")
+def test_members_and_sessions_are_limited(g):
+    codes = [g.heartbeat(f"m{n}", 0, SubscribedTopicNames=["a"])["ErrorCode"] for n in range(5)]
+    assert codes == [0, 0, 0, 0, GROUP_FULL]
+
+    def open_sessions():
+        connection = g.x.new(1)
+        codes = [
+            connection.call("ShareFetch", 2, {"GroupId": "g", "MemberId": f"m{n}"})["ErrorCode"]
+            for n in range(21)
+        ]
+        connection.s.close()
+        return codes == [0] * 20 + [SESSION_LIMIT]
+
+    eventually("20 sessions fit", open_sessions, 10)
+
+
+def test_an_expired_lock_wakes_a_waiting_member(c, g):
+    g.configure(record_lock_duration_ms=1000)
+    first, second = g.join(), g.join()
+    g.produce(2)
+    assert first.acquire() == [[0, 1, 1]]
+    assert second.poll(MaxWaitMs=600_000) == [[0, 1, 2]]
+    [result] = results(first.connection.call("ShareAcknowledge", 2, {
+        "GroupId": g.id, "MemberId": first.id, "ShareSessionEpoch": first.session,
+        "Topics": [{"TopicId": g.topic.id, "Partitions": [{"AcknowledgementBatches": [{"AcknowledgeTypes": [ACCEPT]}]}]}],
+    }))  # fmt: skip
+    assert result["ErrorCode"] == INVALID_RECORD_STATE
+    assert "share.record.lock.duration.ms" in result["ErrorMessage"]
+    assert metric(c.brokers[1], "minikafka_share_locks_expired_total") >= 2
+
+
+def test_a_fetch_waits_for_new_records_and_for_min_bytes(g):
+    member = g.join()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(member.poll, MaxWaitMs=600_000, MinBytes=500)
+        g.produce(1, 1, 100)
+        assert waiting.result() == [[0, 101, 1]]
+
+
+def test_a_group_can_start_at_an_age(g):
+    g.configure(auto_offset_reset="by_duration:PT1H")
+    g.x.produce(g.topic, batch(3, ts=int((time.time() - 7200) * 1000)))
+    g.produce(2)
+    assert g.join().acquire() == [[3, 4, 1]]
+
+
+def test_compacted_records_are_skipped(c, g):
+    g.topic = g.x.topic(cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0)
+
+    def is_compacted():
+        g.produce(1)
+        return share.batches(g.x.fetch(g.topic, 0)["Records"])[0]["base"] > 0
+
+    eventually("the first record is compacted away", is_compacted, 30)
+    member = g.join()
+    held = member.acquire()
+    assert held[0][0] > 0
+    while held:
+        held = member.poll(*([first, last, ACCEPT] for first, last, _ in held), MaxWaitMs=100)
+    eventually("nothing is left", lambda: g.lag() == 0, 10)
+
+
+@covers("share.coordinator.write.timeout.ms")
+def test_an_acknowledgement_that_cannot_be_stored_is_not_confirmed(c, g):
+    g.topic = g.x.topic(rf=1)
+    g.produce(4)
+    member = g.join()
+    assert member.acquire() == [[0, 3, 1]]
+    for id in (2, 3):
+        c.brokers[id].pause()
+    assert acknowledged(member, (0, 1, ACCEPT)) == NOT_AVAILABLE
+    for id in (2, 3):
+        c.brokers[id].go_on()
+    eventually(
+        "the repeated acknowledgement is stored", lambda: acknowledged(member, (0, 1, ACCEPT)) == 0, 60
+    )
+    assert g.lag() == 2
+
+
+def test_deliveries_survive_a_restart_of_every_broker(c, g):
+    g.produce(6)
+    member = g.join()
+    member.acquire()
+    assert acknowledged(member, (0, 4, ACCEPT, RELEASE, ACCEPT, ACCEPT, RELEASE)) == 0
+    for node in c.brokers.values():
+        node.kill()
+    for node in c.brokers.values():
+        node.start()
+    for node in c.brokers.values():
+        node.ready()
+
+    def fetch():
+        member.connection, member.session = g.x.new(c.partition(g.topic.name)["leader"] - 1), 0
+        return ranges(member.fetch())
+
+    assert eventually("records", fetch, 60) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
+
+
+def test_a_fetch_quota_applies(c, g):
+    def configure(*words):
+        entity = ["--alter", "--entity-type", "clients", "--entity-name", "probe"]
+        subprocess.check_output(
+            [BINARY, "kafka-configs.sh", "--bootstrap-server", c.bootstrap, *entity, *words]
+        )
+
+    def is_throttled():
+        g.x.produce(g.topic, batch(1, value=b"x" * 100_000, ts=int(time.time() * 1000)))
+        response = g.join().fetch()
+        return ranges(response) and response["ThrottleTimeMs"] > 0
+
+    configure("--add-config", "consumer_byte_rate=1000")
+    try:
+        eventually("records arrive with a throttle time", is_throttled, 30)
+    finally:
+        configure("--delete-config", "consumer_byte_rate")
+
+
+def test_the_tools_print_what_kafka_prints(c, g):
+    def run(line):
+        words = line.replace("NAME", g.id).replace("TOPIC", g.topic.name).split()
+        done = subprocess.run(
+            [BINARY, *words, "--bootstrap-server", c.bootstrap], capture_output=True, text=True, check=False
+        )
+        text = (
+            (done.stdout + done.stderr).replace(g.id, "g").replace(g.topic.name, "t").replace(member.id, "m")
+        )
+        return [" ".join(line.split()) for line in text.splitlines() if line]
+
+    def tool(line):
+        return run(f"kafka-share-groups.sh {line}")
+
+    g.produce(5, 5)
+    member = g.join()
+    member.acquire()
+    assert acknowledged(member, (0, 5, ACCEPT), (8, 8, ACCEPT)) == 0
+    assert "g Stable" in tool("--list --state stable")
+    assert tool("--describe --group NAME") == [
+        "GROUP TOPIC PARTITION START-OFFSET LAG",
+        "g t 0 6 3",
+        "g t 1 - -",
+    ]
+    assert tool("--describe --group NAME --members") == [
+        "GROUP CONSUMER-ID HOST CLIENT-ID #PARTITIONS ASSIGNMENT",
+        "g m /127.0.0.1 probe 2 t:0,1",
+    ]
+    assert tool("--describe --group NAME --state")[1].endswith(") Stable 1")
+    assert run("group describe NAME")[-3:] == ["TOPIC PARTITION START END LAG", "t 0 6 10 3", "t 1 - 0 -"]
+    listed = {it["group"]: it for it in json.loads(run("group list -o json")[0])["groups"]}
+    assert (listed["g"]["protocol"], listed["g"]["members"], listed["g"]["lag"]) == ("share", 1, 3)
+    assert "g" not in run("kafka-consumer-groups.sh --list")
+    assert "GroupIdNotFoundException" in run("kafka-consumer-groups.sh --describe --group NAME")[0]
+    assert tool("--delete --group NAME")[1].endswith("GroupNotEmptyException: Share group 'g' is not EMPTY.")
+    assert tool("--reset-offsets --group NAME --topic TOPIC --to-earliest --execute") == [
+        "Share group 'g' is not empty."
+    ]
+    assert tool("--delete-offsets --group NAME --topic TOPIC")[-1] == "t Error: The group is not empty."
+    assert "has active members" in run("group reset NAME --to beginning")[0]
+    member.leave()
+    assert tool("--describe --group NAME --members") == ["Share group 'g' has no active members."]
+    assert tool("--reset-offsets --group NAME --topic TOPIC --to-offset 3 --dry-run --export") == [
+        "t,0,3",
+        "t,1,0",
+    ]
+    assert tool("--reset-offsets --group NAME --all-topics --to-earliest --execute")[1:] == [
+        "g t 0 0",
+        "g t 1 0",
+    ]
+    assert run("group reset NAME --shift 4")[1] == "t 0 0 4"
+    assert tool("--describe --group NAME")[1:] == ["g t 0 4 6", "g t 1 0 0"]
+    assert tool("--delete-offsets --group NAME --topic TOPIC --topic nope")[1:] == [
+        "nope Error: This server does not host this topic-partition.",
+        "t Successful",
+    ]
+    assert tool("--describe --group NAME") == ["Share group 'g' has no offset information."]
+    assert tool("--delete --group NAME") == ["Deletion of requested share groups ('g') was successful."]
+    assert tool("--describe --group NAME")[0].endswith("GroupIdNotFoundException: Group g not found.")
+
+
+@pytest.mark.parametrize("client", ["java", "franz-go"])
+def test_three_members_share_a_topic_through_kills(c, g, client):
+    command = (programs.java("Share") if client == "java" else programs.go(client, "share")).command
+    received, accepted, again, sent = collections.defaultdict(set), set(), [], set()
+    producer = confluent_kafka.Producer({"bootstrap.servers": c.bootstrap, "enable.idempotence": True})
+
+    def follow(process):
+        for line in process.stdout:
+            event, value = line.split()
+            if event == "accepted":
+                accepted.add(value)
+                continue
+            received[process.pid].add(value)
+            if value in accepted:
+                again.append(value)
+
+    def write_until(what, is_done):
+        def write():
+            for partition in (0, 1) * 5:
+                sent.add(value := str(len(sent)))
+                producer.produce(g.topic.name, value, partition=partition)
+            return is_done()
+
+        eventually(what, write, 120)
+
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):
+            words = [*command, c.bootstrap, g.id, g.topic.name]
+            process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE, text=True))
+            stack.callback(process.kill)
+            threading.Thread(target=follow, args=[process], daemon=True).start()
+        write_until("every member has records", lambda: len(received) == 3)
+        for find in (lambda: c.brokers[c.partition(g.topic.name)["leader"]], lambda: coordinator(c)):
+            victim = find()
+            victim.kill()
+            later = len(sent)
+            write_until(
+                "both partitions go on",
+                lambda: {int(it) % 2 for it in set(accepted) if int(it) >= later} == {0, 1},
+            )
+            victim.start()
+            victim.ready()
+            topics = (g.topic.name, "__consumer_offsets")
+            write_until("the ISRs are full", lambda: all(len(c.partition(it)["isr"]) == 3 for it in topics))  # noqa: B023
+        assert producer.flush(60) == 0
+        words = [BINARY, "wait", "lag", g.id, "--timeout", "90s", "-b", c.bootstrap]
+        subprocess.run(words, check=True)
+    assert set().union(*received.values()) == sent
+    assert again == [], "no record returns after its acceptance was confirmed"
