@@ -287,6 +287,7 @@ def test_three_members_share_a_topic_through_kills(c, g, client):
 
         eventually(what, write, 120)
 
+    topics = (g.topic.name, "__consumer_offsets")
     with contextlib.ExitStack() as stack:
         for _ in range(3):
             words = [*command, c.bootstrap, g.id, g.topic.name]
@@ -300,12 +301,11 @@ def test_three_members_share_a_topic_through_kills(c, g, client):
             later = len(sent)
             write_until(
                 "both partitions go on",
-                lambda: {int(it) % 2 for it in set(accepted) if int(it) >= later} == {0, 1},
+                lambda first=later: {int(it) % 2 for it in set(accepted) if int(it) >= first} == {0, 1},
             )
             victim.start()
             victim.ready()
-            topics = (g.topic.name, "__consumer_offsets")
-            write_until("the ISRs are full", lambda: all(len(c.partition(it)["isr"]) == 3 for it in topics))  # noqa: B023
+            write_until("the ISRs are full", lambda: all(len(c.partition(it)["isr"]) == 3 for it in topics))
         assert producer.flush(60) == 0
         words = [BINARY, "wait", "lag", g.id, "--timeout", "90s", "-b", c.bootstrap]
         subprocess.run(words, check=True)

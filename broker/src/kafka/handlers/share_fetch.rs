@@ -199,6 +199,7 @@ impl ShareRequest {
             });
             Ok(receiver)
         };
+        let partitions = partitions.filter(|(_, batches)| !batches.is_empty());
         let pending = partitions.map(|(at, batches)| (at, start(at, batches))).collect();
         if epoch == CLOSE_SESSION {
             self.shares.update(|leader, now| leader.close(now, &self.key));
