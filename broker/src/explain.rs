@@ -149,7 +149,7 @@ impl Explainer {
                 .filter_map(|at| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
                 .collect(),
             failed_writes: self.diagnostics.clients.failed_writes(Some(&query.topic)),
-            throttled_producers: self.diagnostics.clients.throttled_producers(&query.topic),
+            throttled_clients: self.diagnostics.clients.throttled_on(&query.topic),
             auto_creation: self.auto_creation(&image, query),
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
         }
@@ -185,6 +185,7 @@ impl Explainer {
             status: self.groups.status(group),
             now: self.clock.wall(),
             write_timeout_ms: ms(self.settings.config.get(keys::OFFSETS_COMMIT_TIMEOUT_MS)),
+            throttled_consumers: self.diagnostics.clients.throttled_consumers(),
         }
     }
 

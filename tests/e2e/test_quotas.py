@@ -1,5 +1,6 @@
 """Client quotas. The probe's `quotas.*` cases compare the admin APIs and the throttled responses with Kafka's."""
 
+import contextlib
 import json
 import subprocess
 import time
@@ -37,12 +38,17 @@ def connect(node, user=None):
     connection = probe.Conn(node.address(), 60)
     if user:
         connection.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})
-        assert not connection.call("SaslAuthenticate", 2, {"AuthBytes": f"\0{user}\0pw".encode()})["ErrorCode"]
+        assert not connection.call("SaslAuthenticate", 2, {"AuthBytes": f"\0{user}\0pw".encode()})[
+            "ErrorCode"
+        ]
     return connection
 
 
 def quotas(connection, entity):
-    wanted = [{"EntityType": kind, "MatchType": int(name is DEFAULT), "Match": name} for kind, name in entity.items()]
+    wanted = [
+        {"EntityType": kind, "MatchType": int(name is DEFAULT), "Match": name}
+        for kind, name in entity.items()
+    ]
     entries = connection.call("DescribeClientQuotas", 1, {"Components": wanted, "Strict": True})["Entries"]
     return {it["Key"]: it["Value"] for entry in entries for it in entry["Values"]}
 
@@ -59,12 +65,18 @@ def limit(node, entity, values, user=None):
     """Changes quotas and waits until the node has them. A string is a client id."""
     connection, entity = connect(node, user), {"client-id": entity} if isinstance(entity, str) else entity
     assert alter(connection, entity, values)["ErrorCode"] == 0
-    eventually("the quota", lambda: all(quotas(connection, entity).get(k) == v for k, v in values.items()), 20)
+    eventually(
+        "the quota", lambda: all(quotas(connection, entity).get(k) == v for k, v in values.items()), 20
+    )
 
 
 def write(topic, size, acks=1):
     records = probe.codec.batch(value=b"v" * size, ts=int(time.time() * 1000))
-    return {"Acks": acks, "TimeoutMs": 30000, "TopicData": [{"Name": topic, "PartitionData": [{"Records": records}]}]}
+    return {
+        "Acks": acks,
+        "TimeoutMs": 30000,
+        "TopicData": [{"Name": topic, "PartitionData": [{"Records": records}]}],
+    }
 
 
 def throttle_seconds(connection, topic, size, client):
@@ -91,11 +103,15 @@ def test_the_most_specific_quota_of_an_authenticated_user_applies(tmp_path):
             admin.retry("CreateTopics", 7, Topics=[acl_cases.new_topic("t")])
             admin.retry("ListOffsets", 1, ReplicaId=-1, Topics=[{"Name": "t", "Partitions": [{}]}])
         users = [{"user": "alice"}, {"user": DEFAULT}, {}]
-        entities = [user | client for user in users for client in ({"client-id": "c"}, {"client-id": DEFAULT}, {})][:-1]
+        entities = [
+            user | client for user in users for client in ({"client-id": "c"}, {"client-id": DEFAULT}, {})
+        ][:-1]
         for rate, entity in enumerate(entities, 1):
             limit(node, entity, {PRODUCE: rate}, "admin")
         for rate, entity in enumerate(entities, 1):
-            assert round(100_000 / throttle_seconds(connect(node, "alice"), "t", 100_000, "c")) == rate, entity
+            assert round(100_000 / throttle_seconds(connect(node, "alice"), "t", 100_000, "c")) == rate, (
+                entity
+            )
             limit(node, entity, {PRODUCE: None}, "admin")
         assert throttle_seconds(connect(node, "alice"), "t", 100_000, "c") == 0
 
@@ -151,7 +167,10 @@ def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):
     limit(broker, topic, {PRODUCE: 100_000, FETCH: 100_000})
     values, throttles = [b"%1000d" % number for number in range(300)], []
     config = {"bootstrap.servers": broker.kafka, "client.id": topic, "throttle_cb": throttles.append}
-    producer, started = Producer(config | {"batch.size": 10_000, "enable.idempotence": True}), time.monotonic()
+    producer, started = (
+        Producer(config | {"batch.size": 10_000, "enable.idempotence": True}),
+        time.monotonic(),
+    )
     for value in values:
         producer.produce(topic, value)
     assert producer.flush(60) == 0
@@ -165,7 +184,9 @@ def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):
     consumer.close()
     assert [it.value() for it in read] == values
     metrics, name = Metrics(broker), "kafka_server_brokertopicmetrics_bytes%s_total"
-    assert metrics(name % "out", topic=topic) == metrics(name % "in", topic=topic), "discarded reads do not count"
+    assert metrics(name % "out", topic=topic) == metrics(name % "in", topic=topic), (
+        "discarded reads do not count"
+    )
 
 
 def test_a_batch_above_the_burst_is_fetched_after_its_throttle_time(broker, topic):
@@ -204,6 +225,24 @@ def test_a_throttled_client_is_listed_explained_and_counted(broker, topic):
     assert json.loads(run(broker, "explain", f"{topic}-other", "-o", "json").stdout)["cause"] == "nothing"
 
 
+def test_a_throttled_consumer_is_explained_for_its_topic_and_group(broker, topic):
+    def explain(*args):
+        return json.loads(run(broker, "explain", *args, "-o", "json").stdout)
+
+    limit(broker, topic, {FETCH: 1000})
+    connect(broker).call("Produce", 12, write(topic, 100_000))
+    config = {"bootstrap.servers": broker.kafka, "client.id": topic, "group.id": topic}
+    with contextlib.closing(Consumer(config | {"auto.offset.reset": "earliest"})) as consumer:
+        consumer.subscribe([topic])
+
+        def is_throttled():
+            assert consumer.poll(0.2) is None
+            return explain("--group", topic)["cause"] == "client_throttled"
+
+        eventually("the member is throttled", is_throttled, 60)
+        assert f"exceeds {FETCH}=1000" in explain(topic)["text"]
+
+
 def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, broker, topic):
     limit(broker, topic, {MUTATION: 0.01})
     connect(broker).call("Metadata", 12, {"Topics": [{"Name": f"{topic}-auto"}]}, client=topic)
@@ -213,7 +252,12 @@ def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, b
     assert create(cluster.brokers[2], f"{topic}-second", 1, "another") == (0, 0)
 
 
-@covers("quota.window.num", "quota.window.size.seconds", "controller.quota.window.num", "controller.quota.window.size.seconds")
+@covers(
+    "quota.window.num",
+    "quota.window.size.seconds",
+    "controller.quota.window.num",
+    "controller.quota.window.size.seconds",
+)
 def test_quotas_survive_a_restart_and_the_windows_set_the_burst():
     with small_cluster({"metadata.log.max.record.bytes.between.snapshots": 1}) as c:
         (broker,), (controller,) = c.brokers.values(), c.controllers.values()
@@ -235,7 +279,12 @@ def test_quotas_survive_a_restart_and_the_windows_set_the_burst():
 
 def test_our_client_waits_out_throttle_times_beyond_its_request_timeout(broker, topic):
     limit(broker, topic, {PRODUCE: 10_000})
-    settings = [f"client.id={topic}", "request.timeout.ms=1000", "batch.size=1", "max.in.flight.requests.per.connection=1"]
+    settings = [
+        f"client.id={topic}",
+        "request.timeout.ms=1000",
+        "batch.size=1",
+        "max.in.flight.requests.per.connection=1",
+    ]
     started = time.monotonic()
     done = run(broker, "produce", topic, *(f"-X{it}" for it in settings), input=("v" * 25_000 + "\n") * 2)
     assert done.returncode == 0, done.stderr
@@ -259,9 +308,15 @@ def test_the_tool_reports_invalid_changes(cluster, args, message):
 
 
 def test_a_name_that_clients_could_not_decode_is_refused(cluster):
-    entry = {"Entity": [{"EntityType": "user", "EntityName": "u" * 40_000}], "Ops": [{"Key": FETCH, "Value": 1}]}
+    entry = {
+        "Entity": [{"EntityType": "user", "EntityName": "u" * 40_000}],
+        "Ops": [{"Key": FETCH, "Value": 1}],
+    }
     (result,) = clients.ask(cluster.brokers[1], "AlterClientQuotas", 1, {"Entries": [entry]})["Entries"]
-    assert (result["ErrorCode"], result["ErrorMessage"]) == (INVALID_REQUEST, "The user has 40000 bytes; the limit is 32767.")
+    assert (result["ErrorCode"], result["ErrorMessage"]) == (
+        INVALID_REQUEST,
+        "The user has 40000 bytes; the limit is 32767.",
+    )
 
 
 def test_only_a_hosted_replica_can_move_to_the_log_directory(cluster, broker, topic):

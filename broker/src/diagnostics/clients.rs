@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use minikafka_explain::{
-    BrokerClients, ClientActivity, ClientError, ClientIdentity, FailedWrites, Rates, Throttling,
+    BrokerClients, ClientActivity, ClientError, ClientIdentity, FailedWrites, Rates, ThrottledClient,
+    Throttling,
 };
 use minikafka_metadata::quota::{Quota, QuotaType};
 use minikafka_model::{BrokerId, ErrorCode, Mono};
@@ -140,17 +141,38 @@ impl Clients {
         found
     }
 
-    /// The producers of a topic that a quota throttles at present, with their client ids.
-    pub(crate) fn throttled_producers(&self, topic: &str) -> Vec<(String, Throttling)> {
+    /// The producers and consumers of a topic that a quota throttles at present.
+    pub(crate) fn throttled_on(&self, topic: &str) -> Vec<ThrottledClient> {
+        let mut found = self.throttled(|it, kind| match kind {
+            QuotaType::Produce => it.produces_to.contains(topic),
+            QuotaType::Fetch => it.consumes_from.contains(topic),
+            QuotaType::Request => it.produces_to.contains(topic) || it.consumes_from.contains(topic),
+            QuotaType::ControllerMutation => false,
+        });
+        found.truncate(MAX_ITEMS);
+        found
+    }
+
+    /// The consumers of any topic that a quota throttles at present.
+    pub(crate) fn throttled_consumers(&self) -> Vec<ThrottledClient> {
+        self.throttled(|it, kind| {
+            matches!(kind, QuotaType::Fetch | QuotaType::Request) && !it.consumes_from.is_empty()
+        })
+    }
+
+    fn throttled(&self, select: impl Fn(&ClientActivity, QuotaType) -> bool) -> Vec<ThrottledClient> {
         let (now, entries) = (self.clock.mono(), self.entries.lock());
         let throttled = entries.iter().filter_map(|(identity, entry)| {
             let state = entry.state.lock();
             let mut current = state.throttling(now, Duration::from_secs(WINDOW_SECONDS));
-            let (_, throttling) =
-                current.find(|(kind, _)| matches!(kind, QuotaType::Produce | QuotaType::Request))?;
-            state.activity.produces_to.contains(topic).then(|| (identity.client_id.clone(), throttling))
+            let (_, throttling) = current.find(|(kind, _)| select(&state.activity, *kind))?;
+            Some(ThrottledClient {
+                client_id: identity.client_id.clone(),
+                host: identity.host.clone(),
+                throttling,
+            })
         });
-        throttled.take(MAX_ITEMS).collect()
+        throttled.collect()
     }
 }
 

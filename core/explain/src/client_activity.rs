@@ -79,6 +79,15 @@ pub struct Throttling {
     pub ms_ago: u64,
 }
 
+/// A client that a quota throttles at present.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ThrottledClient {
+    pub client_id: String,
+    /// Its IP address.
+    pub host: String,
+    pub throttling: Throttling,
+}
+
 impl fmt::Display for Throttling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Throttling { quota, limit, entity, throttle_time_ms, .. } = self;

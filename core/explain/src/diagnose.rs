@@ -356,12 +356,14 @@ impl ClusterView<'_> {
         Some(Verdict::accepted(Cause::ClientWritesFail, None, text))
     }
 
-    /// Reports a real producer that the partition's leader throttles.
+    /// Reports a real client that the partition's leader throttles.
     fn throttled(&self) -> Option<Verdict> {
-        let all = &self.leading()?.0.throttled_producers;
-        let (client_id, throttling) = all.iter().min_by_key(|(_, it)| it.ms_ago)?;
+        let all = &self.leading()?.0.throttled_clients;
+        let client = all.iter().min_by_key(|it| it.throttling.ms_ago)?;
         let text = format!(
-            "Client {client_id:?} {throttling}. Replication is not the cause: another client's write to {} succeeds.",
+            "Client {:?} {}. Another client's write to {} succeeds.",
+            client.client_id,
+            client.throttling,
             self.at()
         );
         Some(Verdict::accepted(Cause::ClientThrottled, None, text))

@@ -73,7 +73,7 @@ pub enum Cause {
     DiskFull,
     /// The partition accepts writes, but those of a real client are rejected.
     ClientWritesFail,
-    /// The partition accepts writes, but a quota throttles a real producer of the topic.
+    /// The cluster is healthy, but a quota throttles a client of the topic or a member of the group.
     ClientThrottled,
 }
 

@@ -10,6 +10,7 @@ use minikafka_model::group::{
 use minikafka_model::{BrokerId, WallMs};
 use serde::{Deserialize, Serialize};
 
+use crate::client_activity::ThrottledClient;
 use crate::explanation::{Cause, Diagnosis, Outcome, Source};
 use crate::query::PartitionQuery;
 use crate::report::NodeReport;
@@ -48,6 +49,9 @@ pub struct CoordinatorDiagnostics {
     pub write_timeout_ms: u64,
     /// The state of the coordinator and the group.
     pub status: CoordinatorStatus,
+    /// The consumers of any group that a quota throttles on this broker.
+    #[serde(default)]
+    pub throttled_consumers: Vec<ThrottledClient>,
 }
 
 /// Returns the coordinator's write to the group's partition. [`diagnose_group`] needs the reports on it.
@@ -94,7 +98,10 @@ pub fn diagnose_group(
             },
             format!("{state} Its commits and rebalances are written to {at}. {}", verdict.text),
         ),
-        None => (cause, state),
+        None => match coordinator.and_then(|it| throttled_member(it.status.group.as_ref()?, coordinators)) {
+            Some(text) if cause == Cause::Nothing => (Cause::ClientThrottled, format!("{state} {text}")),
+            _ => (cause, state),
+        },
     };
     Diagnosis {
         cause,
@@ -136,6 +143,18 @@ fn coordinator_state(diagnostics: &CoordinatorDiagnostics, view: &ClusterView<'_
             (Cause::CoordinatorLoading, format!("{waits} again after an error: {reason}."))
         }
     }
+}
+
+/// A fetch names no group, so members are recognized by their client id and host.
+fn throttled_member(group: &GroupStatus, brokers: &[CoordinatorDiagnostics]) -> Option<String> {
+    let mut throttled =
+        brokers.iter().flat_map(|it| it.throttled_consumers.iter().map(|client| (it.broker, client)));
+    throttled.find_map(|(broker, client)| {
+        let found = group.members.iter().find(|it| {
+            it.client_id == client.client_id && it.client_host.trim_start_matches('/') == client.host
+        })?;
+        Some(format!("On broker {broker}, member {} {}.", member(found), client.throttling))
+    })
 }
 
 fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {

@@ -26,7 +26,7 @@ mod worst_partition;
 
 pub use client_activity::{
     BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, FailedWrites,
-    ListedClient, Rates, Throttling, merge_clients,
+    ListedClient, Rates, ThrottledClient, Throttling, merge_clients,
 };
 pub use diagnose::diagnose;
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};

@@ -5,7 +5,7 @@ use std::fmt;
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::client_activity::{FailedWrites, Throttling};
+use crate::client_activity::{FailedWrites, ThrottledClient};
 use crate::time::Elapsed;
 
 /// The result of querying one node.
@@ -90,9 +90,9 @@ pub struct BrokerDiagnostics {
     /// The writes of real clients to any partition of the topic that failed just now.
     #[serde(default)]
     pub failed_writes: Vec<FailedWrites>,
-    /// The producers of the topic that a quota throttles, with their client ids.
+    /// The producers and consumers of the topic that a quota throttles.
     #[serde(default)]
-    pub throttled_producers: Vec<(String, Throttling)>,
+    pub throttled_clients: Vec<ThrottledClient>,
     /// The topic that a write would create, if it is missing.
     #[serde(default)]
     pub auto_creation: Option<AutoCreation>,

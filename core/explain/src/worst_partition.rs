@@ -43,12 +43,13 @@ pub fn troubled_partitions(reports: &[NodeReport]) -> BTreeSet<i32> {
 pub fn severity(explanation: &Explanation) -> u8 {
     match (explanation.outcome, explanation.cause) {
         (Outcome::Accepted { .. }, Cause::Nothing) => 0,
-        (Outcome::Accepted { .. }, Cause::ClientWritesFail) => 2,
-        (Outcome::Accepted { .. }, _) => 1,
-        (Outcome::TimesOut, _) => 3,
-        (Outcome::Refused | Outcome::ConnectionClosed, _) => 4,
-        (Outcome::Unsent, Cause::NoLeader) => 6,
-        (Outcome::Unsent, _) => 5,
+        (Outcome::Accepted { .. }, Cause::ClientThrottled) => 1,
+        (Outcome::Accepted { .. }, Cause::ClientWritesFail) => 3,
+        (Outcome::Accepted { .. }, _) => 2,
+        (Outcome::TimesOut, _) => 4,
+        (Outcome::Refused | Outcome::ConnectionClosed, _) => 5,
+        (Outcome::Unsent, Cause::NoLeader) => 7,
+        (Outcome::Unsent, _) => 6,
     }
 }
 

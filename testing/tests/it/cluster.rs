@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, Record};
-use minikafka_testing::{ApiKey, ErrorCode, FaultKind, TestCluster, Then};
+use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, QuotaEntity, QuotaFilter, Record};
+use minikafka_testing::{ApiKey, ErrorCode, FaultKind, KafkaApi, TestCluster, Then};
 
 /// Longer than any timeout configured here.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,6 +74,30 @@ async fn a_write_with_a_lost_response_is_stored_once() {
         (error.kafka_code(), error.persisted()),
         (Some(ErrorCode::TopicAuthorizationFailed), Persisted::No)
     );
+}
+
+#[tokio::test]
+async fn kafka_api_names_old_apis_and_those_that_api_key_lacks() {
+    assert_eq!(ApiKey::from_code(48), None);
+    let cluster = TestCluster::start(1).await.expect("it starts");
+    let producer = producer(&cluster).await;
+    let refused = cluster.when(KafkaApi::Produce).call(1).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
+    assert_eq!(send(&producer, "v").await.expect("stored"), 0);
+
+    let lost = cluster.when(KafkaApi::DescribeClientQuotas).call(1).then(Then::LoseAnswer);
+    let (admin, user) = (cluster.client().build().expect("a client").admin(), QuotaEntity::user(Some("u")));
+    admin.alter_client_quotas(&user, &[("request_percentage", Some(2.5))], false).await.expect("set");
+    let described = async {
+        loop {
+            let mut quotas = admin.describe_client_quotas(&QuotaFilter::default()).await.expect("retried");
+            if let Some(values) = quotas.remove(&user) {
+                break values;
+            }
+        }
+    };
+    let values = tokio::time::timeout(TIMEOUT, described).await.expect("the broker applies it");
+    assert_eq!(values, [("request_percentage".to_owned(), 2.5)].into());
+    assert_eq!((refused.happened(), lost.happened()), (1, 1));
 }
 
 #[tokio::test]

@@ -21,7 +21,9 @@ def entry(entity: Pairs, ops: Pairs) -> Any:
 
 
 def alter(x: Ctx, *entries: Any, v: int = 1, validate: bool = False) -> Any:
-    results = x.b().call("AlterClientQuotas", v, {"Entries": list(entries), "ValidateOnly": validate})["Entries"]
+    results = x.b().call("AlterClientQuotas", v, {"Entries": list(entries), "ValidateOnly": validate})[
+        "Entries"
+    ]
     for result in results:
         result["Entity"].sort(key=str)
     return sorted(results, key=lambda it: str(it["Entity"]))
@@ -221,14 +223,21 @@ def _(x: Ctx) -> Any:
     body = x.fetch_body(topic, 2, part_bytes=90_000, sid=first["SessionId"], sepoch=1)
     second = connection.call("Fetch", 16, body, client=client)
     third = x.new().call("Fetch", 16, body | {"SessionEpoch": 2})
-    return [first["ThrottleTimeMs"], second, second["SessionId"] == first["SessionId"], len(third["Responses"])]
+    return [
+        first["ThrottleTimeMs"],
+        second,
+        second["SessionId"] == first["SessionId"],
+        len(third["Responses"]),
+    ]
 
 
 @case("quotas.request", "any request is throttled, for one window at most")
 def _(x: Ctx) -> Any:
     client, connection = limited(x, REQUEST, 1e-6), x.new()
     calls = [("Metadata", 12, {"Topics": []}), ("ApiVersions", 2, {}), ("ListGroups", 3, {})]
-    return [until_throttled(lambda it=it: connection.call(*it, client=client))["ThrottleTimeMs"] for it in calls]
+    return [
+        until_throttled(lambda it=it: connection.call(*it, client=client))["ThrottleTimeMs"] for it in calls
+    ]
 
 
 def mutate(x: Ctx, client: str, api: str, v: int, body: Any) -> Any:
@@ -278,7 +287,10 @@ for version in (1, 2):
         own = x.b().call("DescribeLogDirs", 4, {"Topics": []})["Results"][0]["LogDir"]
         moves = [(own, topic.name, [0]), (own, topic.name, [7]), (own, x.name(), [0]), (own, topic.name, [])]
         moves += [(path, topic.name, [0]) for path in ("/missing", "any", "")]
-        bodies = [{"Dirs": [{"Path": path, "Topics": [{"Name": name, "Partitions": it}]}]} for path, name, it in moves]
+        bodies = [
+            {"Dirs": [{"Path": path, "Topics": [{"Name": name, "Partitions": it}]}]}
+            for path, name, it in moves
+        ]
         return [x.b().call("AlterReplicaLogDirs", v, body)["Results"] for body in bodies]
 
 

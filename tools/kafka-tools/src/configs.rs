@@ -134,10 +134,11 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
             }
             match (selection.kinds[0], selection.names.first().copied().unwrap_or_default()) {
                 (kind, "") => {
-                    out(format_args!("Completed updating default config for {kind} in the cluster."))
+                    out(format_args!("Completed updating default config for {kind} in the cluster."));
                 }
                 (kind, name) => {
-                    out(format_args!("Completed updating config for {} {name}.", kind.trim_end_matches('s')))
+                    let kind = kind.trim_end_matches('s');
+                    out(format_args!("Completed updating config for {kind} {name}."));
                 }
             }
             Ok(())

@@ -126,13 +126,13 @@ impl ParsedOptions {
         number(text).map(Some).ok_or_else(|| cannot_parse(text, name))
     }
 
-    /// The table of options, as `--help` prints it.
     /// Returns the values of several options in the order of the command line. A flag has the empty value.
     pub(crate) fn values_in_order(&self, names: &[&str]) -> Vec<&str> {
         let given = self.found.iter().filter(|(found, _)| names.contains(found));
         given.map(|(_, value)| value.as_deref().unwrap_or_default()).collect()
     }
 
+    /// The table of options, as `--help` prints it.
     pub(crate) fn table(&self) -> String {
         table(self.table)
     }

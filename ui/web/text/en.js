@@ -214,7 +214,7 @@ export const en = {
   "cause.follower_silent": "A follower in the ISR does not respond.",
   "cause.link_cut": "A follower in the ISR cannot reach the leader.",
   "cause.client_writes_fail": "The writes of a real client are rejected.",
-  "cause.client_throttled": "A quota throttles a producer.",
+  "cause.client_throttled": "A quota throttles a client.",
   "cause.disk_full": "A node has no disk space or file descriptors left.",
   "cause.follower_disk_slow": "A follower in the ISR has a slow disk.",
   "cause.follower_slow": "A follower in the ISR does not keep up.",

@@ -211,7 +211,7 @@ export const zh = {
   "cause.follower_silent": "ISR 中有 follower 无响应。",
   "cause.link_cut": "ISR 中有 follower 与 leader 的链路中断。",
   "cause.client_writes_fail": "真实客户端的写入被拒绝。",
-  "cause.client_throttled": "有生产者因配额被限流。",
+  "cause.client_throttled": "有客户端因配额被限流。",
   "cause.disk_full": "有节点的磁盘空间或文件描述符已耗尽。",
   "cause.follower_disk_slow": "ISR 中有 follower 磁盘缓慢。",
   "cause.follower_slow": "ISR 中有 follower 跟不上。",

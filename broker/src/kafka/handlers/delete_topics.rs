@@ -45,7 +45,8 @@ pub(crate) async fn handle(
     DeleteTopicsResponse { responses, throttle_time_ms }
 }
 
-/// Deletes the topics, and returns the results and the throttle time. `image` is the metadata from before the request.
+/// Deletes the topics, and returns the results and the throttle time. `image` is the metadata from before
+/// the request.
 ///
 /// Later attempts name each known topic by its id, which spares a topic that was created again after the
 /// first attempt took effect. To them, a known topic that is gone counts as deleted.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use minikafka_metadata::quota::QuotaType;
 use minikafka_wire::{ApiKey, Frame};
 
-use super::throttler::{Throttler, millis};
+use super::throttler::Throttler;
 use crate::kafka::handlers::produce::Begun;
 use crate::kafka::offload::Offload;
 use crate::kafka::reply::{CloseReason, Reply};
@@ -21,20 +21,18 @@ pub(in crate::kafka) fn metered(
 ) -> Result<Begun, CloseReason> {
     let started = Instant::now();
     let begun = handle()?;
-    let throttle_time = if api == ApiKey::Produce {
-        throttler.charge(QuotaType::Produce, size as f64)
-    } else {
-        Duration::ZERO
-    };
+    let produce_ms =
+        if api == ApiKey::Produce { throttler.charge(QuotaType::Produce, size as f64) } else { 0 };
+    throttler.throttle(QuotaType::Produce, produce_ms);
     let reply = match begun {
-        Begun::Produce(_) if throttle_time.is_zero() && throttler.quota(QuotaType::Request).is_none() => {
+        Begun::Produce(_) if produce_ms == 0 && throttler.quota(QuotaType::Request).is_none() => {
             return Ok(begun);
         }
         // Deferred, because the requests that the connection has gathered must append first.
         Begun::Produce(appends) => Reply::Deferred(Box::pin(async move { appends.start(&offload) })),
         Begun::Reply(reply) => reply,
     };
-    Ok(Meter { throttler, api, busy: started.elapsed(), throttle_time }.follow(reply).into())
+    Ok(Meter { throttler, api, busy: started.elapsed(), produce_ms }.follow(reply).into())
 }
 
 struct Meter {
@@ -42,7 +40,8 @@ struct Meter {
     api: ApiKey,
     /// The time spent on the request, without its waits.
     busy: Duration,
-    throttle_time: Duration,
+    /// The throttle time for `producer_byte_rate`.
+    produce_ms: i32,
 }
 
 impl Meter {
@@ -74,7 +73,7 @@ impl Meter {
 
     fn finish(self, mut frame: Frame) -> Frame {
         // Only the handler knows the size of a fetch, and only the controller knows the mutations.
-        let stated = Duration::from_millis(u64::try_from(frame.throttle_time_ms()).unwrap_or(0));
+        let stated = frame.throttle_time_ms();
         let kind = match self.api {
             ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => {
                 QuotaType::ControllerMutation
@@ -83,9 +82,10 @@ impl Meter {
         };
         self.throttler.throttle(kind, stated);
         let for_time = self.throttler.charge(QuotaType::Request, self.busy.as_secs_f64() * 100.0);
-        let longest = for_time.max(self.throttle_time);
+        self.throttler.throttle(QuotaType::Request, for_time);
+        let longest = for_time.max(self.produce_ms);
         if longest > stated {
-            frame.set_throttle_time_ms(millis(longest));
+            frame.set_throttle_time_ms(longest);
         }
         frame
     }

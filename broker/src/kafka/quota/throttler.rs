@@ -23,7 +23,7 @@ pub(crate) struct Throttler {
     activity: Activity,
 }
 
-pub(super) fn millis(time: Duration) -> i32 {
+fn millis(time: Duration) -> i32 {
     i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
 }
 
@@ -73,17 +73,17 @@ impl Throttler {
         self.manager.with_bucket(quota, |bucket| bucket.try_charge(bytes as f64)).map_err(millis)
     }
 
-    /// Charges for work that is done, mutes the connection if necessary, and returns the throttle time.
-    pub(super) fn charge(&self, kind: QuotaType, amount: f64) -> Duration {
-        let Some(quota) = self.quota(kind) else { return Duration::ZERO };
+    /// Charges for work that is done, and returns the `throttle_time_ms`. A handler that charges fetched bytes
+    /// states it in its response, which mutes the connection.
+    pub(crate) fn charge(&self, kind: QuotaType, amount: f64) -> i32 {
+        let Some(quota) = self.quota(kind) else { return 0 };
         let time = self.manager.with_bucket(quota, |bucket| bucket.charge(amount));
-        let time = if kind == QuotaType::Request { time.min(self.manager.window) } else { time };
-        self.throttle(kind, time);
-        time
+        millis(if kind == QuotaType::Request { time.min(self.manager.window) } else { time })
     }
 
     /// Mutes the connection, and records why.
-    pub(super) fn throttle(&self, kind: QuotaType, time: Duration) {
+    pub(super) fn throttle(&self, kind: QuotaType, throttle_time_ms: i32) {
+        let time = Duration::from_millis(u64::try_from(throttle_time_ms).unwrap_or(0));
         let Some(quota) = self.quota(kind).filter(|_| !time.is_zero()) else { return };
         let until = self.manager.clock.mono().after(time.min(self.manager.max_mute));
         self.muted_until.fetch_max(until.0, Ordering::Relaxed);

@@ -70,7 +70,7 @@ impl Cluster {
             shortage: None,
             blocked_repairs: Vec::new(),
             failed_writes: Vec::new(),
-            throttled_producers: Vec::new(),
+            throttled_clients: Vec::new(),
             auto_creation: None,
             troubled_partitions: Vec::new(),
             id: BrokerId(id),

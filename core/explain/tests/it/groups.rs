@@ -1,6 +1,6 @@
 //! Diagnoses of a group of two members whose coordinator is broker 1.
 
-use minikafka_explain::{Cause, CoordinatorDiagnostics, Query, diagnose_group};
+use minikafka_explain::{Cause, CoordinatorDiagnostics, Query, ThrottledClient, diagnose_group};
 use minikafka_model::group::{
     CoordinatorState, CoordinatorStatus, GroupState, GroupStatus, GroupType, MemberStatus, Rebalance,
     RebalanceCause, Wait, WaitKind,
@@ -53,11 +53,32 @@ fn check(
 ) {
     let partition = (!cluster.partition.replicas.is_empty()).then_some(PartitionIndex(7));
     let status = CoordinatorStatus { partition, state, group };
-    let diagnostics =
-        CoordinatorDiagnostics { broker: BrokerId(1), now: WallMs(100), write_timeout_ms: 5000, status };
-    let diagnosis = diagnose_group("g", &[diagnostics], &cluster.reports());
+    let diagnosis = diagnose_group("g", &[diagnostics(1, status)], &cluster.reports());
     assert_eq!(diagnosis.cause, cause, "{}", diagnosis.text);
     has(&diagnosis.text, parts);
+}
+
+fn diagnostics(broker: i32, status: CoordinatorStatus) -> CoordinatorDiagnostics {
+    let (broker, now) = (BrokerId(broker), WallMs(100));
+    CoordinatorDiagnostics { broker, now, write_timeout_ms: 5000, status, throttled_consumers: Vec::new() }
+}
+
+#[test]
+fn a_member_that_any_broker_throttles_is_the_cause_only_in_a_stable_group() {
+    let diagnose = |waits, client_id: &str, host: &str| {
+        let status = |state, group| CoordinatorStatus { partition: Some(PartitionIndex(7)), state, group };
+        let mut other = diagnostics(2, status(CoordinatorState::NotCoordinator, None));
+        let (client_id, host) = (client_id.to_owned(), host.to_owned());
+        other.throttled_consumers.push(ThrottledClient { client_id, host, ..Default::default() });
+        let brokers = [diagnostics(1, status(ACTIVE, Some(group(waits)))), other];
+        diagnose_group("g", &brokers, &Cluster::healthy().reports())
+    };
+    let throttled = diagnose(&[], "b", "10.0.0.7");
+    assert_eq!(throttled.cause, Cause::ClientThrottled);
+    has(&throttled.text, &["On broker 2, member b-1 (client b at 10.0.0.7) exceeds"]);
+    assert_eq!(diagnose(&[], "b", "10.0.0.8").cause, Cause::Nothing);
+    assert_eq!(diagnose(&[], "c", "10.0.0.7").cause, Cause::Nothing);
+    assert_eq!(diagnose(&[(WaitKind::Sync, Some("a-1"))], "b", "10.0.0.7").cause, Cause::WaitingForSync);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! The checks of the produce path and their order.
 
-use minikafka_explain::{Acks, Cause, Outcome, PartitionQuery, ReplicaDiagnostics, Role};
+use minikafka_explain::{
+    Acks, Cause, Outcome, PartitionQuery, ReplicaDiagnostics, Role, ThrottledClient, severity,
+};
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 
 use crate::cluster::{Cluster, has, replica};
@@ -15,6 +17,19 @@ fn a_healthy_cluster_takes_the_write() {
     let result = alone.diagnose();
     assert_eq!(result.cause, Cause::Nothing, "a lost majority alone stops no write");
     has(&result.text, &["1 of 3 controllers are reachable", "cannot be removed"]);
+}
+
+#[test]
+fn a_throttled_client_hides_no_problem_of_this_or_another_partition() {
+    let mut cluster = Cluster::healthy();
+    let healthy = cluster.diagnose();
+    cluster.brokers[0].throttled_clients.push(ThrottledClient::default());
+    let throttled = cluster.diagnose();
+    cluster.third_stops(700);
+    cluster.brokers.truncate(2);
+    let slow = cluster.diagnose();
+    assert_eq!((throttled.cause, slow.cause), (Cause::ClientThrottled, Cause::FollowerSilent));
+    assert!(severity(&healthy) < severity(&throttled) && severity(&throttled) < severity(&slow));
 }
 
 #[test]
