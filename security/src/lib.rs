@@ -1,12 +1,14 @@
 //! TLS and SASL for nodes and clients, configured with Kafka's keys.
 //!
-//! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the PLAIN and SCRAM
-//! exchanges without I/O. [`config_provider`] fetches secrets from variables and files.
+//! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the SASL exchanges
+//! without I/O. [`oauth`] obtains and validates the tokens of OAUTHBEARER. [`config_provider`] fetches secrets
+//! from variables and files.
 //! All cryptographic primitives come from `ring` and RustCrypto.
 
 pub mod config_provider;
 mod error;
 mod java_pattern;
+pub mod oauth;
 mod pending;
 pub mod sasl;
 mod secret;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use futures::future::join_all;
 use minikafka_node::{Shutdown, block_on_threads};
 use tokio::sync::watch;
 
@@ -67,6 +68,8 @@ async fn open_listeners(
     listener_state: watch::Sender<ListenerState>,
     stop: Shutdown,
 ) {
+    // A client treats a refused token as fatal, so the keys come before the first connection.
+    join_all(bound.iter().filter_map(|(_, security)| security.as_ref()).map(ListenerSecurity::start)).await;
     if metadata_ready.wait_for(|ready| *ready).await.is_err() {
         // The controller link stopped first.
         return;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_model::config::{Resolved, SecurityProtocol, misspelled_key};
+use minikafka_model::scram::ScramMechanism;
+use minikafka_security::oauth::TokenRetriever;
 use minikafka_security::rustls;
 use minikafka_security::sasl::{JaasFile, LoginModule, Mechanism};
 use minikafka_security::tls::TlsSettings;
@@ -13,11 +15,28 @@ use minikafka_security::{Secret, SetupError};
 const PROTOCOL: &str = "security.protocol";
 const JAAS: &str = "sasl.jaas.config";
 const MECHANISM: &str = "sasl.mechanism";
+const HANDLER: &str = "sasl.login.callback.handler.class";
+const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
+const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
+const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
+const TOKEN_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// The supported keys of the Java client and of librdkafka.
 const SECURITY_KEYS: &[&str] = &[
+    "https.ca.location",
     JAAS,
+    HANDLER,
+    "sasl.login.connect.timeout.ms",
+    "sasl.login.read.timeout.ms",
     MECHANISM,
+    CLIENT_ID,
+    CLIENT_SECRET,
+    "sasl.oauthbearer.extensions",
+    "sasl.oauthbearer.header.urlencode",
+    RETRIEVER,
+    "sasl.oauthbearer.method",
+    "sasl.oauthbearer.scope",
+    TOKEN_ENDPOINT,
     "sasl.password",
     "sasl.username",
     PROTOCOL,
@@ -42,8 +61,6 @@ const SECURITY_KEYS: &[&str] = &[
 /// The beginnings of keys that only concern other mechanisms or the internals of Java's TLS.
 const UNUSED: &[&str] = &[
     "sasl.kerberos.",
-    "sasl.login.connect.",
-    "sasl.login.read.",
     "sasl.login.refresh.",
     "sasl.login.retry.",
     "sasl.oauthbearer.",
@@ -54,9 +71,31 @@ const UNUSED: &[&str] = &[
     "ssl.trustmanager.algorithm",
 ];
 
+/// Kafka's classes whose work is built in, by the ends of their names. A program may shade their package.
+const OAUTH_CLASSES: &[(&str, &[&str])] = &[
+    (
+        HANDLER,
+        &[
+            "oauthbearer.OAuthBearerLoginCallbackHandler",
+            "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+            "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+        ],
+    ),
+    (
+        RETRIEVER,
+        &[
+            "oauthbearer.DefaultJwtRetriever",
+            "oauthbearer.ClientCredentialsJwtRetriever",
+            "oauthbearer.FileJwtRetriever",
+        ],
+    ),
+];
+
 /// librdkafka's names for keys of the Java client.
 const ALIASES: &[(&str, &str)] = &[
     ("sasl.mechanisms", MECHANISM),
+    ("sasl.oauthbearer.client.id", CLIENT_ID),
+    ("sasl.oauthbearer.client.secret", CLIENT_SECRET),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.ca.pem", "ssl.truststore.certificates"),
     ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
@@ -77,10 +116,10 @@ const NEED_PROTOCOL: &[&str] = &[
 
 /// What a client authenticates with.
 #[derive(Debug)]
-pub(crate) struct Login {
-    pub(crate) mechanism: Mechanism,
-    pub(crate) user: String,
-    pub(crate) password: Secret,
+pub(crate) enum Login {
+    Plain { user: String, password: Secret },
+    Scram { mechanism: ScramMechanism, user: String, password: Secret },
+    OAuthBearer(Box<TokenRetriever>),
 }
 
 /// The loaded settings. The default is plaintext.
@@ -179,11 +218,17 @@ impl SecuritySettings {
     }
 
     fn login(&self) -> Result<Login, SetupError> {
-        let missing = || SetupError::missing(MECHANISM, "set it to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512");
+        let missing =
+            || SetupError::missing(MECHANISM, "set it to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER");
         let mechanism = Mechanism::parse(MECHANISM, self.text(MECHANISM).ok_or_else(missing)?)?;
+        self.check_classes(mechanism)?;
+        let (class, own_key) = match mechanism {
+            Mechanism::Plain => ("PlainLoginModule", "sasl.username"),
+            Mechanism::Scram(_) => ("ScramLoginModule", "sasl.username"),
+            Mechanism::OAuthBearer => ("OAuthBearerLoginModule", CLIENT_ID),
+        };
         let file = JaasFile::from_environment(&|name| std::env::var(name).ok());
-        let file = file.filter(|_| self.text(JAAS).or(self.text("sasl.username")).is_none());
-        let class = if mechanism == Mechanism::Plain { "PlainLoginModule" } else { "ScramLoginModule" };
+        let file = file.filter(|_| self.text(JAAS).or(self.text(own_key)).is_none());
         let from_file = file.map(|it| {
             it.module(&["KafkaClient"], class).or_else(|_| it.module(&["KafkaClient"], "LoginModule"))
         });
@@ -205,6 +250,30 @@ impl SecuritySettings {
             let value = self.text(&key).or_else(|| module.as_ref()?.option(option).map(Secret::expose));
             value.ok_or_else(|| SetupError::missing(key, format!("set it, or the {option} option of {JAAS}")))
         };
-        Ok(Login { mechanism, user: get("username")?.to_owned(), password: Secret::new(get("password")?) })
+        let (user, password) = (get("username").map(str::to_owned), get("password").map(Secret::new));
+        Ok(match mechanism {
+            Mechanism::Plain => Login::Plain { user: user?, password: password? },
+            Mechanism::Scram(mechanism) => Login::Scram { mechanism, user: user?, password: password? },
+            Mechanism::OAuthBearer => {
+                Login::OAuthBearer(Box::new(TokenRetriever::load(&|key| self.text(key), module.as_ref())?))
+            }
+        })
+    }
+
+    /// Fails if the settings rely on a Java plugin for the credentials.
+    fn check_classes(&self, mechanism: Mechanism) -> Result<(), SetupError> {
+        for (key, classes) in OAUTH_CLASSES {
+            let Some(class) = self.text(key).map(str::trim) else { continue };
+            let is_supported = match mechanism {
+                Mechanism::OAuthBearer => classes.iter().any(|end| class.ends_with(end)),
+                _ => *key == RETRIEVER,
+            };
+            if !is_supported {
+                let problem =
+                    format!("this security setting is not supported with the class {class:?}; remove it");
+                return Err(SetupError::invalid(key, problem));
+            }
+        }
+        Ok(())
     }
 }

@@ -353,7 +353,8 @@ async fn write_all(
         while queue.recv_many(&mut burst, WRITE_BURST).await > 0 {
             shared.throttle.over_for(Duration::ZERO).await;
             if let Some((_, login)) = renewal.take_if(|(due, _)| *due <= Instant::now()) {
-                let due = sasl::log_in(&mut writer, &login).await.map_err(io::Error::other)?;
+                let credential = sasl::credential(&login).await.map_err(io::Error::other)?;
+                let due = sasl::log_in(&mut writer, &login, &credential).await.map_err(io::Error::other)?;
                 renewal = due.map(|due| (due, login));
             }
             writer.write(burst.drain(..)).await?;

@@ -4,15 +4,15 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_security::{HandshakeError, Stream, tls};
+use minikafka_security::{HandshakeError, Secret, Stream, tls};
 use minikafka_wire::Frame;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::sasl::{LoginError, RoundTrip, log_in};
+use super::sasl::{LoginError, RoundTrip, credential, log_in};
 use super::socket;
-use crate::config::{Address, Security};
+use crate::config::{Address, Login, Security};
 use crate::error::Error;
 
 const MAX_SASL_RESPONSE_BYTES: u32 = 64 << 10;
@@ -45,13 +45,34 @@ impl Connector {
         address: &Address,
         limit: Duration,
     ) -> Result<(Stream, Option<Instant>), Error> {
+        let login = match self.0.login.as_deref() {
+            Some(login) => match credential(login).await {
+                Ok(credential) => Some((login, credential)),
+                Err(error) if error.0.is_retriable() => return Err(unreachable(address, error.to_string())),
+                Err(error) => {
+                    return Err(Error::Authentication {
+                        address: address.clone(),
+                        reason: error.to_string(),
+                        code: None,
+                    });
+                }
+            },
+            None => None,
+        };
         let tcp = socket::open(address, limit).await.map_err(|reason| unreachable(address, reason))?;
-        tokio::time::timeout(limit, Box::pin(self.handshake(address, tcp))).await.unwrap_or_else(|_| {
-            Err(unreachable(address, format!("no TLS or SASL handshake within {} ms", limit.as_millis())))
-        })
+        tokio::time::timeout(limit, Box::pin(self.handshake(address, tcp, login))).await.unwrap_or_else(
+            |_| {
+                Err(unreachable(address, format!("no TLS or SASL handshake within {} ms", limit.as_millis())))
+            },
+        )
     }
 
-    async fn handshake(&self, address: &Address, tcp: TcpStream) -> Result<(Stream, Option<Instant>), Error> {
+    async fn handshake(
+        &self,
+        address: &Address,
+        tcp: TcpStream,
+        login: Option<(&Login, Secret)>,
+    ) -> Result<(Stream, Option<Instant>), Error> {
         let rejected = |reason, code| Error::Authentication { address: address.clone(), reason, code };
         let mut stream = match self.0.tls.clone() {
             Some(config) => tls::connect(config, &address.host, tcp).await.map_err(|error| match error {
@@ -60,8 +81,8 @@ impl Connector {
             })?,
             None => Stream::Plain(tcp),
         };
-        let Some(login) = &self.0.login else { return Ok((stream, None)) };
-        match log_in(&mut stream, login).await {
+        let Some((login, credential)) = login else { return Ok((stream, None)) };
+        match log_in(&mut stream, login, &credential).await {
             Ok(renew_at) => Ok((stream, renew_at)),
             Err(LoginError::Refused(error)) => Err(rejected(error.to_string(), Some(error.code))),
             Err(LoginError::Exchange(error)) => Err(rejected(error.to_string(), None)),

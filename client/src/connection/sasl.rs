@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
-use minikafka_security::sasl::{Mechanism, SaslError, plain, scram};
+use minikafka_security::Secret;
+use minikafka_security::oauth::EndpointError;
+use minikafka_security::sasl::{Mechanism, SaslError, oauthbearer, plain, scram};
 use minikafka_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use minikafka_wire::sasl_handshake::SaslHandshakeRequest;
 use minikafka_wire::{Frame, Request, decode_response, encode_request};
@@ -33,12 +35,32 @@ pub(super) enum LoginError {
     Io(#[from] io::Error),
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("cannot get an OAuth token from {0}")]
+pub(super) struct NoToken(#[from] pub(super) EndpointError);
+
+/// Returns what proves the client's identity now: its password, or a message with a current token.
+///
+/// It precedes [`log_in`], because a token endpoint may take longer than a broker waits.
+pub(super) async fn credential(login: &Login) -> Result<Secret, NoToken> {
+    match login {
+        Login::Plain { password, .. } | Login::Scram { password, .. } => Ok(password.clone()),
+        Login::OAuthBearer(tokens) => Ok(Box::pin(tokens.initial_response()).await?),
+    }
+}
+
 /// Authenticates, and returns when to do so again if the broker limits the session.
 pub(super) async fn log_in(
     channel: &mut impl RoundTrip,
     login: &Login,
+    credential: &Secret,
 ) -> Result<Option<Instant>, LoginError> {
-    let (started, name) = (Instant::now(), login.mechanism.name());
+    let mechanism = match login {
+        Login::Plain { .. } => Mechanism::Plain,
+        Login::Scram { mechanism, .. } => Mechanism::Scram(*mechanism),
+        Login::OAuthBearer(_) => Mechanism::OAuthBearer,
+    };
+    let (started, name) = (Instant::now(), mechanism.name());
     let response = call(channel, SaslHandshakeRequest { mechanism: name.to_owned() }).await?;
     let message = if response.error_code == ErrorCode::IllegalSaslState.code() {
         "protocol mismatch: the listener does not use SASL; check security.protocol".to_owned()
@@ -46,15 +68,25 @@ pub(super) async fn log_in(
         format!("sasl.mechanism is {name}, but the listener enables {}", response.mechanisms.join(", "))
     };
     BrokerError::check(response.error_code, Some(message)).map_err(LoginError::Refused)?;
-    let last = match login.mechanism {
-        Mechanism::Plain => send_token(channel, plain::token(&login.user, &login.password)).await?,
-        Mechanism::Scram(mechanism) => {
-            let client = scram::Client::new(mechanism, &login.user);
+    let last = match login {
+        Login::Plain { user, .. } => send_token(channel, plain::token(user, credential)).await?,
+        Login::Scram { mechanism, user, .. } => {
+            let client = scram::Client::new(*mechanism, user);
             let challenge = send_token(channel, client.first()).await?;
-            let (proof, signature) = client.prove(&challenge.auth_bytes, &login.password)?;
+            let (proof, signature) = client.prove(&challenge.auth_bytes, credential)?;
             let last = send_token(channel, proof).await?;
             signature.verify(&last.auth_bytes)?;
             last
+        }
+        Login::OAuthBearer(tokens) => {
+            let response = send_token(channel, credential.expose().to_owned()).await?;
+            if !response.auth_bytes.is_empty() {
+                // The challenge is an error, which the broker repeats after this acknowledgement.
+                tokens.expire().await;
+                send_token(channel, oauthbearer::SEPARATOR.to_owned()).await?;
+                return Err(SaslError::Malformed.into());
+            }
+            response
         }
     };
     let lifetime = u64::try_from(last.session_lifetime_ms).ok().filter(|millis| *millis > 0);

@@ -1,5 +1,7 @@
 //! Failures of a SASL exchange.
 
+use crate::oauth::TokenError;
+
 /// Why an exchange failed. The message is for the local log, and never quotes a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -25,4 +27,7 @@ pub enum SaslError {
     /// The server did not prove that it has the user's credential.
     #[error("the server's SCRAM signature is wrong")]
     ServerSignature,
+    /// The client's bearer token is invalid.
+    #[error("its OAuth token {0}")]
+    Token(#[from] TokenError),
 }

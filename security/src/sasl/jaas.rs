@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use crate::error::SetupError;
 use crate::secret::Secret;
 
-const MODULES: [&str; 2] = [
+const MODULES: [&str; 3] = [
     "org.apache.kafka.common.security.plain.PlainLoginModule",
     "org.apache.kafka.common.security.scram.ScramLoginModule",
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
 ];
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
-/// The options of a PlainLoginModule or ScramLoginModule.
+/// The options of a PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule.
 #[derive(Debug, Clone)]
 pub struct LoginModule(BTreeMap<String, Secret>);
 
@@ -64,6 +65,11 @@ impl LoginModule {
     /// Returns an option such as `username`.
     pub fn option(&self, name: &str) -> Option<&Secret> {
         self.0.get(name)
+    }
+
+    /// Returns the options whose names start with `prefix`, without it.
+    pub fn options<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.expose())))
     }
 
     /// Returns the password of each `user_NAME` option by name.

@@ -10,6 +10,8 @@ pub enum Mechanism {
     Plain,
     /// RFC 5802.
     Scram(ScramMechanism),
+    /// RFC 7628.
+    OAuthBearer,
 }
 
 impl Mechanism {
@@ -18,7 +20,12 @@ impl Mechanism {
     /// # Errors
     /// The mechanism is not supported.
     pub fn parse(key: &str, name: &str) -> Result<Mechanism, SetupError> {
-        let all = [Self::Plain, Self::Scram(ScramMechanism::Sha256), Self::Scram(ScramMechanism::Sha512)];
+        let all = [
+            Self::Plain,
+            Self::Scram(ScramMechanism::Sha256),
+            Self::Scram(ScramMechanism::Sha512),
+            Self::OAuthBearer,
+        ];
         all.into_iter().find(|mechanism| mechanism.name().eq_ignore_ascii_case(name)).ok_or_else(|| {
             let names = all.map(Mechanism::name).join(", ");
             SetupError::invalid(key, format!("{name:?} is not supported; choose from {names}"))
@@ -30,6 +37,7 @@ impl Mechanism {
         match self {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(scram) => scram.name(),
+            Mechanism::OAuthBearer => "OAUTHBEARER",
         }
     }
 }

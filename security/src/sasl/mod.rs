@@ -4,6 +4,7 @@ mod error;
 mod jaas;
 mod jaas_file;
 mod mechanism;
+pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
 

@@ -11,6 +11,7 @@ mod trust;
 mod verifier;
 mod version1;
 
+pub(crate) use certificate::date;
 pub use certificate::subject;
 pub use handshake::{HandshakeError, accept, connect, is_tls_record};
 pub use listener::ListenerTls;

@@ -61,6 +61,9 @@ pub(in crate::kafka) async fn serve_secured(
     let peer = client.address.ip();
     let handshake = Box::pin(authenticate(security, session.as_mut(), tcp, client, apis));
     let result = security.pending.run(peer, handshake).await;
+    if let Some(refusal) = session.as_mut().and_then(SaslSession::take_refusal) {
+        return unauthenticated(client, &refusal).into();
+    }
     let (stream, ahead) = match result.unwrap_or_else(|abandoned| Err(abandoned.into())) {
         Ok(authenticated) => authenticated,
         // A health check that only connects is not worth a warning.
@@ -73,7 +76,9 @@ pub(in crate::kafka) async fn serve_secured(
     };
     let stream = IdleTimeout::new(stream, apis.settings.connection_idle);
     let handler = Authenticated { apis, session: session.map(Mutex::new) };
-    serve(stream, &ahead, apis.settings.request_max_bytes, client, &handler).await
+    let end = serve(stream, &ahead, apis.settings.request_max_bytes, client, &handler).await;
+    let refusal = handler.session.and_then(|session| session.into_inner().take_refusal());
+    refusal.map_or(end, |refusal| unauthenticated(client, &refusal).into())
 }
 
 fn unauthenticated(client: &Client, error: &dyn std::error::Error) -> CloseReason {
@@ -167,7 +172,12 @@ impl RequestHandler for Authenticated<'_> {
         };
         match session.receive(frame).map_err(|error| unauthenticated(client, &error))? {
             Step::Dispatch(frame) => self.apis.begin(client, frame),
-            Step::Respond(response) => Ok(Reply::Now(response).into()),
+            Step::Respond(response) => {
+                if session.is_authenticated() {
+                    tracing::debug!("{client} authenticated again as {:?}", client.principal);
+                }
+                Ok(Reply::Now(response).into())
+            }
             // Re-authentication requires SaslHandshake v1.
             Step::BareToken(_) => Err(unauthenticated(client, &SessionError::Malformed)),
             Step::Reject(response, error) => {

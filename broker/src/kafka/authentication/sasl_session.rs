@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use minikafka_model::ErrorCode;
+use minikafka_security::oauth::TokenError;
 use minikafka_security::sasl::{Mechanism, SaslError, scram};
 use minikafka_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use minikafka_wire::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -29,6 +30,8 @@ pub(super) enum SessionError {
     IdentityChanged,
     #[error("its SASL session has expired (connections.max.reauth.ms)")]
     Expired,
+    #[error("its OAuth token or SASL session has expired, and it has not authenticated again (KIP-368)")]
+    TokenExpired,
     #[error(transparent)]
     Closed(#[from] CloseReason),
 }
@@ -47,7 +50,7 @@ pub(super) enum Step {
 enum State {
     Start,
     Exchanging(Box<Exchange>),
-    Authenticated { expires: Option<Instant> },
+    Authenticated { lifetime: Option<Duration>, expires: Option<Instant> },
     Failed,
 }
 
@@ -64,11 +67,13 @@ pub(super) struct SaslSession<'a> {
     state: State,
     /// Set by the first authentication. A re-authentication (KIP-368) must arrive at the same.
     identity: Option<(String, Mechanism)>,
+    /// Why an OAuth token was refused. The client gets a challenge first, and the error after its reply.
+    refusal: Option<Box<TokenError>>,
 }
 
 impl<'a> SaslSession<'a> {
     pub(super) fn new(settings: &'a SaslSettings, metadata: &'a MetadataCache) -> SaslSession<'a> {
-        SaslSession { settings, metadata, state: State::Start, identity: None }
+        SaslSession { settings, metadata, state: State::Start, identity: None, refusal: None }
     }
 
     /// The user, once the first authentication has succeeded.
@@ -76,13 +81,26 @@ impl<'a> SaslSession<'a> {
         self.identity.as_ref().map(|(user, _)| user.as_str())
     }
 
+    /// False during an exchange, and after a failed one.
+    pub(super) fn is_authenticated(&self) -> bool {
+        matches!(self.state, State::Authenticated { .. })
+    }
+
+    /// The refusal of a token whose client has not replied to the challenge. Some clients just disconnect.
+    pub(super) fn take_refusal(&mut self) -> Option<SessionError> {
+        self.refusal.take().map(|refusal| SaslError::Token(*refusal).into())
+    }
+
     pub(super) fn receive(&mut self, frame: Bytes) -> Result<Step, SessionError> {
         // As in Kafka, only a session that expires can be renewed.
-        if let State::Authenticated { expires } = self.state
+        if let State::Authenticated { expires, .. } = self.state
             && (expires.is_none() || !frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes()))
         {
-            let is_valid = expires.is_none_or(|expires| Instant::now() < expires);
-            return if is_valid { Ok(Step::Dispatch(frame)) } else { Err(SessionError::Expired) };
+            return match self.identity {
+                _ if expires.is_none_or(|expires| Instant::now() < expires) => Ok(Step::Dispatch(frame)),
+                Some((_, Mechanism::OAuthBearer)) => Err(SessionError::TokenExpired),
+                _ => Err(SessionError::Expired),
+            };
         }
         let parsed = RequestFrame::parse(frame.clone());
         if matches!(self.state, State::Start) && is_version_negotiation(&parsed) {
@@ -128,25 +146,26 @@ impl<'a> SaslSession<'a> {
         request: &RequestFrame,
     ) -> Result<Step, SessionError> {
         let SaslAuthenticateRequest { auth_bytes } = request.decode().map_err(|_| SessionError::Malformed)?;
-        let (mechanism, lifetime) = (exchange.mechanism, exchange.lifetime);
+        let mechanism = exchange.mechanism;
         let mut response = SaslAuthenticateResponse::default();
         match self.evaluate(exchange, &auth_bytes) {
             Ok(token) => {
                 response.auth_bytes = token.into();
-                if let (State::Authenticated { .. }, Some(lifetime)) = (&self.state, lifetime) {
-                    response.session_lifetime_ms = lifetime.as_millis() as i64;
+                if let State::Authenticated { lifetime: Some(lifetime), .. } = self.state {
+                    response.session_lifetime_ms = lifetime.as_millis().try_into().unwrap_or(i64::MAX);
                 }
                 Ok(Step::Respond(responder(request).frame(&response)?))
             }
             Err(error) => {
                 response.error_code = ErrorCode::SaslAuthenticationFailed.code();
                 // Kafka's messages. The exact reason is only logged.
-                response.error_message = Some(match mechanism {
-                    Mechanism::Plain => "Authentication failed: Invalid username or password".to_owned(),
-                    Mechanism::Scram(scram) => format!(
+                response.error_message = Some(match (mechanism, &error) {
+                    (Mechanism::Plain, _) => "Authentication failed: Invalid username or password".to_owned(),
+                    (_, SessionError::Sasl(SaslError::Token(refusal))) => refusal.challenge(),
+                    _ => format!(
                         "Authentication failed during authentication due to invalid credentials with SASL \
                          mechanism {}",
-                        scram.name()
+                        mechanism.name()
                     ),
                 });
                 Ok(Step::Reject(responder(request).frame(&response)?, error))
@@ -156,6 +175,9 @@ impl<'a> SaslSession<'a> {
 
     /// Passes the client's token to the mechanism, and returns the server's.
     fn evaluate(&mut self, mut exchange: Box<Exchange>, token: &[u8]) -> Result<String, SessionError> {
+        if let Some(refusal) = self.take_refusal() {
+            return Err(refusal);
+        }
         if token.len() > self.settings.max_request_bytes {
             return Err(SessionError::Malformed);
         }
@@ -169,13 +191,25 @@ impl<'a> SaslSession<'a> {
                 self.state = State::Exchanging(exchange);
                 return Ok(challenge);
             }
+            (Mechanism::OAuthBearer, _) => {
+                let validator = self.settings.token_validator.as_ref().expect("the mechanism is enabled");
+                let grant = match validator.authenticate(token) {
+                    Err(SaslError::Token(refusal)) => {
+                        self.state = State::Exchanging(exchange);
+                        return Ok(self.refusal.insert(Box::new(refusal)).challenge());
+                    }
+                    other => other?,
+                };
+                exchange.lifetime = Some(grant.lifetime.min(exchange.lifetime.unwrap_or(Duration::MAX)));
+                (grant.principal, String::new())
+            }
         };
         let identity = (user, exchange.mechanism);
         if *self.identity.get_or_insert_with(|| identity.clone()) != identity {
             return Err(SessionError::IdentityChanged);
         }
         let expires = exchange.lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        self.state = State::Authenticated { expires };
+        self.state = State::Authenticated { lifetime: exchange.lifetime, expires };
         Ok(last)
     }
 }

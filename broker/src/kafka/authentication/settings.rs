@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::config::{Resolved, keys};
+use minikafka_security::oauth::TokenValidator;
 use minikafka_security::sasl::{LoginModule, Mechanism, plain};
 use minikafka_security::tls::{ClientAuth, ListenerTls};
 use minikafka_security::{PendingHandshakes, SetupError};
@@ -30,6 +31,8 @@ pub(super) struct SaslSettings {
     /// The enabled mechanisms, each with the lifetime of its sessions.
     pub(super) mechanisms: Vec<(Mechanism, Option<Duration>)>,
     pub(super) plain_users: plain::Users,
+    /// Present if OAUTHBEARER is among the mechanisms.
+    pub(super) token_validator: Option<TokenValidator>,
     pub(super) max_request_bytes: usize,
     pub(super) failure_delay: Duration,
 }
@@ -53,6 +56,13 @@ impl ListenerSecurity {
 
     pub(crate) fn stores(&self) -> Option<Arc<ListenerTls>> {
         self.tls.as_ref().map(|(stores, _)| Arc::clone(stores))
+    }
+
+    /// Loads the keys for OAuth tokens, if the listener needs any, and keeps them current on this runtime.
+    pub(crate) async fn start(&self) {
+        if let Some(validator) = self.sasl.as_ref().and_then(|sasl| sasl.token_validator.as_ref()) {
+            validator.start().await;
+        }
     }
 
     fn load(config: &Resolved, listener: &str) -> Result<Option<ListenerSecurity>, SetupError> {
@@ -96,13 +106,16 @@ impl SaslSettings {
     fn load(config: &Resolved, listener: &str) -> Result<SaslSettings, SetupError> {
         const SIZE: &str = "sasl.server.max.receive.size";
         const MECHANISMS: &str = "sasl.enabled.mechanisms";
-        let (mut mechanisms, mut plain_users) = (Vec::new(), plain::Users::default());
+        let (mut mechanisms, mut plain_users, mut token_validator) =
+            (Vec::new(), plain::Users::default(), None);
         let names = config.listener_text(listener, MECHANISMS).unwrap_or_default().split(',').map(str::trim);
-        let has_supported = names.clone().any(|name| Mechanism::parse(MECHANISMS, name).is_ok());
+        let supported = || names.clone().filter_map(|name| Mechanism::parse(MECHANISMS, name).ok());
+        let has_supported = supported().next().is_some();
+        let has_passwords = supported().any(|mechanism| mechanism != Mechanism::OAuthBearer);
         for name in names {
             let mechanism = match Mechanism::parse(MECHANISMS, name) {
                 // Offering fewer mechanisms admits nobody else.
-                Err(error) if has_supported && ["GSSAPI", "OAUTHBEARER"].contains(&name) => {
+                Err(error) if has_supported && name == "GSSAPI" => {
                     tracing::warn!("listener {listener}: {error}");
                     continue;
                 }
@@ -114,7 +127,17 @@ impl SaslSettings {
             };
             let key = format!("listener.name.{listener}.{name}.sasl.jaas.config").to_ascii_lowercase();
             let module = get("sasl.jaas.config");
-            module.map(|text| LoginModule::parse(&key, text)).transpose()?;
+            let options = module.map(|text| LoginModule::parse(&key, text)).transpose()?;
+            if mechanism == Mechanism::OAuthBearer {
+                let get = |key: &str| get(key).filter(|value| !value.is_empty());
+                match TokenValidator::load(&get, options.as_ref()) {
+                    Err(error) if has_passwords && !TokenValidator::is_configured(&get, options.as_ref()) => {
+                        tracing::warn!("listener {listener} does not offer OAUTHBEARER: {error}");
+                        continue;
+                    }
+                    loaded => token_validator = Some(loaded?),
+                }
+            }
             if mechanism == Mechanism::Plain {
                 let remedy = "PLAIN needs a PlainLoginModule with a user_NAME=\"PASSWORD\" option for each \
                               user, here or in the JAAS file that KAFKA_OPTS names";
@@ -125,6 +148,11 @@ impl SaslSettings {
             let lifetime = get("connections.max.reauth.ms").and_then(|millis| millis.parse().ok());
             mechanisms.push((mechanism, lifetime.filter(|millis| *millis > 0).map(Duration::from_millis)));
         }
+        if token_validator.as_ref().is_some_and(TokenValidator::accepts_unsigned) {
+            tracing::warn!(
+                "listener {listener} accepts unsigned OAuth tokens, so anyone can log in as any user"
+            );
+        }
         let size = config.listener_text(listener, SIZE).and_then(|it| it.parse().ok());
         if size == Some(0) {
             return Err(SetupError::invalid(SIZE, "0 would reject every login"));
@@ -132,6 +160,7 @@ impl SaslSettings {
         Ok(SaslSettings {
             mechanisms,
             plain_users,
+            token_validator,
             max_request_bytes: size.unwrap_or(usize::MAX).min(MAX_SASL_REQUEST_BYTES),
             failure_delay: config.get(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
         })

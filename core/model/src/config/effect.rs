@@ -124,6 +124,18 @@ const IMPLEMENTED: &[&str] = &[
     "request.timeout.ms",
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
+    "sasl.oauthbearer.allow.unverified.audience",
+    "sasl.oauthbearer.allow.unverified.issuer",
+    "sasl.oauthbearer.clock.skew.seconds",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.jwks.endpoint.refresh.ms",
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.oauthbearer.jwt.validator.class",
+    "sasl.oauthbearer.sub.claim.name",
+    "sasl.server.callback.handler.class",
     "sasl.server.max.receive.size",
     "security.inter.broker.protocol",
     "socket.request.max.bytes",
@@ -167,6 +179,22 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 /// The only implemented value of `authorizer.class.name`.
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
+/// The value of `sasl.server.callback.handler.class` that makes a listener accept unsigned OAuth tokens.
+pub const UNSECURED_VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+
+/// The other implemented values of that key. The second is the name in Kafka 3.1 to 3.9.
+const SIGNATURE_HANDLERS: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+];
+
+/// The implemented values of `sasl.oauthbearer.jwt.validator.class`.
+const JWT_VALIDATORS: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+];
+
+const NODES_USE_CERTIFICATES: &str = "nodes authenticate each other with certificates";
 const JAVA_PROVIDERS: &str = "TLS uses rustls instead of Java's security providers";
 const QUOTAS: &str = "client quotas are not implemented";
 const SHARE_GROUPS: &str = "share groups are not implemented";
@@ -180,9 +208,14 @@ const OTHERWISE: &str = "this Kafka feature is not implemented";
 const REASONS: &[(&str, &str)] = &[
     ("sasl.kerberos.", "Kerberos is not implemented"),
     ("gssapi.", "Kerberos is not implemented"),
-    ("oauthbearer.", "OAUTHBEARER is not implemented"),
-    ("sasl.mechanism.", "nodes authenticate each other with certificates"),
-    ("sasl.login.", "PLAIN and SCRAM need no login service"),
+    ("sasl.oauthbearer.scope.claim.name", "permissions come from ACLs, not from a token's scopes"),
+    ("sasl.oauthbearer.assertion.", NODES_USE_CERTIFICATES),
+    ("sasl.oauthbearer.client.", NODES_USE_CERTIFICATES),
+    ("sasl.oauthbearer.jwt.retriever.", NODES_USE_CERTIFICATES),
+    ("sasl.oauthbearer.scope", NODES_USE_CERTIFICATES),
+    ("sasl.oauthbearer.token.", NODES_USE_CERTIFICATES),
+    ("sasl.mechanism.", NODES_USE_CERTIFICATES),
+    ("sasl.login.", NODES_USE_CERTIFICATES),
     ("manager.algorithm", JAVA_PROVIDERS),
     ("ssl.provider", JAVA_PROVIDERS),
     ("ssl.secure.random", JAVA_PROVIDERS),
@@ -271,12 +304,13 @@ pub const STORE_KEYS: &[&str] = &[
 
 /// Whether a key is one of [`STORE_KEYS`] with a listener's prefix. Only these can change at run time.
 pub fn is_store_key(key: &str) -> bool {
-    ListenerKey::parse(key).is_some_and(|it| !it.has_mechanism && STORE_KEYS.contains(&it.key))
+    ListenerKey::parse(key).is_some_and(|it| it.mechanism.is_none() && STORE_KEYS.contains(&it.key))
 }
 
-fn works_per_listener(ListenerKey { has_mechanism, key, .. }: ListenerKey<'_>) -> bool {
+fn works_per_listener(ListenerKey { mechanism, key, .. }: ListenerKey<'_>) -> bool {
+    let is_for_oauth = key.starts_with("sasl.oauthbearer.") || key == "sasl.server.callback.handler.class";
     matches!(key, "sasl.jaas.config" | "connections.max.reauth.ms")
-        || (!has_mechanism
+        || (mechanism.is_none_or(|it| it == "oauthbearer" && is_for_oauth)
             && (key.starts_with("ssl.") || key.starts_with("sasl."))
             && !key.starts_with("ssl.allow.")
             && IMPLEMENTED.contains(&key))
@@ -304,6 +338,18 @@ pub(super) fn ignored_value(key: &str, value: &str) -> Option<&'static str> {
     }
     if key == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&value.trim()) {
         return Some("only org.apache.kafka.metadata.authorizer.StandardAuthorizer is built in");
+    }
+    let (name, class) = (ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key), value.trim());
+    if name == "sasl.server.callback.handler.class"
+        && !["", UNSECURED_VALIDATOR].iter().chain(&SIGNATURE_HANDLERS).any(|it| *it == class)
+    {
+        return Some(
+            "only Kafka's OAuthBearerValidatorCallbackHandler and its unsecured variant are built in",
+        );
+    }
+    if name == "sasl.oauthbearer.jwt.validator.class" && !class.is_empty() && !JWT_VALIDATORS.contains(&class)
+    {
+        return Some("only Kafka's DefaultJwtValidator and BrokerJwtValidator are built in");
     }
     let must_be_positive = matches!(
         key,

@@ -24,8 +24,8 @@ mod typed_key;
 pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags};
 pub use documentation::{documentation, reference};
 pub use effect::{
-    RACK_AWARE_SELECTOR, STANDARD_AUTHORIZER, STORE_KEYS, Scope, is_security_key, is_store_key,
-    min_isr_warning, setting_warning, topic_no_effect,
+    RACK_AWARE_SELECTOR, STANDARD_AUTHORIZER, STORE_KEYS, Scope, UNSECURED_VALIDATOR, is_security_key,
+    is_store_key, min_isr_warning, setting_warning, topic_no_effect,
 };
 pub use group_keys::GroupKey;
 pub use key::{BadValue, Check, KeyDef, Kind, Update};

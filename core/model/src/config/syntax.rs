@@ -63,14 +63,18 @@ pub fn check_pem_value(key: &str, value: &str) -> Result<(), String> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ListenerKey<'a> {
     pub(super) listener: &'a str,
-    pub(super) has_mechanism: bool,
+    pub(super) mechanism: Option<&'a str>,
     pub(super) key: &'a str,
 }
 
 impl ListenerKey<'_> {
     pub(super) fn parse(name: &str) -> Option<ListenerKey<'_>> {
         let (listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
-        let key = ["plain.", "scram-sha-256.", "scram-sha-512."].iter().find_map(|it| rest.strip_prefix(it));
-        Some(ListenerKey { listener, has_mechanism: key.is_some(), key: key.unwrap_or(rest) })
+        Some(match rest.split_once('.') {
+            Some((mechanism @ ("plain" | "scram-sha-256" | "scram-sha-512" | "oauthbearer"), key)) => {
+                ListenerKey { listener, mechanism: Some(mechanism), key }
+            }
+            _ => ListenerKey { listener, mechanism: None, key: rest },
+        })
     }
 }

@@ -1,0 +1,106 @@
+//! Why a token is refused, or cannot be obtained.
+
+/// Why a broker refuses a token. The message is for its log, and never quotes the token.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TokenError {
+    /// It is not a JWT.
+    #[error("is not a JWT: {0}")]
+    Malformed(&'static str),
+    /// Its algorithm is `none`.
+    #[error("is unsigned, but this listener requires a signature")]
+    Unsigned,
+    /// The listener has no keys, by configuration.
+    #[error("is signed, but this listener is configured for unsigned tokens")]
+    Signed,
+    /// Its algorithm is symmetric or unknown.
+    #[error("is signed with {0}; use one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA")]
+    Algorithm(String),
+    /// No JWKS has been loaded yet.
+    #[error("cannot be verified, because the keys are not loaded: {0}")]
+    NoKeys(String),
+    /// The JWKS has no key with its id and algorithm.
+    #[error("needs the {key}, which is not in {url}")]
+    UnknownKey {
+        /// The algorithm and id of the key.
+        key: String,
+        /// The address of the JWKS.
+        url: String,
+    },
+    /// It was altered, or signed with another key.
+    #[error("has a signature that does not match the {0}")]
+    Signature(String),
+    /// A required claim is absent or has another type.
+    #[error("needs {expected} as its {name:?} claim")]
+    Claim {
+        /// The claim.
+        name: String,
+        /// The type that it must have.
+        expected: &'static str,
+    },
+    /// Its `exp` has passed.
+    #[error("of {principal} expired on {date}; the client must get a new one, or a clock is wrong")]
+    Expired {
+        /// Its subject.
+        principal: String,
+        /// Its expiry.
+        date: String,
+    },
+    /// Its `nbf` is in the future.
+    #[error("is not valid until {0}; check the clocks and sasl.oauthbearer.clock.skew.seconds")]
+    NotYetValid(String),
+    /// Its `exp` is before its `iat` or `nbf`.
+    #[error("expires before it becomes valid")]
+    NeverValid,
+    /// Its `iss` or `aud` is not the expected one.
+    #[error("has the {claim} {found}, but sasl.oauthbearer.expected.{claim} is {expected:?}")]
+    Mismatch {
+        /// `issuer` or `audience`.
+        claim: &'static str,
+        /// The token's value.
+        found: String,
+        /// The configured value.
+        expected: String,
+    },
+    /// It lacks one of these scopes.
+    #[error("does not have all scopes of unsecuredValidatorRequiredScope ({})", .0.join(" "))]
+    Scope(Vec<String>),
+}
+
+impl TokenError {
+    /// The server's challenge (RFC 7628). As in Kafka, it does not give the reason.
+    pub fn challenge(&self) -> String {
+        match self {
+            TokenError::Scope(required) => {
+                let scope = serde_json::Value::from(format!("[{}]", required.join(", ")));
+                format!(r#"{{"status":"insufficient_scope", "scope":{scope}}}"#)
+            }
+            _ => r#"{"status":"invalid_token"}"#.to_owned(),
+        }
+    }
+}
+
+/// Why a token or a JWKS could not be read. The message contains no secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{url}: {problem}")]
+pub struct EndpointError {
+    pub(super) url: String,
+    pub(super) problem: String,
+    pub(super) is_retriable: bool,
+}
+
+impl EndpointError {
+    /// Whether the endpoint is only unavailable. Otherwise it has rejected the request.
+    pub fn is_retriable(&self) -> bool {
+        self.is_retriable
+    }
+}
+
+/// Quotes a peer's text for a log line: escaped, and of bounded length.
+pub(super) fn quoted(text: &str) -> String {
+    const MAX_CHARS: usize = 200;
+    match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}

@@ -1,0 +1,122 @@
+//! A JSON Web Key Set (RFC 7517): the public keys with which a provider's tokens are verified.
+
+use jsonwebtoken::{Algorithm, DecodingKey};
+use serde::{Deserialize, Serialize};
+
+use super::error::{TokenError, quoted};
+use super::jwt::{self, Jwt};
+
+/// A token without a key id is tried with at most this many keys.
+const MAX_ATTEMPTS: usize = 4;
+/// Smaller RSA keys are too weak (RFC 7518).
+const MIN_MODULUS_BYTES: usize = 256;
+const RSA: &[Algorithm] = {
+    use Algorithm::{PS256, PS384, PS512, RS256, RS384, RS512};
+    &[RS256, RS384, RS512, PS256, PS384, PS512]
+};
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Document<K> {
+    pub(super) keys: Vec<K>,
+}
+
+/// Unlike `jsonwebtoken`'s type, this one lets a set contain keys of unknown kinds.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Jwk {
+    kty: String,
+    kid: Option<String>,
+    alg: Option<String>,
+    r#use: Option<String>,
+    key_ops: Option<Vec<String>>,
+    crv: String,
+    n: String,
+    e: String,
+    x: String,
+    y: String,
+}
+
+struct Key {
+    id: Option<String>,
+    /// A token cannot choose an algorithm for which the key was not made.
+    algorithms: Vec<Algorithm>,
+    key: DecodingKey,
+}
+
+/// The keys of a JWKS that can verify signatures. A symmetric key is not among them.
+pub(super) struct Jwks(Vec<Key>);
+
+impl Jwk {
+    fn into_key(self) -> Option<Key> {
+        if self.r#use.is_some_and(|it| it != "sig")
+            || self.key_ops.is_some_and(|operations| !operations.iter().any(|it| it == "verify"))
+        {
+            return None;
+        }
+        let [x, y] = [&self.x, &self.y].map(|it| it.trim_end_matches('='));
+        let (algorithms, key) = match (&*self.kty, &*self.crv) {
+            ("RSA", _) => {
+                let modulus = integer(&self.n).filter(|it| it.len() >= MIN_MODULUS_BYTES)?;
+                (RSA, DecodingKey::from_rsa_raw_components(&modulus, &integer(&self.e)?))
+            }
+            ("EC", "P-256") => (&[Algorithm::ES256][..], DecodingKey::from_ec_components(x, y).ok()?),
+            ("EC", "P-384") => (&[Algorithm::ES384][..], DecodingKey::from_ec_components(x, y).ok()?),
+            ("OKP", "Ed25519") => (&[Algorithm::EdDSA][..], DecodingKey::from_ed_components(x).ok()?),
+            _ => return None,
+        };
+        let named = self.alg.map(|name| name.parse::<Algorithm>()).transpose().ok()?;
+        let algorithms = algorithms.iter().copied().filter(|it| named.is_none_or(|named| named == *it));
+        Some(Key { id: self.kid, algorithms: algorithms.collect(), key })
+    }
+}
+
+/// Providers written in Java often put a zero before a number, which `ring` would refuse.
+fn integer(text: &str) -> Option<Vec<u8>> {
+    Some(jwt::decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
+}
+
+impl Jwks {
+    /// The error does not quote the content, in case the URL names a secret by mistake.
+    pub(super) fn parse(json: &[u8]) -> Result<Jwks, String> {
+        let document: Document<Jwk> = serde_json::from_slice(json).map_err(|error| {
+            let (line, column) = (error.line(), error.column());
+            format!(r#"expected a JWKS such as {{"keys": [...]}}, at line {line}, column {column}"#)
+        })?;
+        Ok(Jwks(document.keys.into_iter().filter_map(Jwk::into_key).collect()))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The key ids, for the log.
+    pub(super) fn ids(&self) -> String {
+        quoted(&self.0.iter().map(|key| key.id.as_deref().unwrap_or("-")).collect::<Vec<_>>().join(", "))
+    }
+
+    /// Verifies the signature. `url` is where the keys came from.
+    pub(super) fn verify(&self, token: &Jwt<'_>, url: &str) -> Result<(), TokenError> {
+        let algorithm = match token.algorithm.parse() {
+            _ if token.algorithm == jwt::UNSIGNED => return Err(TokenError::Unsigned),
+            Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) | Err(_) => {
+                return Err(TokenError::Algorithm(quoted(&token.algorithm)));
+            }
+            Ok(algorithm) => algorithm,
+        };
+        let name = || match &token.key_id {
+            Some(id) => format!("{algorithm:?} key {}", quoted(id)),
+            None => format!("{algorithm:?} key"),
+        };
+        let fits = |key: &&Key| {
+            key.algorithms.contains(&algorithm) && (token.key_id.is_none() || key.id == token.key_id)
+        };
+        let mut keys = self.0.iter().filter(fits).take(MAX_ATTEMPTS).peekable();
+        if keys.peek().is_none() {
+            return Err(TokenError::UnknownKey { key: name(), url: url.to_owned() });
+        }
+        let (signature, signed) = (token.signature.trim_end_matches('='), token.signed.as_bytes());
+        keys.any(|key| jsonwebtoken::crypto::verify(signature, signed, &key.key, algorithm).unwrap_or(false))
+            .then_some(())
+            .ok_or_else(|| TokenError::Signature(name()))
+    }
+}

@@ -1,0 +1,111 @@
+//! Keeps a provider's keys, and reads them again so that the provider can rotate them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::endpoint::Endpoint;
+use super::error::{EndpointError, TokenError};
+use super::jwks::Jwks;
+use super::jwt::Jwt;
+
+/// Anyone can send a token with an unknown key, so such tokens cause at most one request in this time.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a starting broker waits for its first attempt.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const NO_USABLE_KEY: &str =
+    "it has no usable signing key; expected RSA of at least 2048 bits, P-256, P-384 or Ed25519";
+
+pub(super) struct Schedule {
+    pub(super) refresh: Duration,
+    pub(super) backoff: Duration,
+    pub(super) max_backoff: Duration,
+}
+
+pub(super) struct KeyCache {
+    endpoint: Endpoint,
+    schedule: Schedule,
+    /// The latest keys, or why there have never been any.
+    keys: RwLock<Result<Jwks, String>>,
+    attempted: Notify,
+    key_missed: Notify,
+}
+
+impl KeyCache {
+    /// Reads a file at once. A provider on the network may be down without stopping the broker.
+    pub(super) fn new(endpoint: Endpoint, schedule: Schedule) -> Result<KeyCache, EndpointError> {
+        let keys = match endpoint.read_file().transpose()?.map(|json| Jwks::parse(&json)) {
+            Some(Ok(keys)) if keys.is_empty() => return Err(endpoint.error(NO_USABLE_KEY, false)),
+            Some(parsed) => Ok(parsed.map_err(|problem| endpoint.error(problem, false))?),
+            None => Err(format!("{} has not responded yet", endpoint.url)),
+        };
+        let (attempted, key_missed) = (Notify::new(), Notify::new());
+        Ok(KeyCache { endpoint, schedule, keys: RwLock::new(keys), attempted, key_missed })
+    }
+
+    /// Spawns the refresh task, and waits for its first attempt.
+    pub(super) async fn start(self: &Arc<Self>) {
+        tokio::spawn(Arc::clone(self).refresh());
+        timeout(START_TIMEOUT, self.attempted.notified()).await.ok();
+    }
+
+    pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), TokenError> {
+        let result = match &*self.keys.read() {
+            Ok(keys) => keys.verify(token, &self.endpoint.url),
+            Err(reason) => Err(TokenError::NoKeys(reason.clone())),
+        };
+        if let Err(TokenError::UnknownKey { .. } | TokenError::Signature(_)) = result {
+            self.key_missed.notify_one();
+        }
+        result
+    }
+
+    async fn refresh(self: Arc<Self>) {
+        let (mut backoff, mut logged) = (self.schedule.backoff, None);
+        loop {
+            let outcome = self.load().await;
+            self.attempted.notify_one();
+            if logged.as_ref() != Some(&outcome) {
+                match &outcome {
+                    Ok(Some(ids)) => tracing::info!("loaded the OAuth keys {ids} from {}", self.endpoint.url),
+                    Ok(None) => tracing::warn!("{}: {NO_USABLE_KEY}", self.endpoint.url),
+                    Err(error) => tracing::warn!("cannot load the OAuth keys, and will try again: {error}"),
+                }
+            }
+            if logged.insert(outcome).is_err() {
+                sleep(backoff.min(self.schedule.max_backoff)).await;
+                backoff = backoff.saturating_mul(2);
+                continue;
+            }
+            backoff = self.schedule.backoff;
+            let missed = async {
+                sleep(MIN_REFRESH_INTERVAL).await;
+                self.key_missed.notified().await;
+            };
+            timeout(self.schedule.refresh, missed).await.ok();
+        }
+    }
+
+    /// Returns the ids of the new keys, if there are any. After an error, the old keys stay.
+    async fn load(&self) -> Result<Option<String>, EndpointError> {
+        let json = self.endpoint.read(None).await;
+        let loaded = json.and_then(|json| Jwks::parse(&json).map_err(|it| self.endpoint.error(it, false)));
+        let mut keys = self.keys.write();
+        match loaded {
+            Ok(loaded) => {
+                let ids = (!loaded.is_empty()).then(|| loaded.ids());
+                *keys = Ok(loaded);
+                Ok(ids)
+            }
+            Err(error) => {
+                if keys.is_err() {
+                    *keys = Err(error.to_string());
+                }
+                Err(error)
+            }
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Gets a client's token: with the client credentials grant (RFC 6749), from a file, or unsigned.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::Settings;
+use super::endpoint::{Endpoint, Form};
+use super::error::EndpointError;
+use super::jwt::{self, Jwt};
+use super::unsecured::UnsecuredLogin;
+use crate::error::SetupError;
+use crate::sasl::{LoginModule, oauthbearer};
+use crate::secret::Secret;
+
+const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// The least time between two requests to the endpoint. It also paces the connections of a refused client.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+/// A longer lifetime counts as this.
+const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+/// Brokers do not read larger SASL messages.
+const MAX_TOKEN_BYTES: usize = 64 << 10;
+
+/// The source of tokens for all connections of a client.
+///
+/// A token is used for half of its lifetime, so that a session that starts with it lasts for the other half.
+/// It is used for longer only while the endpoint fails.
+#[derive(Debug)]
+pub struct TokenRetriever {
+    source: Source,
+    extensions: Vec<(String, String)>,
+    cache: Mutex<Cache>,
+}
+
+#[derive(Debug)]
+enum Source {
+    ClientCredentials(Endpoint, Form),
+    /// Another program renews the file, so it is read for each login.
+    File(Endpoint),
+    Unsecured(UnsecuredLogin),
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    /// The latest token and its expiry.
+    token: Option<(Secret, Instant)>,
+    failure: Option<EndpointError>,
+    next_request: Option<Instant>,
+}
+
+#[derive(Deserialize)]
+struct TokenResponse {
+    access_token: String,
+    /// Some providers send it as a string.
+    #[serde(default)]
+    expires_in: serde_json::Value,
+}
+
+impl TokenRetriever {
+    /// Loads a client's settings and its OAuthBearerLoginModule. A key has precedence over the module's option.
+    ///
+    /// # Errors
+    /// A setting is missing or invalid.
+    pub fn load(get: Settings<'_>, module: Option<&LoginModule>) -> Result<TokenRetriever, SetupError> {
+        let source = match (get(URL), module.map(UnsecuredLogin::load).transpose()?.flatten()) {
+            (Some(url), _) => endpoint_source(url, get, module)?,
+            (None, Some(login)) => Source::Unsecured(login),
+            (None, None) => return Err(SetupError::missing(URL, "set it to the provider's token endpoint")),
+        };
+        let prefix =
+            if let Source::Unsecured(_) = source { "unsecuredLoginExtension_" } else { "extension_" };
+        let listed = get("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(','));
+        let listed = listed.map(|pair| pair.trim().split_once('=').unwrap_or((pair, "")));
+        let extensions = listed.chain(module.into_iter().flat_map(|it| it.options(prefix)));
+        let extensions = extensions.zip(1..).map(|((name, value), number)| {
+            let problem = "its name must be letters other than \"auth\", and its value printable ASCII";
+            oauthbearer::is_extension(name, value)
+                .then(|| (name.to_owned(), value.to_owned()))
+                .ok_or_else(|| SetupError::invalid(&format!("SASL extension {number}"), problem))
+        });
+        Ok(TokenRetriever {
+            source,
+            extensions: extensions.collect::<Result<_, _>>()?,
+            cache: Mutex::default(),
+        })
+    }
+
+    /// Returns the first SASL message, with a current token.
+    ///
+    /// # Errors
+    /// The endpoint has failed, and there is no earlier token that is still valid.
+    pub async fn initial_response(&self) -> Result<Secret, EndpointError> {
+        let token = match &self.source {
+            Source::ClientCredentials(endpoint, form) => self.cached(endpoint, form).await?,
+            Source::File(endpoint) => {
+                checked(endpoint, String::from_utf8_lossy(&endpoint.read(None).await?).trim())?
+            }
+            Source::Unsecured(login) => Secret::new(login.token()),
+        };
+        Ok(Secret::new(oauthbearer::initial_response(token.expose(), &self.extensions)))
+    }
+
+    /// Makes a later login ask for a new token, because a broker has refused this one.
+    pub async fn expire(&self) {
+        let (mut cache, soon) = (self.cache.lock().await, Instant::now() + MIN_REQUEST_INTERVAL);
+        cache.next_request = cache.next_request.min(Some(soon));
+    }
+
+    async fn cached(&self, endpoint: &Endpoint, form: &Form) -> Result<Secret, EndpointError> {
+        let (mut cache, started) = (self.cache.lock().await, Instant::now());
+        if cache.next_request.is_none_or(|due| due <= started) {
+            match request(endpoint, form).await {
+                Ok((token, lifetime)) => {
+                    let next_request = Some(started + MIN_REQUEST_INTERVAL.max(lifetime / 2));
+                    *cache = Cache { token: Some((token, started + lifetime)), failure: None, next_request };
+                }
+                Err(error) => {
+                    if cache.token.is_some() && cache.failure.is_none() {
+                        tracing::warn!("cannot renew the OAuth token: {error}");
+                    }
+                    cache.failure = Some(error);
+                    cache.next_request = Some(Instant::now() + MIN_REQUEST_INTERVAL);
+                }
+            }
+        }
+        match (&cache.token, &cache.failure) {
+            (Some((token, _)), None) => Ok(token.clone()),
+            (Some((token, expiry)), Some(_)) if Instant::now() < *expiry => Ok(token.clone()),
+            (_, failure) => Err(failure.clone().expect("a request leaves a token or a failure")),
+        }
+    }
+}
+
+fn endpoint_source(url: &str, get: Settings<'_>, module: Option<&LoginModule>) -> Result<Source, SetupError> {
+    let option = |name: &str| Some(module?.option(name)?.expose().to_owned());
+    let tls = |key: &str| match key {
+        "ssl.truststore.location" => get("https.ca.location").map(str::to_owned).or_else(|| option(key)),
+        _ => option(key),
+    };
+    let mut endpoint = Endpoint::parse(URL, url, &tls)?;
+    if endpoint.is_file() {
+        return Ok(Source::File(endpoint));
+    }
+    for (key, timeout) in [
+        ("sasl.login.connect.timeout.ms", &mut endpoint.connect_timeout),
+        ("sasl.login.read.timeout.ms", &mut endpoint.read_timeout),
+    ] {
+        let millis = get(key).map(|it| it.trim().parse::<u32>()).transpose();
+        let millis = millis.map_err(|_| SetupError::invalid(key, "expected a number of milliseconds"))?;
+        *timeout = millis.filter(|it| *it > 0).map_or(*timeout, |it| Duration::from_millis(it.into()));
+    }
+    let is_encoded =
+        get("sasl.oauthbearer.header.urlencode").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    let credential = |part: &str, name: &str| {
+        let key = format!("sasl.oauthbearer.client.credentials.client.{part}");
+        match get(&key).map(str::to_owned).or_else(|| option(name)) {
+            Some(value) if is_encoded => Ok(form_urlencoded::byte_serialize(value.as_bytes()).collect()),
+            Some(value) => Ok(value),
+            None => {
+                Err(SetupError::missing(key, format!("set it, or the {name} option of sasl.jaas.config")))
+            }
+        }
+    };
+    let scope = get("sasl.oauthbearer.scope").map(str::to_owned).or_else(|| option("scope"));
+    let body = form_urlencoded::Serializer::new(String::new())
+        .append_pair("grant_type", "client_credentials")
+        .extend_pairs(scope.map(|scope| ("scope", scope)))
+        .finish();
+    let (user, password) = (credential("id", "clientId")?, credential("secret", "clientSecret")?);
+    Ok(Source::ClientCredentials(endpoint, Form { user, password: Secret::new(password), body }))
+}
+
+/// Returns a new token and its lifetime, which is zero if neither the response nor the token states it.
+async fn request(endpoint: &Endpoint, form: &Form) -> Result<(Secret, Duration), EndpointError> {
+    let TokenResponse { access_token, expires_in } =
+        serde_json::from_slice(&endpoint.read(Some(form)).await?)
+            .map_err(|_| endpoint.error("the response is not JSON with an access_token", false))?;
+    // A relative time does not depend on this machine's clock.
+    let stated = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok()).map(Duration::from_secs);
+    let claimed = || Some(Jwt::parse(&access_token).ok()?.time("exp").ok()??.saturating_sub(jwt::now()));
+    let lifetime = stated.or_else(claimed).unwrap_or_default().min(MAX_LIFETIME);
+    Ok((checked(endpoint, &access_token)?, lifetime))
+}
+
+fn checked(endpoint: &Endpoint, token: &str) -> Result<Secret, EndpointError> {
+    if token.len() > MAX_TOKEN_BYTES {
+        Err(endpoint
+            .error(format!("the token has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len()), false))
+    } else if !oauthbearer::is_token(token) {
+        Err(endpoint.error("the token is empty, or has characters that a bearer token cannot have", false))
+    } else {
+        Ok(Secret::new(token))
+    }
+}
