@@ -24,6 +24,7 @@ def shell(program: str, produce: str, consume: str) -> list[str]:
 
 
 # Each program takes a properties file and a topic, writes the topic's name to it and prints what it reads.
+# The first three repeat that once a second, on the same connections, if a third argument gives a count.
 CLIENTS: dict[str, Callable[[], list[str]]] = {
     "java": lambda: java("Login").command,
     "confluent-kafka": lambda: [sys.executable, str(HERE / "python/login.py")],

@@ -16,6 +16,7 @@ import test_fast_failover
 import test_follower_reads
 import test_keys
 import test_node_security
+import test_oauth
 import test_secrets
 import test_throttles
 import test_transactions
@@ -52,6 +53,7 @@ def test_every_working_key_has_a_test():
     members |= vars(test_follower_reads)
     members |= vars(test_keys) | vars(test_secrets)
     members |= vars(test_node_security)
+    members |= vars(test_oauth)
     members |= vars(test_throttles)
     members |= vars(test_transactions)
     tests = [test for name, test in members.items() if name.startswith("test_")]

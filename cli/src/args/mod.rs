@@ -139,6 +139,7 @@ pub(crate) enum Command {
   minikafka up --lab --detach
   minikafka up --lab --detach --fast --base-port 0 --topic orders:3
   minikafka up --secure
+  minikafka up --secure --oauth 30s
   minikafka up --brokers 1 --controllers 1 --fresh
   minikafka up --combined -X min.insync.replicas=2
   minikafka up --base-port 19092 --data-dir /srv/minikafka --json")]
@@ -172,6 +173,9 @@ pub(crate) struct Up {
     /// Require TLS, SASL and ACLs, and write credentials to DIR/security [default: as in the data directory]
     #[arg(long)]
     pub(crate) secure: bool,
+    /// Also accept OAuth tokens with this lifetime, from an endpoint on port P+150; implies --secure
+    #[arg(long, value_name = "LIFETIME", num_args = 0..=1, default_missing_value = "1m", value_parser = values::token_lifetime)]
+    pub(crate) oauth: Option<Duration>,
     /// Allow the web UI and `minikafka lab` to kill, pause and disconnect nodes
     #[arg(long)]
     pub(crate) lab: bool,

@@ -1,6 +1,9 @@
 //! Argument types and value parsers that several subcommands use.
 
+use std::time::Duration;
+
 use clap::Args;
+use minikafka_command::duration;
 
 /// One topic, given by position or with `--topic`.
 #[derive(Debug, Args)]
@@ -78,4 +81,10 @@ pub(super) fn topic_and_partitions(text: &str) -> Result<(String, i32), &'static
     let (name, count) = text.split_once(':').unwrap_or((text, "1"));
     let count = count.parse().ok().filter(|count| *count >= 1 && !name.is_empty());
     Ok((name.to_owned(), count.ok_or("expected a topic and its number of partitions, such as orders:3")?))
+}
+
+/// Parses the lifetime of an OAuth token, whose expiry is in seconds.
+pub(super) fn token_lifetime(text: &str) -> Result<Duration, String> {
+    let lifetime = Some(duration(text)?).filter(|it| it.as_secs() >= 2);
+    lifetime.ok_or_else(|| "a token must last at least 2s, so that clients can renew it".to_owned())
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use minikafka_cluster::{Error, HOST, Node, Shape, ui_address_file};
+use minikafka_cluster::{Error, HOST, Node, OAUTH_CLIENT_FILES, Shape, ui_address_file};
 use serde::Serialize;
 
 /// Replaces standard output once the supervisor has detached.
@@ -65,6 +65,9 @@ pub(crate) enum Event<'a> {
         /// The directory with the credentials of a secured cluster.
         #[serde(skip_serializing_if = "Option::is_none")]
         security: Option<&'a Path>,
+        /// The URL from which clients get OAuth tokens.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        token_endpoint: Option<&'a str>,
         detached: bool,
     },
     /// A process exited while the cluster runs.
@@ -121,7 +124,7 @@ fn to_text(event: &Event<'_>) -> String {
             text
         }
         Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
-        Event::Ready { ready_ms, bootstrap, ui, detached, data, security, .. } => {
+        Event::Ready { ready_ms, bootstrap, ui, detached, data, security, token_endpoint, .. } => {
             let stop =
                 if *detached { format!("`minikafka down --data-dir {data:?}`") } else { "Ctrl-C".to_owned() };
             let seconds = Duration::from_millis(*ready_ms).as_secs_f64();
@@ -140,9 +143,17 @@ fn to_text(event: &Event<'_>) -> String {
                     format!(" --command-config {:?}", directory.join("client.properties")),
                 ),
             };
+            let oauth = security.zip(*token_endpoint).map(|(directory, url)| {
+                format!(
+                    "OAuth: tokens from {url}, client settings in {:?}\n",
+                    directory.join(OAUTH_CLIENT_FILES[0])
+                )
+            });
+            let oauth = oauth.unwrap_or_default();
             format!(
                 "ready after {seconds:.2} s; bootstrap servers {bootstrap}\n\
                  web UI: {ui}\n\
+                 {oauth}\
                  try:  kcat {kcat} -L\n      \
                  minikafka topic create orders --partitions 3 --replication-factor {copies}{flag}\n      \
                  echo hello | minikafka produce orders{flag}\n      \
@@ -204,6 +215,7 @@ mod tests {
             processes: &processes,
             ui: "http://127.0.0.1:9442/",
             security: None,
+            token_endpoint: None,
             detached: false,
         };
         let value: serde_json::Value =
@@ -223,6 +235,7 @@ mod tests {
             processes: &[],
             ui: "http://127.0.0.1:19442/",
             security: None,
+            token_endpoint: None,
             detached: false,
         };
         let text = to_text(&event);

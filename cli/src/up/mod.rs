@@ -35,11 +35,15 @@ pub(crate) fn run(args: &Up) -> Outcome {
         settings: timers.chain(faults).chain(args.set.clone()).collect(),
         environment: Environment::ClusterWide,
     };
-    if args.secure {
+    if args.secure || args.oauth.is_some() {
         minikafka_node::keep_files_private();
     }
-    let create = if args.secure { Cluster::create_secure } else { Cluster::create };
-    let cluster = create(spec, |warning| errln!("note: {warning}"))?;
+    let warn = |warning| errln!("note: {warning}");
+    let cluster = match args.oauth {
+        Some(token_lifetime) => Cluster::create_with_oauth(spec, token_lifetime, warn),
+        None if args.secure => Cluster::create_secure(spec, warn),
+        None => Cluster::create(spec, warn),
+    }?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     runtime.block_on(supervise::run(&Arc::new(cluster), args, started))

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
-use minikafka_cluster::{Cluster, Health, Http, Node, Role, Signal, StopSignals, supervisor_log_file};
+use minikafka_cluster::{
+    Cluster, Health, Http, Node, Role, Signal, StopSignals, TokenEndpoint, supervisor_log_file,
+};
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
@@ -24,6 +26,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs the cluster until a stop signal arrives. If the start fails, the other nodes are stopped again.
 pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> Outcome {
     let mut signals = StopSignals::install()?;
+    cluster.token_endpoint().map(TokenEndpoint::start).transpose()?;
     let ui = web::start(cluster, args)?;
     // The output may end up in a log.
     let url = if cluster.has_http_token() { ui.public_url() } else { ui.url() };
@@ -87,6 +90,7 @@ impl Supervisor<'_> {
             processes,
             ui,
             security: cluster.security_dir().as_deref(),
+            token_endpoint: cluster.token_endpoint().map(|it| it.url()).as_deref(),
             detached: args.detach,
         }
         .print(json);

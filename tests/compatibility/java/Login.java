@@ -9,7 +9,10 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Takes a properties file and a topic, writes the topic's name to it, and prints what it reads back. */
+/**
+ * Takes a properties file and a topic, writes the topic's name to it, and prints what it reads back. A third
+ * argument is the number of times to do so, one second apart.
+ */
 public class Login {
     public static void main(String[] args) throws Exception {
         var config = new Properties();
@@ -17,9 +20,14 @@ public class Login {
         config.put("auto.offset.reset", "earliest");
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
              var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
-            producer.send(new ProducerRecord<>(args[1], args[1])).get();
             consumer.assign(List.of(new TopicPartition(args[1], 0)));
-            System.out.println(consumer.poll(Duration.ofSeconds(30)).iterator().next().value());
+            String value = null;
+            for (int round = 0; round < (args.length > 2 ? Integer.parseInt(args[2]) : 1); round++) {
+                Thread.sleep(round > 0 ? 1000 : 0);
+                producer.send(new ProducerRecord<>(args[1], args[1])).get();
+                value = consumer.poll(Duration.ofSeconds(30)).iterator().next().value();
+            }
+            System.out.println(value);
         }
     }
 }

@@ -1,8 +1,10 @@
 //! A cluster's configuration, data directory and child processes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use minikafka_model::ClusterId;
@@ -21,6 +23,7 @@ use crate::http::{Health, Http};
 use crate::layout::{self, HOST, Node, Shape};
 use crate::ports;
 use crate::process::{Exit, Process};
+use crate::token_endpoint::{self, TokenEndpoint};
 
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -45,10 +48,14 @@ pub struct Spec {
 
 impl Spec {
     /// Validates the configuration of every node, and passes each distinct warning to `warn`.
-    fn validate(&self, secure: bool, warn: impl FnMut(String)) -> Result<(), Error> {
+    fn validate(&self, secure: bool, oauth: bool, warn: impl FnMut(String)) -> Result<(), Error> {
         let nodes = layout::nodes(self.shape, self.base_port, &self.data_dir);
         let placeholder = ClusterId("new".to_owned());
-        let security = if secure { Credentials::new(&self.data_dir, "new", "new").node } else { Vec::new() };
+        let mut security =
+            if secure { Credentials::new(&self.data_dir, "new", "new") } else { Credentials::default() };
+        if oauth {
+            security.accept_tokens(token_endpoint::port(self.base_port));
+        }
         let (mut problems, mut warnings) = (BTreeSet::new(), BTreeSet::new());
         let hidden = self.environment.hidden_variables();
         if self.environment == Environment::ClusterWide && !hidden.is_empty() {
@@ -56,7 +63,7 @@ impl Spec {
                 .insert(format!("{} describe one node and have no effect on a cluster", hidden.join(", ")));
         }
         for node in &nodes {
-            let text = layout::properties(node, &nodes, &placeholder, &security, &[]);
+            let text = layout::properties(node, &nodes, &placeholder, &security.node, &[]);
             let name = format!("{node}, as generated");
             let variables = minikafka_node::environment().filter(|(name, _)| !hidden.contains(name));
             match minikafka_node::load_config_text(&name, &text, variables, &self.settings) {
@@ -89,28 +96,51 @@ impl Cluster {
     /// A cluster that was secured before stays secured.
     pub fn create(spec: Spec, warn: impl FnMut(String)) -> Result<Self, Error> {
         let secure = !spec.fresh && is_secured(&spec.data_dir)?;
-        Self::prepare(spec, secure, warn)
+        Self::prepare(spec, secure, None, warn)
     }
 
     /// Like [`Cluster::create`], with TLS, SASL, ACLs and generated credentials.
     pub fn create_secure(spec: Spec, warn: impl FnMut(String)) -> Result<Self, Error> {
-        Self::prepare(spec, true, warn)
+        Self::prepare(spec, true, None, warn)
     }
 
-    fn prepare(spec: Spec, secure: bool, warn: impl FnMut(String)) -> Result<Self, Error> {
-        spec.validate(secure, warn)?;
+    /// Like [`Cluster::create_secure`], and clients can also log in with OAuth tokens that are valid for
+    /// `token_lifetime`. Start the [`Cluster::token_endpoint`] before the nodes.
+    pub fn create_with_oauth(
+        spec: Spec,
+        token_lifetime: Duration,
+        warn: impl FnMut(String),
+    ) -> Result<Self, Error> {
+        Self::prepare(spec, true, Some(token_lifetime), warn)
+    }
+
+    fn prepare(
+        spec: Spec,
+        secure: bool,
+        token_lifetime: Option<Duration>,
+        warn: impl FnMut(String),
+    ) -> Result<Self, Error> {
+        spec.validate(secure, token_lifetime.is_some(), warn)?;
         let data = DataDir::lock(&spec.data_dir)?;
         let nodes = layout::nodes(spec.shape, spec.base_port, data.path());
         ports::check_free(&nodes)?;
+        let token_port = token_endpoint::port(spec.base_port);
+        if token_lifetime.is_some() {
+            TcpListener::bind((HOST, token_port))
+                .map_err(|source| token_endpoint::port_error(token_port, source))?;
+        }
         if spec.fresh {
             data.clear()?;
         }
         let id = data.initialize(spec.shape)?;
-        let credentials = if secure {
+        let mut credentials = if secure {
             Credentials::write(&data.secure()?, &bootstrap(&nodes))?
         } else {
             Credentials::default()
         };
+        if let Some(lifetime) = token_lifetime {
+            credentials.write_oauth(&data.path().join(SECURITY), &bootstrap(&nodes), token_port, lifetime)?;
+        }
         for node in &nodes {
             data.add_node(node, &layout::properties(node, &nodes, &id, &credentials.node, &spec.settings))?;
         }
@@ -128,6 +158,11 @@ impl Cluster {
     /// The settings with which a client connects as the admin. Empty for a plaintext cluster.
     pub fn client_settings(&self) -> &[(String, String)] {
         &self.credentials.client
+    }
+
+    /// The OAuth provider of a cluster from [`Cluster::create_with_oauth`].
+    pub fn token_endpoint(&self) -> Option<&Arc<TokenEndpoint>> {
+        self.credentials.token_endpoint.as_ref()
     }
 
     /// Whether the nodes' HTTP routes need a token.

@@ -1,22 +1,31 @@
 //! The certificates, admin user and client configurations of a secured local cluster.
 //!
-//! The CA's key, the password and the token persist, so copies of a client configuration keep working. All
+//! The private keys and other secrets persist, so copies of a client configuration keep working. All
 //! other files are written again at each start, which renews the certificates.
 
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_node::CertificateAuthority;
-use minikafka_security::random_token;
+use minikafka_security::oauth::TokenSigner;
+use minikafka_security::{Secret, random_token};
 
 use crate::data_dir::write_atomically;
 use crate::error::Error;
 use crate::layout::properties_text;
+use crate::token_endpoint::{self, AUDIENCE, TokenEndpoint};
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
+const OAUTH_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
+const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
+
+/// The files with which a Java client and librdkafka log in with OAuth, in [`crate::Cluster::security_dir`].
+pub const OAUTH_CLIENT_FILES: [&str; 2] = ["oauth-client.properties", "oauth-librdkafka.properties"];
 
 type Settings = Vec<(String, String)>;
 
@@ -25,6 +34,7 @@ type Settings = Vec<(String, String)>;
 pub(crate) struct Credentials {
     pub(crate) node: Settings,
     pub(crate) client: Settings,
+    pub(crate) token_endpoint: Option<Arc<TokenEndpoint>>,
 }
 
 impl std::fmt::Debug for Credentials {
@@ -43,7 +53,7 @@ impl Credentials {
             ("ssl.keystore.location", &node),
             ("ssl.truststore.type", "PEM"),
             ("ssl.truststore.location", &ca),
-            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
+            ("sasl.enabled.mechanisms", MECHANISMS),
             ("listener.name.sasl_ssl.plain.sasl.jaas.config", &users),
             ("listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config", SCRAM_MODULE),
             ("listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config", SCRAM_MODULE),
@@ -58,7 +68,20 @@ impl Credentials {
             ("sasl.mechanism", "PLAIN"),
             ("sasl.jaas.config", &format!("{PLAIN_MODULE} username=\"admin\" password=\"{password}\";")),
         ]);
-        Self { node, client }
+        Self { node, client, token_endpoint: None }
+    }
+
+    /// Makes the nodes also accept the tokens of the endpoint on `port`.
+    pub(crate) fn accept_tokens(&mut self, port: u16) {
+        let issuer = token_endpoint::issuer(port);
+        self.node.extend(owned(&[
+            ("sasl.enabled.mechanisms", &format!("{MECHANISMS},OAUTHBEARER")),
+            ("sasl.oauthbearer.jwks.endpoint.url", &format!("{issuer}/jwks")),
+            ("sasl.oauthbearer.expected.issuer", &issuer),
+            ("sasl.oauthbearer.expected.audience", AUDIENCE),
+            // There is only one clock.
+            ("sasl.oauthbearer.clock.skew.seconds", "0"),
+        ]));
     }
 
     /// Creates or refreshes the files in `directory`, which only this user can read.
@@ -85,7 +108,55 @@ impl Credentials {
             directory.join("ca.pem").display()
         );
         write("librdkafka.properties", &librdkafka)?;
+        for path in OAUTH_CLIENT_FILES.map(|name| directory.join(name)).iter().filter(|path| path.exists()) {
+            fs::remove_file(path).map_err(Error::at(path))?;
+        }
         Ok(credentials)
+    }
+
+    /// Adds a token endpoint, and the files for its clients, to what [`Credentials::write`] has made.
+    pub(crate) fn write_oauth(
+        &mut self,
+        directory: &Path,
+        bootstrap: &str,
+        port: u16,
+        lifetime: Duration,
+    ) -> Result<(), Error> {
+        let key_file = directory.join("oauth.key");
+        let invalid = || Error::SigningKey(key_file.clone());
+        let key = read_or_create(&key_file, CertificateAuthority::generate().map_err(|_| invalid())?.key())?;
+        let signer = TokenSigner::new(&key, &token_endpoint::issuer(port), AUDIENCE).ok_or_else(invalid)?;
+        let secret = read_or_create(&directory.join("oauth-client-secret"), random_token())?;
+        let endpoint = TokenEndpoint::new(port, signer, Secret::new(&secret), lifetime);
+
+        let ca = directory.join("ca.pem").display().to_string();
+        let head = format!(
+            "# Connects as admin. Overwritten at every start.\nbootstrap.servers={bootstrap}\n\
+             security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={}\n",
+            endpoint.url()
+        );
+        let module = format!(
+            "{OAUTH_PACKAGE}.OAuthBearerLoginModule required clientId=\"admin\" clientSecret=\"{secret}\";"
+        );
+        let java = properties_text(&owned(&[
+            (
+                "sasl.login.callback.handler.class",
+                &format!("{OAUTH_PACKAGE}.OAuthBearerLoginCallbackHandler"),
+            ),
+            ("sasl.jaas.config", &module),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", &ca),
+        ]));
+        let librdkafka = format!(
+            "sasl.oauthbearer.method=oidc\nsasl.oauthbearer.client.id=admin\n\
+             sasl.oauthbearer.client.secret={secret}\nssl.ca.location={ca}\n"
+        );
+        for (name, text) in OAUTH_CLIENT_FILES.into_iter().zip([java, librdkafka]) {
+            write_atomically(&directory.join(name), &format!("{head}{text}"))?;
+        }
+        self.accept_tokens(port);
+        self.token_endpoint = Some(Arc::new(endpoint));
+        Ok(())
     }
 }
 

@@ -24,6 +24,8 @@ pub enum Error {
     CredentialsPathTaken(PathBuf),
     #[error("cannot issue certificates with {path}: {source}; delete the file to create a new CA")]
     Certificate { path: PathBuf, source: CertificateError },
+    #[error("cannot sign tokens with {0}, which is not a P-256 key in PKCS#8; delete it to create a new key")]
+    SigningKey(PathBuf),
     #[error("{path} is malformed: {source}")]
     MalformedManifest { path: PathBuf, source: serde_json::Error },
     #[error("{path} has format {found}, written by a newer minikafka; this one reads up to {supported}")]

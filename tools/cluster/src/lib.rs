@@ -17,8 +17,10 @@ mod ports;
 mod process;
 mod signals;
 mod timers;
+mod token_endpoint;
 
 pub use cluster::{Cluster, Spec};
+pub use credentials::OAUTH_CLIENT_FILES;
 pub use data_dir::{
     bootstrap_file, has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid, ui_address_file,
 };
@@ -31,3 +33,4 @@ pub use process::Exit;
 pub use rustix::process::Signal;
 pub use signals::StopSignals;
 pub use timers::FAST_TIMERS;
+pub use token_endpoint::TokenEndpoint;
