@@ -70,8 +70,11 @@ fn check(options: &Options) -> Outcome<Report> {
 }
 
 fn options(args: &Check) -> Outcome<Options> {
-    let scenarios: Vec<_> =
-        Scenario::ALL.into_iter().filter(|it| args.only.is_empty() || args.only.contains(it)).collect();
+    let is_selected = |it: &Scenario| match args.only.is_empty() {
+        true => args.oauth || *it != Scenario::TokenExpired,
+        false => args.only.contains(it),
+    };
+    let scenarios: Vec<_> = Scenario::ALL.into_iter().filter(is_selected).collect();
     let shares_state = args.results.iter().chain(&args.setup).any(|it| !it.contains(DIRECTORY_VARIABLE));
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let default_jobs = if shares_state { 1 } else { MAX_DEFAULT_JOBS.min(2 * cores) };
@@ -92,6 +95,7 @@ fn options(args: &Check) -> Outcome<Options> {
         },
         exactly_once: args.guarantee == Guarantee::ExactlyOnce,
         ordered: args.ordered,
+        oauth: args.oauth,
         jobs: args.jobs.map_or(default_jobs, usize::from).min(scenarios.len()),
         scenarios,
         seed: args.seed.unwrap_or_else(|| rand::random::<u32>().into()),

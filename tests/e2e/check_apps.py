@@ -15,6 +15,7 @@ EXAMPLES = ROOT / "examples" / "check"
 BUILT = ROOT / "target" / "check-examples"
 TOPICS = ("--input", "in", "--output", "out")
 EXACTLY_ONCE = (*TOPICS, "--guarantee", "exactly-once")
+OAUTH = (*TOPICS, "--oauth")
 SINK = ("--input", "in", "--results", 'cat "$MINIKAFKA_CHECK_DIR/rows"')
 
 
@@ -37,6 +38,7 @@ CORRECT = [
 ]
 MISTAKES = [
     App("python/mistakes/ignores_errors.py", TOPICS, "write-rejected", "delivery-error-ignored"),
+    App("python/mistakes/one_token.py", (*OAUTH, "--timeout", "15s"), "token-expired", "token-not-refreshed"),
     App("python/mistakes/no_rewind.py", EXACTLY_ONCE, "commit-failed", "no-rewind-after-abort"),
     App("python/mistakes/retry_reorders.py", (*TOPICS, "--ordered"), "write-retried", "retry-reorders"),
     App("python/mistakes/sink_commits_first.py", SINK, "kill-before-write", "commit-before-write"),

@@ -9,7 +9,7 @@ import xml.etree.ElementTree as ET
 
 import pytest
 import web
-from check_apps import CORRECT, EXAMPLES, MISTAKES, SINK, TOPICS, check, command, judge
+from check_apps import CORRECT, EXAMPLES, MISTAKES, OAUTH, SINK, TOPICS, App, check, command, judge
 from cluster import BINARY, ROOT, eventually
 from playwright.sync_api import expect
 
@@ -55,6 +55,10 @@ def test_the_correct_python_application_passes_every_scenario(tmp_path):
 def test_a_correct_application_passes(tmp_path, app):
     """check_campaign.py runs them through all scenarios."""
     judge(tmp_path, app, "write-rejected,kill-before-commit")
+
+
+def test_an_application_that_renews_its_token_passes(tmp_path):
+    judge(tmp_path, App("python/oauth.py", OAUTH), "token-expired,leader-killed")
 
 
 def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path):
@@ -204,6 +208,7 @@ def test_no_process_outlives_the_check(tmp_path, number):
         (["--input", "a b", "--output", "c"], "not a valid topic name"),
         ([*TOPICS, "--template", "x"], "would carry no id"),
         ([*TOPICS, "--only", "earthquake"], "write-rejected"),
+        ([*TOPICS, "--only", "token-expired"], "needs --oauth"),
         ([*TOPICS, "--junit", "missing/out.xml"], "--junit"),
         (["--input", "a"], "--results"),
     ],

@@ -48,6 +48,12 @@ pub(crate) struct Check {
     /// Also require that the records of each input key stay in order
     #[arg(long)]
     pub(crate) ordered: bool,
+    /// Secure the clusters, make the application log in with OAuth, and add the scenario token-expired
+    ///
+    /// KAFKA_CLIENT_PROPERTIES and KAFKA_LIBRDKAFKA_PROPERTIES name files with all settings. The values are
+    /// also in OAUTH_TOKEN_URL, OAUTH_CLIENT_ID, OAUTH_CLIENT_SECRET and KAFKA_CA_FILE.
+    #[arg(long)]
+    pub(crate) oauth: bool,
     /// The value of an input record; {id} is its id, and {key} a small number that repeats
     #[arg(long, value_name = "TEXT", default_value = r#"{"id": "{id}"}"#, help_heading = "Input")]
     pub(crate) template: String,

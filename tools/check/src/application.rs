@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_cluster::OAUTH_CLIENT_FILES;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
@@ -61,10 +62,19 @@ impl Log {
     }
 }
 
+/// How the application logs in to a secured cluster.
+pub(crate) struct OAuth {
+    pub(crate) token_url: String,
+    pub(crate) client_secret: String,
+    /// Has the CA's certificate and the client settings.
+    pub(crate) directory: PathBuf,
+}
+
 /// Runs the user's commands against one cluster.
 pub(crate) struct Launcher<'a> {
     pub(crate) options: &'a Options,
     pub(crate) bootstrap: String,
+    pub(crate) oauth: Option<OAuth>,
     /// The scenario's directory.
     pub(crate) directory: PathBuf,
     pub(crate) log: Log,
@@ -81,6 +91,16 @@ impl Launcher<'_> {
         command
             .env("KAFKA_BOOTSTRAP_SERVERS", &self.bootstrap)
             .env(DIRECTORY_VARIABLE, self.shared_directory());
+        if let Some(OAuth { token_url, client_secret, directory }) = &self.oauth {
+            let [java, librdkafka] = OAUTH_CLIENT_FILES.map(|name| directory.join(name));
+            command
+                .env("KAFKA_CLIENT_PROPERTIES", java)
+                .env("KAFKA_LIBRDKAFKA_PROPERTIES", librdkafka)
+                .env("KAFKA_CA_FILE", directory.join("ca.pem"))
+                .env("OAUTH_TOKEN_URL", token_url)
+                .env("OAUTH_CLIENT_ID", "admin")
+                .env("OAUTH_CLIENT_SECRET", client_secret);
+        }
         Ok(command)
     }
 
@@ -97,7 +117,13 @@ impl Launcher<'_> {
         let temporary = self.directory.join(format!("host-{host}"));
         std::fs::create_dir_all(&temporary)?;
         let given = std::env::var("JAVA_TOOL_OPTIONS").unwrap_or_default();
-        let java = format!("\"-Djava.io.tmpdir={}\" {given}", temporary.display());
+        let mut java = format!("\"-Djava.io.tmpdir={}\" {given}", temporary.display());
+        // Since Kafka 4.0, a Java client uses only the token endpoints in this list.
+        java.extend(
+            self.oauth
+                .iter()
+                .map(|it| format!(" -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={}", it.token_url)),
+        );
         let mut command = self.command(&program)?;
         command
             .args(words)

@@ -24,6 +24,17 @@ fn finding(mistake: &'static str, evidence: String, remedy: &'static str) -> Fin
     Finding { mistake, evidence, remedy }
 }
 
+pub(crate) fn token_not_refreshed(options: &Options) -> Finding {
+    let evidence = format!(
+        "the application stopped processing when its token expired, and did not ask for a new one within {:?} \
+         (--timeout)",
+        options.timeout
+    );
+    let remedy =
+        "get the token in the client's callback instead of once at the start, and retry if that fails";
+    finding("token-not-refreshed", evidence, remedy)
+}
+
 impl Evidence<'_> {
     fn profile(&self) -> &Profile {
         &self.judgement.profile

@@ -1,6 +1,8 @@
-//! Why a scenario ends without a verdict on the application.
+//! Why a scenario ends before its output is judged.
 
 use std::io;
+
+use crate::report::Finding;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -10,6 +12,9 @@ pub(crate) enum Error {
     /// The application or the fault did not do what the scenario needs.
     #[error("{0}")]
     Inconclusive(String),
+    /// The application has stopped processing for good, through a mistake of its own.
+    #[error("{}", .0.evidence)]
+    Stuck(Finding),
     #[error("cannot run {0:?}: {1}{hint}", hint = if .0.contains(' ') { "; do not quote the program together with its arguments" } else { "" })]
     Spawn(String, io::Error),
     #[error("the cluster failed: {0}")]

@@ -37,6 +37,8 @@ pub struct Options {
     pub exactly_once: bool,
     /// Whether reordered records break it.
     pub ordered: bool,
+    /// Whether the clusters are secured, and the application logs in with OAuth.
+    pub oauth: bool,
     /// The scenarios after the baseline.
     pub scenarios: Vec<Scenario>,
     /// How many of them run at once.
@@ -73,6 +75,8 @@ pub enum InvalidOptions {
     UniqueKeys,
     #[error("an input record may have at most {MAX_TEMPLATE_BYTES} bytes")]
     TooLarge,
+    #[error("the scenario token-expired needs --oauth")]
+    NoOAuth,
 }
 
 impl Options {
@@ -102,6 +106,8 @@ impl Options {
             Err(InvalidOptions::ConstantKey)
         } else if self.ordered && key.contains("{id}") {
             Err(InvalidOptions::UniqueKeys)
+        } else if !self.oauth && self.scenarios.contains(&Scenario::TokenExpired) {
+            Err(InvalidOptions::NoOAuth)
         } else {
             Ok(())
         }

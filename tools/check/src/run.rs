@@ -81,11 +81,12 @@ async fn run_trial(
 ) -> Result<Profile, Error> {
     scenario.map_or(Ok(()), |it| check_applicable(it, profile))?;
     let directory = tempfile::Builder::new().prefix("minikafka-check-").tempdir()?;
-    let cluster = TestCluster::start(options, directory.path()).await?;
+    let cluster = TestCluster::start(options, scenario, directory.path()).await?;
     let log = Log::default();
     let launcher = Launcher {
         options,
         bootstrap: cluster.bootstrap(),
+        oauth: cluster.oauth(),
         directory: directory.path().to_owned(),
         log: log.clone(),
     };
@@ -116,12 +117,14 @@ async fn run_trial(
 
 impl ScenarioReport {
     fn end_with(&mut self, error: &Error) {
-        self.status = if matches!(error, Error::NotApplicable(_)) {
-            Status::NotApplicable
-        } else {
-            Status::Inconclusive
+        (self.status, self.reason) = match error {
+            Error::Stuck(finding) => {
+                self.findings.push(finding.clone());
+                (Status::Broken, None)
+            }
+            Error::NotApplicable(_) => (Status::NotApplicable, Some(error.to_string())),
+            _ => (Status::Inconclusive, Some(error.to_string())),
         };
-        self.reason = Some(error.to_string());
     }
 
     fn evaluate(&mut self, evidence: &Evidence<'_>) {

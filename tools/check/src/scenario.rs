@@ -16,11 +16,12 @@ pub enum Scenario {
     KillBeforeCommit,
     Zombie,
     AbortedInput,
+    TokenExpired,
 }
 
 impl Scenario {
     /// All scenarios, in the order of a report.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::WriteRejected,
         Self::WriteRetried,
         Self::ResponseLost,
@@ -34,6 +35,7 @@ impl Scenario {
         Self::KillBeforeCommit,
         Self::Zombie,
         Self::AbortedInput,
+        Self::TokenExpired,
     ];
 
     /// The name for `--only`.
@@ -52,6 +54,7 @@ impl Scenario {
             Self::KillBeforeCommit => "kill-before-commit",
             Self::Zombie => "zombie",
             Self::AbortedInput => "aborted-input",
+            Self::TokenExpired => "token-expired",
         }
     }
 
@@ -71,6 +74,7 @@ impl Scenario {
             Self::KillBeforeCommit => "The application is killed after its write, before its commit",
             Self::Zombie => "A paused instance returns after another one has taken over",
             Self::AbortedInput => "The input contains an aborted transaction",
+            Self::TokenExpired => "The OAuth token expires during a short outage of the token endpoint",
         }
     }
 }

@@ -8,9 +8,10 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
 use minikafka_wire::ApiKey;
 use rustix::process::Signal;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use crate::application;
+use crate::diagnosis;
 use crate::error::Error;
 use crate::profile::{Profile, is, is_write};
 use crate::scenario::Scenario;
@@ -74,6 +75,7 @@ impl Trial<'_> {
             Scenario::KillBeforeCommit => self.kill_before_commit().await,
             Scenario::Zombie => self.zombie().await,
             Scenario::AbortedInput => self.records.feed_aborted().await,
+            Scenario::TokenExpired => self.token_expired().await,
         }
     }
 
@@ -258,6 +260,24 @@ impl Trial<'_> {
         };
         self.wait_within(2 * REACTION, async || has_written()).await;
         self.kill().await
+    }
+
+    async fn token_expired(&self) -> Result<(), Error> {
+        let endpoint = self.cluster.token_endpoint().ok_or(Error::NotApplicable("it needs --oauth"))?;
+        endpoint.set_down(true);
+        let expiry = endpoint.last_expiry().ok_or(Error::NotApplicable("the application got no token"))?;
+        self.records.feeding.set(true);
+        sleep_until((expiry + 2 * REACTION).into()).await;
+        self.note("all tokens have expired, and the token endpoint is back");
+        endpoint.set_down(false);
+        let first = self.records.next_number();
+        let has_output = async || self.records.has_output_from(first);
+        match self.wait_for("new output appears after the token has expired", has_output).await {
+            Err(_) if endpoint.last_expiry() == Some(expiry) => {
+                Err(Error::Stuck(diagnosis::token_not_refreshed(self.options)))
+            }
+            result => result,
+        }
     }
 
     /// Kills the application together with its held requests, and starts it again.

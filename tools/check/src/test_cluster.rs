@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use minikafka_client::{Admin, Client, ClientBuilder, NewTopic, TransactionFilter};
-use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, HOST, PortRange, Shape, Spec};
+use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, HOST, PortRange, Shape, Spec, TokenEndpoint};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_node::net;
 use minikafka_request_rules::LAB_CLIENT_ID;
 use minikafka_ui::{Lab, Launcher, Server};
 
+use crate::application::OAuth;
 use crate::error::Error;
 use crate::options::Options;
+use crate::scenario::Scenario;
 
 pub(crate) const OUTPUT_LEADER: i32 = 1;
 pub(crate) const FOLLOWERS: [i32; 2] = [2, 3];
@@ -24,6 +26,9 @@ pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
 const SHAPE: Shape = Shape { brokers: 3, controllers: 1, combined: false };
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Only the scenario that is about it lets a token expire.
+const SHORT_TOKEN_LIFETIME: Duration = Duration::from_secs(10);
+const LONG_TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// On top of the fast timers.
 const SETTINGS: &[(&str, &str)] = &[
@@ -46,7 +51,11 @@ pub(crate) struct TestCluster {
 }
 
 impl TestCluster {
-    pub(crate) async fn start(options: &Options, directory: &Path) -> Result<Self, Error> {
+    pub(crate) async fn start(
+        options: &Options,
+        scenario: Option<Scenario>,
+        directory: &Path,
+    ) -> Result<Self, Error> {
         let ports = PortRange::reserve(SHAPE)?;
         let settings =
             FAST_TIMERS.iter().chain(SETTINGS).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
@@ -59,12 +68,16 @@ impl TestCluster {
             settings: settings.collect(),
             environment: Environment::Isolated,
         };
-        let cluster = Arc::new(Cluster::create(spec, drop)?);
+        let cluster = Arc::new(match scenario {
+            _ if !options.oauth => Cluster::create(spec, drop)?,
+            Some(Scenario::TokenExpired) => Cluster::create_with_oauth(spec, SHORT_TOKEN_LIFETIME, drop)?,
+            _ => Cluster::create_with_oauth(spec, LONG_TOKEN_LIFETIME, drop)?,
+        });
         let client = builder(&cluster)?.build()?;
         let ui = minikafka_ui::Options {
             lab: false,
-            secure: false,
-            client: Client::builder(),
+            secure: options.oauth,
+            client: as_admin(&cluster)?,
             launcher: Launcher::Up,
             allowed_hosts: Vec::new(),
             assets: None,
@@ -79,6 +92,7 @@ impl TestCluster {
             _ports: ports,
         };
         let cluster = &this.cluster;
+        cluster.token_endpoint().map(TokenEndpoint::start).transpose()?;
         cluster.nodes().iter().try_for_each(|node| cluster.start(node, &[]))?;
         try_join_all(cluster.nodes().iter().map(|node| cluster.wait_until_ready(node, START_TIMEOUT)))
             .await?;
@@ -92,6 +106,16 @@ impl TestCluster {
 
     pub(crate) fn bootstrap(&self) -> String {
         self.cluster.bootstrap()
+    }
+
+    pub(crate) fn token_endpoint(&self) -> Option<&TokenEndpoint> {
+        self.cluster.token_endpoint().map(Arc::as_ref)
+    }
+
+    pub(crate) fn oauth(&self) -> Option<OAuth> {
+        let (endpoint, directory) = self.token_endpoint().zip(self.cluster.security_dir())?;
+        let client_secret = endpoint.client_secret().expose().to_owned();
+        Some(OAuth { token_url: endpoint.url(), client_secret, directory })
     }
 
     pub(crate) fn client_builder(&self) -> Result<ClientBuilder, Error> {
@@ -129,12 +153,19 @@ impl TestCluster {
 impl Drop for TestCluster {
     fn drop(&mut self) {
         self.server.abort();
+        self.token_endpoint().into_iter().for_each(TokenEndpoint::stop);
         self.cluster.kill_all();
     }
 }
 
+/// On a secured cluster, the check logs in with a password, so that it needs no token.
+fn as_admin(cluster: &Cluster) -> Result<ClientBuilder, Error> {
+    let mut settings = cluster.client_settings().iter();
+    Ok(settings.try_fold(Client::builder(), |client, (key, value)| client.set(key, value))?)
+}
+
 fn builder(cluster: &Cluster) -> Result<ClientBuilder, Error> {
-    let builder = Client::builder().bootstrap(cluster.bootstrap()).client_id(LAB_CLIENT_ID);
+    let builder = as_admin(cluster)?.bootstrap(cluster.bootstrap()).client_id(LAB_CLIENT_ID);
     Ok(builder
         .set("isolation.level", "read_committed")?
         .set("linger.ms", "1")?

@@ -198,6 +198,10 @@ impl<'a> Trial<'a> {
             error.to_string()
         } else if !self.profile.groups.is_empty() {
             format!("no output within {limit:?} of the start, before any fault")
+        } else if self.cluster.token_endpoint().is_some_and(|it| it.last_expiry().is_none()) {
+            format!(
+                "no output within {limit:?}, and the application got no token; with --oauth it must use the settings in KAFKA_CLIENT_PROPERTIES or KAFKA_LIBRDKAFKA_PROPERTIES"
+            )
         } else {
             format!(
                 "no output within {limit:?}; the application must connect to KAFKA_BOOTSTRAP_SERVERS, read topic {input} and write the records' ids"
