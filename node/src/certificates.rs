@@ -13,7 +13,7 @@ const AUTHORITY_DAYS: u32 = 3650;
 /// macOS rejects server certificates that are valid for more than 825 days.
 const NODE_DAYS: u32 = 800;
 
-/// A certificate authority with an ECDSA P-256 key. All input and output is PEM.
+/// A certificate authority with an ECDSA P-384 key. All input and output is PEM.
 pub struct CertificateAuthority {
     key: KeyPair,
 }

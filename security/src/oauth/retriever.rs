@@ -194,3 +194,77 @@ fn checked(endpoint: &Endpoint, token: &str) -> Result<Secret, EndpointError> {
         Ok(Secret::new(token))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Long enough that the time which a test really takes does not matter.
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Issues tokens for ten hours. Each is the number of its request.
+    #[derive(Default)]
+    struct Provider {
+        requests: AtomicU32,
+        is_down: AtomicBool,
+    }
+
+    impl Provider {
+        async fn serve(self: Arc<Self>, listener: TcpListener) {
+            loop {
+                let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+                while !request.ends_with(b"client_credentials") {
+                    request.push(stream.read_u8().await.unwrap());
+                }
+                let number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
+                let status = if self.is_down.load(Ordering::Relaxed) { 503 } else { 200 };
+                let body = format!(r#"{{"access_token": "{number}", "expires_in": 36000}}"#);
+                stream.write_all(format!("HTTP/1.0 {status} \r\n\r\n{body}").as_bytes()).await.unwrap();
+            }
+        }
+    }
+
+    async fn start() -> (Arc<Provider>, TokenRetriever) {
+        let (listener, provider) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::default());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(Provider::serve(Arc::clone(&provider), listener));
+        let get = |key: &str| if key == URL { Some(&*url) } else { key.contains(".client.").then_some("a") };
+        (provider, TokenRetriever::load(&get, None).unwrap())
+    }
+
+    /// The clock runs during a request, because a paused one would jump to its timeout.
+    async fn token_after(time: Duration, retriever: &TokenRetriever) -> Result<u32, EndpointError> {
+        tokio::time::pause();
+        tokio::time::advance(time).await;
+        tokio::time::resume();
+        let message = retriever.initial_response().await?;
+        Ok(message.expose().trim_matches(|it: char| !it.is_ascii_digit()).parse().unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_token_is_used_for_half_of_its_lifetime_unless_a_broker_refuses_it() {
+        let (_, retriever) = start().await;
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(1));
+        assert_eq!(token_after(4 * HOUR, &retriever).await, Ok(1));
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(2));
+        retriever.expire().await;
+        assert_eq!(token_after(MIN_REQUEST_INTERVAL, &retriever).await, Ok(3));
+    }
+
+    #[tokio::test]
+    async fn a_token_is_used_until_it_expires_while_the_endpoint_is_down() {
+        let (provider, retriever) = start().await;
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(1));
+        provider.is_down.store(true, Ordering::Relaxed);
+        assert_eq!(token_after(9 * HOUR, &retriever).await, Ok(1));
+        assert!(token_after(HOUR, &retriever).await.unwrap_err().is_retriable());
+        provider.is_down.store(false, Ordering::Relaxed);
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(4));
+    }
+}

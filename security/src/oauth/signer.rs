@@ -44,6 +44,12 @@ struct Claims<'a> {
 }
 
 impl TokenSigner {
+    /// Returns a new private key for [`TokenSigner::new`].
+    pub fn generate_key() -> String {
+        let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
+        pem::encode(&pem::Pem::new("PRIVATE KEY", key.expect("the system has a random source").as_ref()))
+    }
+
     /// Returns `None` unless `pem` is a P-256 key in PKCS#8.
     pub fn new(pem: &str, issuer: &str, audience: &str) -> Option<TokenSigner> {
         let der = pem::parse(pem).ok()?.into_contents();

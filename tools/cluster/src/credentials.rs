@@ -123,9 +123,9 @@ impl Credentials {
         lifetime: Duration,
     ) -> Result<(), Error> {
         let key_file = directory.join("oauth.key");
-        let invalid = || Error::SigningKey(key_file.clone());
-        let key = read_or_create(&key_file, CertificateAuthority::generate().map_err(|_| invalid())?.key())?;
-        let signer = TokenSigner::new(&key, &token_endpoint::issuer(port), AUDIENCE).ok_or_else(invalid)?;
+        let key = read_or_create(&key_file, TokenSigner::generate_key())?;
+        let signer = TokenSigner::new(&key, &token_endpoint::issuer(port), AUDIENCE)
+            .ok_or(Error::SigningKey(key_file))?;
         let secret = read_or_create(&directory.join("oauth-client-secret"), random_token())?;
         let endpoint = TokenEndpoint::new(port, signer, Secret::new(&secret), lifetime);
 
