@@ -38,7 +38,7 @@ CORRECT = [
 ]
 MISTAKES = [
     App("python/mistakes/ignores_errors.py", TOPICS, "write-rejected", "delivery-error-ignored"),
-    App("python/mistakes/one_token.py", (*OAUTH, "--timeout", "15s"), "token-expired", "token-not-refreshed"),
+    App("python/mistakes/drops_when_full.py", TOPICS, "throttled", "backpressure-ignored"),
     App("python/mistakes/no_rewind.py", EXACTLY_ONCE, "commit-failed", "no-rewind-after-abort"),
     App("python/mistakes/retry_reorders.py", (*TOPICS, "--ordered"), "write-retried", "retry-reorders"),
     App("python/mistakes/sink_commits_first.py", SINK, "kill-before-write", "commit-before-write"),
@@ -55,6 +55,10 @@ MISTAKES = [
     App("go/mistakes/no-transaction/main.go", EXACTLY_ONCE, "kill-before-commit", "no-transaction"),
     App("node/mistakes/acks-0.js", TOPICS, "write-rejected", "acks-0"),
     App("node/mistakes/logs-errors.js", TOPICS, "write-rejected", "delivery-error-ignored"),
+]
+TOKEN_APPS = [
+    App("python/oauth.py", OAUTH),
+    App("python/mistakes/one_token.py", (*OAUTH, "--timeout", "15s"), "token-expired", "token-not-refreshed"),
 ]
 
 

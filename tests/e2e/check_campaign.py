@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "compatibility"))
-from check_apps import CORRECT, MISTAKES, command, judge
+from check_apps import CORRECT, MISTAKES, TOKEN_APPS, command, judge
 
 
 def attempt(app):
@@ -37,7 +37,8 @@ def main():
     parser.add_argument("--parallel", type=int, default=1, help="checks at once")
     parser.add_argument("names", nargs="*")
     args = parser.parse_args()
-    apps = [app for app in MISTAKES + CORRECT if not args.names or any(it in app.source for it in args.names)]
+    apps = MISTAKES + CORRECT + TOKEN_APPS
+    apps = [app for app in apps if not args.names or any(it in app.source for it in args.names)]
     counts = {app: args.mistakes if app.mistake else args.correct for app in apps}
     runs = [app for turn in range(max(counts.values())) for app in apps if turn < counts[app]]
     for app in set(runs):

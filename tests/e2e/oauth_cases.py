@@ -116,7 +116,8 @@ class Provider:
         context.load_cert_chain(setup / "localhost.pem")
         self.servers[1].socket = context.wrap_socket(self.servers[1].socket, server_side=True)
         self.http, self.https = (
-            f"{scheme}://localhost:{it.server_port}" for scheme, it in zip(["http", "https"], self.servers, strict=True)
+            f"{scheme}://localhost:{it.server_port}"
+            for scheme, it in zip(["http", "https"], self.servers, strict=True)
         )
 
     def __enter__(self):
@@ -157,7 +158,10 @@ def listeners(setup, provider):
         "oauthbearer.sasl.jaas.config": module(),
         "oauthbearer.sasl.server.callback.handler.class": f"{PACKAGE}.OAuthBearerValidatorCallbackHandler",
     }
-    origin = {"sasl.oauthbearer.expected.issuer": ISSUER, "sasl.oauthbearer.expected.audience": f"x,{AUDIENCE}"}
+    origin = {
+        "sasl.oauthbearer.expected.issuer": ISSUER,
+        "sasl.oauthbearer.expected.audience": f"x,{AUDIENCE}",
+    }
     lenient = {
         "oauthbearer.sasl.oauthbearer.jwks.endpoint.url": f"file:{setup / 'jwks.json'}",
         "oauthbearer.sasl.oauthbearer.allow.unverified.audience": "true",

@@ -9,7 +9,7 @@ import xml.etree.ElementTree as ET
 
 import pytest
 import web
-from check_apps import CORRECT, EXAMPLES, MISTAKES, OAUTH, SINK, TOPICS, App, check, command, judge
+from check_apps import CORRECT, EXAMPLES, MISTAKES, SINK, TOPICS, check, command, judge
 from cluster import BINARY, ROOT, eventually
 from playwright.sync_api import expect
 
@@ -46,7 +46,7 @@ def test_a_mistake_is_caught_and_named(tmp_path, app):
 
 def test_the_correct_python_application_passes_every_scenario(tmp_path):
     report = judge(tmp_path, CORRECT[0])
-    assert len(report["scenarios"]) == 14 and not list(tmp_path.iterdir())
+    assert len(report["scenarios"]) == 15 and not list(tmp_path.iterdir())
     killed = next(it for it in report["scenarios"] if it["name"] == "kill-before-commit")
     assert killed["duplicated"] and killed["restarts"], "duplicates do not break at-least-once"
 
@@ -55,10 +55,6 @@ def test_the_correct_python_application_passes_every_scenario(tmp_path):
 def test_a_correct_application_passes(tmp_path, app):
     """check_campaign.py runs them through all scenarios."""
     judge(tmp_path, app, "write-rejected,kill-before-commit")
-
-
-def test_an_application_that_renews_its_token_passes(tmp_path):
-    judge(tmp_path, App("python/oauth.py", OAUTH), "token-expired,leader-killed")
 
 
 def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path):

@@ -15,7 +15,7 @@ import urllib.request
 
 import oauth_cases
 import pytest
-import security
+from check_apps import TOKEN_APPS, judge
 from clients import codec
 from cluster import BINARY, Cluster, eventually
 from config_support import covers, wait
@@ -23,13 +23,22 @@ from oauth_cases import AUDIENCE, ISSUER, PACKAGE, Provider, connect, is_served,
 from secured import PASSWORD, Setup, write_properties
 from standalone import Standalone
 
+import security
+
 JWKS = "sasl.oauthbearer.jwks.endpoint"
 TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
 HANDLER = "sasl.server.callback.handler.class"
 ORIGIN = {"sasl.oauthbearer.expected.issuer": ISSUER, "sasl.oauthbearer.expected.audience": AUDIENCE}
 AUTHENTICATED_AGAIN = "minikafka_broker::kafka::authentication=debug"
-# The cases in which minikafka differs from Kafka, and whether it serves the client. See docs/differences.md.
-DIFFERENCES = {}
+# The cases in which minikafka differs from Kafka, and whether it serves the client. See docs/oauth.md.
+DIFFERENCES = {
+    "ES512": "closed",
+    "empty scope": "served",
+    "key for another algorithm": "closed",
+    "another scheme": "closed",
+    "another authorization id": "closed",
+    "again as another user": "closed",
+}
 
 
 def listener(url, **settings):
@@ -51,8 +60,9 @@ def s(tmp_path_factory):
                 "FREQUENT": listener(f"{p.http}/frequent", refresh_ms=50),
                 "LATE": listener(f"{p.http}/late", retry_backoff_ms=10, retry_backoff_max_ms=40),
                 "TLS": ("SASL_SSL", listener(f"{p.https}/tls")[1] | trusting),
-                "UNTRUSTED": listener(f"{p.https}/tls", retry_backoff_ms=3_600_000, retry_backoff_max_ms=3_600_000),
-                "SHORT": ("SASL_PLAINTEXT", listener(f"{p.http}/jwks")[1] | {"connections.max.reauth.ms": 1200}),
+                "UNTRUSTED": listener(
+                    f"{p.https}/tls", retry_backoff_ms=3_600_000, retry_backoff_max_ms=3_600_000
+                ),
                 "UNCONFIGURED": ("SASL_PLAINTEXT", {"sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER"}),
             }
             config = {
@@ -243,7 +253,10 @@ def test_a_listener_without_a_validator_does_not_offer_the_mechanism(s):
         ({"sasl.oauthbearer.clock.skew.seconds": -1}, "expected a number of at least 0"),
         ({"sasl.oauthbearer.expected.issuer": None}, "sasl.oauthbearer.allow.unverified.issuer=true"),
         ({"sasl.oauthbearer.expected.audience": None}, "sasl.oauthbearer.allow.unverified.audience=true"),
-        ({"sasl.oauthbearer.jwt.validator.class": "com.example.Validator"}, "BrokerJwtValidator are built in"),
+        (
+            {"sasl.oauthbearer.jwt.validator.class": "com.example.Validator"},
+            "BrokerJwtValidator are built in",
+        ),
         ({f"listener.name.sasl_plaintext.oauthbearer.{HANDLER}": "com.example.Handler"}, "are built in"),
     ],
     ids=lambda it: it if isinstance(it, str) else "",
@@ -305,7 +318,10 @@ def test_the_subject_is_the_principal_of_a_file_token_and_an_unsigned_one(s):
 def test_the_client_explains_a_failure(s):
     p = s.provider
     for response, expected in [
-        ((401, {"error": "invalid_client", "error_description": "no"}), '401 Unauthorized "invalid_client: no"'),
+        (
+            (401, {"error": "invalid_client", "error_description": "no"}),
+            '401 Unauthorized "invalid_client: no"',
+        ),
         ((200, {"token": PASSWORD}), "the response is not JSON with an access_token"),
         ((200, {"access_token": f"{PASSWORD}\x01a=b"}), "characters that a bearer token cannot have"),
         ((200, {"access_token": "a" * 70_000}), "the token has 70000 bytes"),
@@ -325,22 +341,6 @@ def test_the_client_explains_a_failure(s):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         change = {TOKEN_URL: f"http://127.0.0.1:{silent.getsockname()[1]}", "sasl.login.read.timeout.ms": 50}
         assert "no response within 50 ms" in fails(s, client(s, "") | change, "topic list --timeout 2s")
-
-
-def test_the_client_keeps_a_valid_token_while_the_endpoint_is_down(s, topic):
-    p = s.provider
-    s.cluster.create(topic, [[1]])
-
-    def only_once():
-        p.responses["/once"] = 503, {}
-        return {"access_token": p.token(exp=8), "expires_in": 8}
-
-    p.responses["/once"] = 200, only_once
-    # The session on this listener is shorter than the token's life.
-    config = client(s, "/once", "SHORT") | {"retries": 0, "linger.ms": 0}
-    result = s.run(config, f"bench produce --topic {topic} --num-records 6 --throughput 1")
-    assert len(succeeds(s, s.java("PLAINTEXT"), f"consume {topic} --from beginning -e -f %o")) == 6, result
-    assert 2 <= p.count("/once") <= 5
 
 
 @pytest.fixture(scope="module")
@@ -369,7 +369,9 @@ def test_the_token_endpoint_of_up(up):
     response = request_token(up)
     claims = json.loads(base64.urlsafe_b64decode(response["access_token"].split(".")[1] + "=="))
     assert (response["expires_in"], claims["sub"], claims["exp"] - claims["iat"]) == (4, "bob", 5)
-    assert request_token(up, client_secret="wrong") == request_token(up, client_id="") == (401, "invalid_client")
+    assert (
+        request_token(up, client_secret="wrong") == request_token(up, client_id="") == (401, "invalid_client")
+    )
     assert request_token(up, grant_type="password") == (400, "unsupported_grant_type")
 
 
@@ -397,10 +399,18 @@ def test_clients_outlive_their_tokens(up):
         file = up.data.parent / f"{name}.properties"
         file.write_text(text.replace('"admin"', f'"{name}"').replace("id=admin", f"id={name}"))
         words = [*commands[name], file, name, str(seconds)]
-        return subprocess.run(words, env=environment, capture_output=True, text=True, timeout=180, check=False)
+        return subprocess.run(
+            words, env=environment, capture_output=True, text=True, timeout=180, check=False
+        )
 
     with concurrent.futures.ThreadPoolExecutor(len(commands)) as pool:
         for name, result in zip(commands, pool.map(run, commands), strict=True):
             assert (result.returncode, result.stdout.strip()) == (0, name), result.stderr
     renewed = re.findall(r'authenticated again as "User:(.*?)"', up.brokers[1].log())
     assert set(renewed) >= set(commands)
+
+
+def test_check_tells_an_application_that_renews_its_token_from_one_that_does_not(tmp_path):
+    """Both wait for a token to expire, so they run at once."""
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda app: judge(tmp_path, app, "token-expired"), TOKEN_APPS))

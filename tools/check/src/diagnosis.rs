@@ -102,6 +102,13 @@ impl Evidence<'_> {
                     "{commit}, but {record} never reached a broker, which a producer with acks=0 cannot notice"
                 )));
             }
+            if self.scenario == Some(Scenario::Throttled) {
+                return Some(finding(
+                    "backpressure-ignored",
+                    format!("{commit}, but {record} was dropped while the producer was throttled"),
+                    "wait when the producer's buffer is full, and treat a delivery timeout as a failed write",
+                ));
+            }
             let evidence = format!("{commit}, but {record} was never written");
             return Some(finding("commit-before-write", evidence, COMMIT_AFTER_WRITE));
         };

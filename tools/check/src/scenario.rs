@@ -16,12 +16,13 @@ pub enum Scenario {
     KillBeforeCommit,
     Zombie,
     AbortedInput,
+    Throttled,
     TokenExpired,
 }
 
 impl Scenario {
     /// All scenarios, in the order of a report.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::WriteRejected,
         Self::WriteRetried,
         Self::ResponseLost,
@@ -35,6 +36,7 @@ impl Scenario {
         Self::KillBeforeCommit,
         Self::Zombie,
         Self::AbortedInput,
+        Self::Throttled,
         Self::TokenExpired,
     ];
 
@@ -54,6 +56,7 @@ impl Scenario {
             Self::KillBeforeCommit => "kill-before-commit",
             Self::Zombie => "zombie",
             Self::AbortedInput => "aborted-input",
+            Self::Throttled => "throttled",
             Self::TokenExpired => "token-expired",
         }
     }
@@ -74,6 +77,7 @@ impl Scenario {
             Self::KillBeforeCommit => "The application is killed after its write, before its commit",
             Self::Zombie => "A paused instance returns after another one has taken over",
             Self::AbortedInput => "The input contains an aborted transaction",
+            Self::Throttled => "Another client uses up the quota, and a write is throttled for seconds",
             Self::TokenExpired => "The OAuth token expires during a short outage of the token endpoint",
         }
     }

@@ -1,8 +1,9 @@
 //! The steps of each scenario. Each waits for proof that its fault has hit, and the trial heals afterwards.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use minikafka_client::{ConfigChange, ConfigResource, ErrorCode};
+use minikafka_client::{ConfigChange, ConfigResource, ErrorCode, NewTopic, QuotaEntity, Record};
 use minikafka_lab::{Action, ActionKind, GroupAction, RollingRestart};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
@@ -15,7 +16,7 @@ use crate::diagnosis;
 use crate::error::Error;
 use crate::profile::{Profile, is, is_write};
 use crate::scenario::Scenario;
-use crate::test_cluster::{FOLLOWERS, MIN_ISR, OUTPUT_LEADER, TRANSACTION_TOPIC};
+use crate::test_cluster::{FOLLOWERS, MIN_ISR, OUTPUT_LEADER, QUOTA_BURST, TRANSACTION_TOPIC};
 use crate::trial::{SHORT_STOP, Trial, covers};
 
 /// Longer than any wait, so that a rule ends only when its scenario clears it.
@@ -29,12 +30,21 @@ const HEARTBEAT_WAIT: Duration = Duration::from_secs(4);
 const REACTION: Duration = Duration::from_secs(1);
 /// A second instance that exits this often cannot run beside the first.
 const MAX_FAILED_STARTS: u32 = 3;
+const QUOTA_KEY: &str = "producer_byte_rate";
+/// In bytes per second. The write that uses it up must fit the default `max.message.bytes`.
+const QUOTA: u32 = 100_000;
+/// The throttle time after that write, and the part of it that the application must get.
+const THROTTLE_TIME: Duration = Duration::from_secs(7);
+const MIN_THROTTLE_TIME: Duration = Duration::from_secs(5);
+const NEIGHBOUR_TOPIC: &str = "minikafka-check-neighbour";
 
 /// Fails if the baseline shows that the scenario's trigger cannot occur.
 pub(crate) fn check_applicable(scenario: Scenario, profile: &Profile) -> Result<(), Error> {
-    use Scenario::{LeaderKilled, Rebalance, TooFewReplicas, WriteRejected, WriteRetried, Zombie};
+    use Scenario::{LeaderKilled, Rebalance, Throttled, TooFewReplicas, WriteRejected, WriteRetried, Zombie};
     Err(Error::NotApplicable(match scenario {
-        WriteRejected | WriteRetried | TooFewReplicas | LeaderKilled if profile.written.is_empty() => {
+        WriteRejected | WriteRetried | TooFewReplicas | LeaderKilled | Throttled
+            if profile.written.is_empty() =>
+        {
             "the application writes to no output topic"
         }
         WriteRetried if profile.acks.iter().all(|acks| *acks == 0) => "writes with acks=0 are never retried",
@@ -75,6 +85,7 @@ impl Trial<'_> {
             Scenario::KillBeforeCommit => self.kill_before_commit().await,
             Scenario::Zombie => self.zombie().await,
             Scenario::AbortedInput => self.records.feed_aborted().await,
+            Scenario::Throttled => self.throttled().await,
             Scenario::TokenExpired => self.token_expired().await,
         }
     }
@@ -260,6 +271,43 @@ impl Trial<'_> {
         };
         self.wait_within(2 * REACTION, async || has_written()).await;
         self.kill().await
+    }
+
+    /// A quota that only the application used would give throttle times that depend on the size of its writes.
+    async fn throttled(&self) -> Result<(), Error> {
+        let (admin, all_users) = (&self.cluster.admin, QuotaEntity::user(None));
+        let topic = NewTopic::new(NEIGHBOUR_TOPIC).assign(0, [OUTPUT_LEADER]);
+        for (name, result) in admin.create_topics(&[topic], false).await? {
+            result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
+        }
+        self.records.feeding.set(true);
+        admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, Some(QUOTA.into()))], false).await?;
+        let mut throttle_time = Duration::ZERO;
+        let is_throttled = async || {
+            throttle_time = self.cluster.throttle_time().await;
+            throttle_time >= MIN_THROTTLE_TIME
+        };
+        tokio::select! {
+            result = self.wait_for("a write is throttled", is_throttled) => result?,
+            Err(error) = self.use_up_quota() => return Err(error),
+        }
+        self.note(&format!("the application is throttled for {} ms", throttle_time.as_millis()));
+        // The connection stays muted. Without the quota, the backlog does not prolong the scenario.
+        admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, None)], false).await?;
+        sleep(throttle_time).await;
+        Ok(())
+    }
+
+    /// Writes to the outputs' leader as the application's user, again whenever its own throttle time ends.
+    async fn use_up_quota(&self) -> Result<Infallible, Error> {
+        let producer = self.cluster.client_builder()?.build()?.producer();
+        let bytes = QUOTA as usize * (QUOTA_BURST + THROTTLE_TIME).as_secs() as usize;
+        loop {
+            let record = Record::to(NEIGHBOUR_TOPIC).value(vec![0; bytes]);
+            producer.send(record).await.map_err(Error::input)?.await.map_err(Error::input)?;
+            // The broker may not know the quota yet.
+            sleep(REACTION / 4).await;
+        }
     }
 
     async fn token_expired(&self) -> Result<(), Error> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use minikafka_client::{Admin, Client, ClientBuilder, NewTopic, TransactionFilter};
 use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, HOST, PortRange, Shape, Spec, TokenEndpoint};
+use minikafka_explain::ClientList;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_node::net;
 use minikafka_request_rules::LAB_CLIENT_ID;
@@ -24,6 +25,8 @@ pub(crate) const OUTPUT_LEADER: i32 = 1;
 pub(crate) const FOLLOWERS: [i32; 2] = [2, 3];
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
+/// How much of its quota a client may use at once, with `quota.window.num=2`.
+pub(crate) const QUOTA_BURST: Duration = Duration::from_secs(1);
 const SHAPE: Shape = Shape { brokers: 3, controllers: 1, combined: false };
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Only the scenario that is about it lets a token expire.
@@ -38,6 +41,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),
     ("minikafka.lab.faults.enable", "true"),
     ("offsets.topic.replication.factor", "2"),
+    ("quota.window.num", "2"),
     ("transaction.state.log.replication.factor", "2"),
 ];
 
@@ -120,6 +124,16 @@ impl TestCluster {
 
     pub(crate) fn client_builder(&self) -> Result<ClientBuilder, Error> {
         builder(&self.cluster)
+    }
+
+    /// The longest among the latest throttle times of the application's clients. Zero if none is known.
+    pub(crate) async fn throttle_time(&self) -> Duration {
+        let Ok(node) = self.cluster.node(OUTPUT_LEADER) else { return Duration::ZERO };
+        let list = self.cluster.http(node).get::<ClientList>("/v1/clients").await;
+        let clients = list.into_iter().flat_map(|it| it.clients);
+        let throttled =
+            clients.filter(|it| it.identity.client_id != LAB_CLIENT_ID).flat_map(|it| it.activity.throttled);
+        Duration::from_millis(throttled.map(|it| it.throttle_time_ms).max().unwrap_or(0))
     }
 
     /// Does at once what session timeouts would do. No instance of the application may be running.
