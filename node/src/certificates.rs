@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 pub use rcgen::Error as CertificateError;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -13,7 +13,7 @@ const AUTHORITY_DAYS: u32 = 3650;
 /// macOS rejects server certificates that are valid for more than 825 days.
 const NODE_DAYS: u32 = 800;
 
-/// A certificate authority with an ECDSA P-384 key. All input and output is PEM.
+/// A certificate authority with an ECDSA P-256 key. All input and output is PEM.
 pub struct CertificateAuthority {
     key: KeyPair,
 }
@@ -21,7 +21,7 @@ pub struct CertificateAuthority {
 impl CertificateAuthority {
     /// Creates an authority with a new key.
     pub fn generate() -> Result<Self, CertificateError> {
-        Ok(Self { key: KeyPair::generate()? })
+        Ok(Self { key: new_key()? })
     }
 
     /// Restores an authority from its [key](Self::key).
@@ -47,10 +47,15 @@ impl CertificateAuthority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = params.signed_by(&key, &Issuer::new(authority_params()?, &self.key))?;
         Ok((key.serialize_pem(), certificate.pem()))
     }
+}
+
+/// rcgen's default is P-384, which makes a handshake several times as slow.
+fn new_key() -> Result<KeyPair, CertificateError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn authority_params() -> Result<CertificateParams, CertificateError> {
