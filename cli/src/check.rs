@@ -11,7 +11,7 @@ use crate::args::{Check, Guarantee};
 
 const BROKEN: u8 = 1;
 const INCONCLUSIVE: u8 = 3;
-const MAX_DEFAULT_JOBS: usize = 13;
+const MAX_DEFAULT_JOBS: usize = Scenario::ALL.len();
 
 /// Returns the exit code. A failure of the check itself never has the code of a broken guarantee.
 pub(crate) fn run(args: &Check) -> Outcome<u8> {
