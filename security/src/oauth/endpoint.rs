@@ -1,5 +1,6 @@
 //! Reads from an `http:`, `https:` or `file:` URL, within limits of time and size.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -95,7 +96,7 @@ impl Endpoint {
         matches!(self.location, Location::File(_))
     }
 
-    pub(super) fn error(&self, problem: impl ToString, is_retriable: bool) -> EndpointError {
+    pub(super) fn error(&self, problem: impl Display, is_retriable: bool) -> EndpointError {
         EndpointError { url: self.url.clone(), problem: problem.to_string(), is_retriable }
     }
 
