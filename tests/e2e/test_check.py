@@ -46,7 +46,7 @@ def test_a_mistake_is_caught_and_named(tmp_path, app):
 
 def test_the_correct_python_application_passes_every_scenario(tmp_path):
     report = judge(tmp_path, CORRECT[0])
-    assert len(report["scenarios"]) == 14 and not list(tmp_path.iterdir())
+    assert len(report["scenarios"]) == 15 and not list(tmp_path.iterdir())
     killed = next(it for it in report["scenarios"] if it["name"] == "kill-before-commit")
     assert killed["duplicated"] and killed["restarts"], "duplicates do not break at-least-once"
 
@@ -204,6 +204,7 @@ def test_no_process_outlives_the_check(tmp_path, number):
         (["--input", "a b", "--output", "c"], "not a valid topic name"),
         ([*TOPICS, "--template", "x"], "would carry no id"),
         ([*TOPICS, "--only", "earthquake"], "write-rejected"),
+        ([*TOPICS, "--only", "token-expired"], "needs --oauth"),
         ([*TOPICS, "--junit", "missing/out.xml"], "--junit"),
         (["--input", "a"], "--results"),
     ],

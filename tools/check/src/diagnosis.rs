@@ -24,6 +24,17 @@ fn finding(mistake: &'static str, evidence: String, remedy: &'static str) -> Fin
     Finding { mistake, evidence, remedy }
 }
 
+pub(crate) fn token_not_refreshed(options: &Options) -> Finding {
+    let evidence = format!(
+        "the application stopped processing when its token expired, and did not ask for a new one within {:?} \
+         (--timeout)",
+        options.timeout
+    );
+    let remedy =
+        "get the token in the client's callback instead of once at the start, and retry if that fails";
+    finding("token-not-refreshed", evidence, remedy)
+}
+
 impl Evidence<'_> {
     fn profile(&self) -> &Profile {
         &self.judgement.profile
@@ -90,6 +101,13 @@ impl Evidence<'_> {
                 return Some(unacknowledged(format!(
                     "{commit}, but {record} never reached a broker, which a producer with acks=0 cannot notice"
                 )));
+            }
+            if self.scenario == Some(Scenario::Throttled) {
+                return Some(finding(
+                    "backpressure-ignored",
+                    format!("{commit}, but {record} was dropped while the producer was throttled"),
+                    "wait when the producer's buffer is full, and treat a delivery timeout as a failed write",
+                ));
             }
             let evidence = format!("{commit}, but {record} was never written");
             return Some(finding("commit-before-write", evidence, COMMIT_AFTER_WRITE));
