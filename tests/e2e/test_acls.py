@@ -178,6 +178,7 @@ def test_share_requests_need_their_group_and_topic(admin, alice):
     named = {"GroupId": "a", "Topics": [{"TopicName": "a", "Partitions": [{}]}]}
     listed = [{"GroupId": "a", "Topics": [{"TopicName": "a", "Partitions": [0]}]}]
     member = {"GroupId": "a", "MemberId": "m"}
+    malformed = [{"TopicId": id, "Partitions": [{"AcknowledgementBatches": [{}]}]}]
 
     def errors():
         responses = [
@@ -186,7 +187,7 @@ def test_share_requests_need_their_group_and_topic(admin, alice):
             alice.call("DeleteShareGroupOffsets", 0, GroupId="a", Topics=[{"TopicName": "a"}]),
             alice.call("ShareGroupHeartbeat", 1, **member, SubscribedTopicNames=["a"]),
             alice.call("ShareFetch", 2, **session, MaxRecords=1),
-            alice.call("ShareAcknowledge", 2, **session, ShareSessionEpoch=-1),
+            alice.call("ShareAcknowledge", 2, **member, Topics=malformed, ShareSessionEpoch=-1),
         ]
         return [max(values(response, "ErrorCode")) for response in responses]
 
@@ -201,7 +202,7 @@ def test_share_requests_need_their_group_and_topic(admin, alice):
     assert values(alice.call("ShareGroupDescribe", 1, GroupIds=["a"]), "ErrorCode") == [TOPIC_DENIED]
     admin.retry("ShareGroupHeartbeat", 1, **member, MemberEpoch=-1)
     grant(admin, acl("alice", "Read Topic"))
-    assert errors() == [0] * 6
+    assert errors() == [0] * 5 + [INVALID_REQUEST]
 
 
 def test_a_regex_follows_the_subscribers_acls(node, admin):

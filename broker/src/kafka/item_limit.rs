@@ -92,7 +92,8 @@ items! {
     describe_producers::DescribeProducersRequest => |it| under!(it.topics.iter(), name, partition_indexes);
     describe_quorum::DescribeQuorumRequest => |it| under!(it.topics.iter(), topic_name, partitions);
     describe_share_group_offsets::DescribeShareGroupOffsetsRequest => |it| {
-        it.groups.len() + under!(it.groups.iter().flat_map(|it| it.topics.iter().flatten()), topic_name, partitions)
+        let topics = it.groups.iter().flat_map(|it| it.topics.iter().flatten());
+        it.groups.len() + under!(topics, topic_name, partitions)
     };
     describe_transactions::DescribeTransactionsRequest => |it| it.transactional_ids.len();
     describe_user_scram_credentials::DescribeUserScramCredentialsRequest =>
@@ -118,13 +119,15 @@ items! {
     };
     offset_for_leader_epoch::OffsetForLeaderEpochRequest => |it| under!(it.topics.iter(), topic, partitions);
     produce::ProduceRequest => |it| under!(it.topic_data.iter(), name, partition_data);
-    share_acknowledge::ShareAcknowledgeRequest => |it| it.topics.iter().map(|it| it.partitions.len().max(1)).sum();
+    share_acknowledge::ShareAcknowledgeRequest =>
+        |it| it.topics.iter().map(|it| it.partitions.len().max(1)).sum();
     share_fetch::ShareFetchRequest => |it| {
         let forgotten = it.forgotten_topics_data.iter().map(|it| it.partitions.len());
         it.topics.iter().map(|it| it.partitions.len()).chain(forgotten).map(|count| count.max(1)).sum()
     };
     share_group_describe::ShareGroupDescribeRequest => |it| it.group_ids.len();
-    share_group_heartbeat::ShareGroupHeartbeatRequest => |it| it.subscribed_topic_names.as_ref().map_or(0, Vec::len);
+    share_group_heartbeat::ShareGroupHeartbeatRequest =>
+        |it| it.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     sync_group::SyncGroupRequest => |it| it.assignments.len();
     txn_offset_commit::TxnOffsetCommitRequest => |it| under!(it.topics.iter(), name, partitions);
     update_features::UpdateFeaturesRequest => |it| it.feature_updates.len();

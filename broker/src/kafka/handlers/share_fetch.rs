@@ -61,8 +61,7 @@ pub(crate) fn fetch(
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {
             // The records are locked already, so they are sent even above the quota.
-            throttle_time_ms: throttler
-                .map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64)),
+            throttle_time_ms: throttler.map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64)),
             acquisition_lock_timeout_ms: share.settings.lock_duration.as_millis() as i32,
             responses: topics.collect(),
             node_endpoints,

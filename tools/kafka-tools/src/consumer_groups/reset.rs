@@ -36,7 +36,7 @@ pub(super) async fn reset(admin: &Admin, args: &ParsedOptions) -> Result<(), Sto
         (false, false) => err(NO_EXECUTE),
         _ => {}
     }
-    let scenario = scenario(args)?;
+    let scenario = scenario(args, &SCENARIOS)?;
     let single = args.values("group").len() == 1;
     let mut rows = Vec::new();
     let groups = selection::groups(admin, args).await?;
@@ -104,15 +104,15 @@ pub(super) fn print_plan(rows: &[(String, String, i32, Offset)], as_csv: bool, s
 }
 
 /// Returns the target of all partitions, or `None` for `--from-file`.
-pub(super) fn scenario(args: &ParsedOptions) -> Result<Option<ResetTo>, Stop> {
-    let Some(index) = SCENARIOS.iter().position(|name| args.has(name)) else {
-        let all = SCENARIOS.join("], [");
+pub(super) fn scenario(args: &ParsedOptions, names: &[&str]) -> Result<Option<ResetTo>, Stop> {
+    let Some(index) = names.iter().position(|name| args.has(name)) else {
+        let all = names.join("], [");
         return Err(Stop::Usage(format!(
             "Option '[reset-offsets]' requires one of the following scenarios: [[{all}]]"
         )));
     };
-    let name = SCENARIOS[index];
-    check_conflicts(args, name, &SCENARIOS[index + 1..])?;
+    let name = names[index];
+    check_conflicts(args, name, &names[index + 1..])?;
     let text = args.value(name)?.unwrap_or_default();
     let at = |time: Result<Timestamp, jiff::Error>| match time {
         Ok(time) => Ok(ResetTo::Time(WallMs(time.as_millisecond()))),

@@ -285,7 +285,7 @@ async fn reset_offsets(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> 
     {
         return Err(Stop::Terse(format!("Share group '{id}' is not empty.")));
     }
-    let targets: BTreeMap<_, _> = match reset::scenario(args)? {
+    let targets: BTreeMap<_, _> = match reset::scenario(args, &SCENARIOS)? {
         None => {
             let mut plans =
                 plan_file::read(args.value("from-file")?.unwrap_or_default(), &[id.to_owned()], true)?;
