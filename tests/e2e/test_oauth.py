@@ -207,6 +207,8 @@ def test_keys_survive_an_outage_until_they_are_withdrawn(s):
     with logs(s, "/frequent: it has no usable signing key"):
         p.responses["/frequent"] = 200, {"keys": [p.keys["weak"].jwk]}
     assert not accepts(s, "FREQUENT", token)
+    p.responses["/frequent"] = 200, {"keys": [p.keys["other"].jwk | {"crv": None, "x": None, "y": None}]}
+    wait("a key with nulls is loaded", lambda: accepts(s, "FREQUENT", p.token("other")))
 
 
 @covers(f"{JWKS}.retry.backoff.ms", f"{JWKS}.retry.backoff.max.ms")

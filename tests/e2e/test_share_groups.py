@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 import urllib.request
+import uuid
 
 import confluent_kafka
 import pytest
@@ -40,6 +41,7 @@ CONFIG = BOUND_KEYS | {
     "group.share.max.size": 4,
     "group.share.max.share.sessions": 20,
     "log.cleaner.backoff.ms": 100,
+    "quota.window.num": 2,
 }
 NOT_AVAILABLE, INVALID_CONFIG, GROUP_FULL, INVALID_RECORD_STATE, SESSION_LIMIT = 15, 40, 81, 121, 133
 
@@ -182,7 +184,7 @@ def test_deliveries_survive_a_restart_of_every_broker(c, g):
     assert eventually("records", fetch, 60) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
 
 
-def test_a_fetch_quota_applies(c, g):
+def test_a_member_above_its_quota_acquires_nothing(c, g):
     def configure(*words):
         entity = ["--alter", "--entity-type", "clients", "--entity-name", "probe"]
         subprocess.check_output(
@@ -190,15 +192,79 @@ def test_a_fetch_quota_applies(c, g):
         )
 
     def is_throttled():
-        g.x.produce(g.topic, batch(1, value=b"x" * 100_000, ts=int(time.time() * 1000)))
-        response = g.join().fetch()
+        g.x.produce(g.topic, batch(1, value=b"x" * 200_000, ts=int(time.time() * 1000)))
+        response = first.fetch()
         return ranges(response) and response["ThrottleTimeMs"] > 0
 
+    first, second = g.join(), g.join()
     configure("--add-config", "consumer_byte_rate=1000")
     try:
         eventually("records arrive with a throttle time", is_throttled, 30)
+        g.produce(1)
+        response = second.fetch()
+        assert (ranges(response), response["ThrottleTimeMs"] > 0) == ([], True), (
+            "its locks would expire while it waits"
+        )
     finally:
         configure("--delete-config", "consumer_byte_rate")
+
+
+def join_two_partitions(c, g, batches):
+    """Returns a member whose session has two partitions of one broker."""
+    g.topic = topic_on(c, g, [[1], [1]])
+    for partition in (0, 1) * batches:
+        assert not g.x.produce(g.topic, batch(1, ts=int(time.time() * 1000)), partition, at=0)["ErrorCode"]
+    member = g.join()
+    member.fetch(Topics=[{"TopicId": g.topic.id, "Partitions": [{}, {"PartitionIndex": 1}]}], MaxRecords=0)
+    return member
+
+
+def topic_on(c, g, assignment, **config):
+    name = c.create(g.x.name(), assignment, **config)
+    return probe.Topic(name, uuid.UUID(c.metadata(name)["Topics"][0]["TopicId"]), len(assignment))
+
+
+def test_a_member_that_commits_after_each_fetch_reads_every_partition(c, g):
+    member, served = join_two_partitions(c, g, 30), []
+    while len(served) < 20:
+        for result in results(member.fetch(Topics=[], MaxRecords=1)):
+            [held], partition = result["AcquiredRecords"], result["PartitionIndex"]
+            member.acknowledge((held["FirstOffset"], held["LastOffset"], ACCEPT), partition=partition)
+            served.append(partition)
+    assert set(served[10:]) == {0, 1}
+
+
+def test_a_last_delivery_has_no_records_of_other_partitions(c, g):
+    g.configure(delivery_count_limit=3)
+    member, deliveries = join_two_partitions(c, g, 1), []
+    while sum(map(len, deliveries)) < 6:
+        found = results(member.fetch(Topics=[]))
+        deliveries.append([it["AcquiredRecords"][0]["DeliveryCount"] for it in found])
+        for result in found:
+            member.acknowledge((0, 0, RELEASE), partition=result["PartitionIndex"])
+    assert [it for it in deliveries if 3 in it] == [[3], [3]]
+
+
+def test_a_group_reads_on_while_the_high_watermark_trails_an_election(c, g):
+    def has_isr(*ids):
+        return all(c.partition(it)["isr"] == list(ids) for it in (g.topic.name, "__consumer_offsets"))
+
+    g.topic = topic_on(c, g, [[1, 2, 3]], min_insync_replicas=3)
+    g.produce(2, 2)
+    member = g.join()
+    assert member.acquire(MaxRecords=1) == [[0, 1, 1]]
+    assert acknowledged(member, (0, 1, ACCEPT)) == 0
+    g.configure(auto_offset_reset="latest")
+    c.brokers[3].stop()
+    eventually("the ISRs shrink", lambda: has_isr(1, 2), 30)
+    assert not g.x.produce(g.topic, batch(1, ts=int(time.time() * 1000)), acks=1)["ErrorCode"]
+    eventually("the follower has it", lambda: c.state(g.topic.name, 0, 2)["log_end_offset"] == 5, 30)
+    c.brokers[1].stop()
+    c.brokers[1].start()
+    c.brokers[1].ready()
+    eventually("the ISRs grow", lambda: has_isr(1, 2), 30)
+    member.connection, member.session = g.x.new(c.partition(g.topic.name)["leader"] - 1), 0
+    assert member.acquire() == [[2, 3, 1]]
 
 
 def test_the_tools_print_what_kafka_prints(c, g):

@@ -148,7 +148,12 @@ impl SharePartitionManager {
             let request = match call.write.take() {
                 Some(state) => StateRequest::Write(state),
                 None => {
-                    StateRequest::Load { leader_epoch, initial_offset: self.initial_offset(&call).await? }
+                    let initial_offset = match self.initial_offset(&call).await {
+                        // Only a group without state must wait for a new leader's high watermark.
+                        Err(ErrorCode::OffsetNotAvailable) => Offset(-1),
+                        found => found?,
+                    };
+                    StateRequest::Load { leader_epoch, initial_offset }
                 }
             };
             let (broker, epoch) = self.coordinator_of(group).ok_or(ErrorCode::CoordinatorNotAvailable)?;

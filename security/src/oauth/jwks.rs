@@ -29,11 +29,21 @@ struct Jwk {
     alg: Option<String>,
     r#use: Option<String>,
     key_ops: Option<Vec<String>>,
+    #[serde(deserialize_with = "or_empty")]
     crv: String,
+    #[serde(deserialize_with = "or_empty")]
     n: String,
+    #[serde(deserialize_with = "or_empty")]
     e: String,
+    #[serde(deserialize_with = "or_empty")]
     x: String,
+    #[serde(deserialize_with = "or_empty")]
     y: String,
+}
+
+/// A provider may write null for the fields of other key types.
+fn or_empty<'de, D: serde::Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    Option::<String>::deserialize(input).map(Option::unwrap_or_default)
 }
 
 struct Key {

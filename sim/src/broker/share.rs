@@ -114,7 +114,12 @@ impl Broker {
             ConsumerFetchResult::Empty { .. } => Vec::new(),
             _ => return Err(ErrorCode::NotLeaderOrFollower),
         };
-        let limits = FetchLimits { max_records: self.cx.pick(&[5, 40]), is_exact: false, batch_size: 10 };
+        let limits = FetchLimits {
+            max_records: self.cx.pick(&[5, 40]),
+            is_exact: false,
+            batch_size: 10,
+            has_records: false,
+        };
         let ranges = leader.acquire(now, (key, at), (epoch, position, &batches), limits).ranges;
         // The checker sees every delivery, even if the response is lost.
         for range in &ranges {

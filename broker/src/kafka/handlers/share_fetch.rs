@@ -21,6 +21,7 @@ use crate::coordinator::SharePartitionManager;
 use crate::kafka::authorization::Access;
 use crate::kafka::client::Client;
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::kafka::quota::Throttler;
 
 pub(super) type Responses = BTreeMap<TopicPartition, PartitionResponse>;
 type Pending = Vec<(TopicPartition, Result<oneshot::Receiver<ErrorCode>, ErrorCode>)>;
@@ -32,6 +33,7 @@ pub(super) struct ShareRequest {
     pub(super) shares: Arc<SharePartitionManager>,
     pub(super) fetch: Arc<FetchHandler>,
     access: Option<Access>,
+    throttler: Option<Arc<Throttler>>,
     listener: Arc<str>,
 }
 
@@ -45,8 +47,8 @@ pub(crate) fn fetch(
     access: Option<&Access>,
     components: (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
 ) -> impl Future<Output = ShareFetchResponse> + use<> {
-    let throttler = client.throttler.clone().filter(|it| it.quota(QuotaType::Fetch).is_some());
-    request.max_bytes = request.max_bytes.min(throttler.as_ref().map_or(i32::MAX, |it| it.max_fetch_bytes()));
+    let quota_bytes = client.throttler.as_ref().map_or(i32::MAX, |it| it.max_fetch_bytes());
+    request.max_bytes = request.max_bytes.min(quota_bytes);
     let (share, partitions, pending) = match start_fetch(&request, client, access, components) {
         Ok(started) => started,
         Err(code) => {
@@ -56,12 +58,10 @@ pub(crate) fn fetch(
     // The read overlaps with the write of the acknowledgements.
     Either::Right(async move {
         let mut responses = read(&share, &partitions, &request).await;
-        let bytes: usize = responses.values().map(|it| it.records.len()).sum();
         let node_endpoints = share.finish(pending, &mut responses).await;
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {
-            // The records are locked already, so they are sent even above the quota.
-            throttle_time_ms: throttler.map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64)),
+            throttle_time_ms: share.charge(0),
             acquisition_lock_timeout_ms: share.settings.lock_duration.as_millis() as i32,
             responses: topics.collect(),
             node_endpoints,
@@ -101,8 +101,10 @@ fn start_fetch(
     let forgotten: Vec<_> = forgotten.collect();
     let mut partitions =
         share.shares.update(|it, now| it.change_session(now, &share.key, &added, &forgotten))?;
-    // Otherwise the first partition could use up the limits of every fetch.
-    let first = (epoch as usize).checked_rem(partitions.len()).unwrap_or(0);
+    // Otherwise the first partition could use up the limits of every fetch. ShareAcknowledge advances the
+    // epoch too, so a remainder could skip partitions for ever. Multiples of the golden ratio reach them all.
+    let fraction = u64::from(epoch.unsigned_abs().wrapping_mul(0x9E37_79B9));
+    let first = ((fraction * partitions.len() as u64) >> 32) as usize;
     partitions.rotate_left(first);
     Ok((share, partitions, pending))
 }
@@ -168,8 +170,14 @@ impl ShareRequest {
             shares: Arc::clone(shares),
             fetch: Arc::clone(fetch),
             access: access.cloned(),
+            throttler: client.throttler.clone(),
             listener: Arc::clone(&client.listener),
         })
+    }
+
+    /// Charges records to `consumer_byte_rate`, and returns the `throttle_time_ms`.
+    pub(super) fn charge(&self, bytes: usize) -> i32 {
+        self.throttler.as_ref().map_or(0, |it| it.charge(QuotaType::Fetch, bytes as f64))
     }
 
     /// Checks that a partition exists and that the client may read it, with the latest ACLs.
@@ -188,7 +196,12 @@ impl ShareRequest {
         is_renew: bool,
         epoch: i32,
     ) -> Pending {
-        let start = |at, batches| {
+        let mut seen = BTreeSet::new();
+        let mut start = |at, batches| {
+            // Each repetition would visit all records in flight.
+            if !seen.insert(at) {
+                return Err(ErrorCode::InvalidRequest);
+            }
             self.check(at)?;
             let (acknowledgements, (sender, receiver)) =
                 (Acknowledgements::new(batches, is_renew)?, oneshot::channel());
@@ -213,7 +226,7 @@ impl ShareRequest {
                 Ok(receiver) => receiver.await.unwrap_or(ErrorCode::NotLeaderOrFollower),
                 Err(code) => code,
             };
-            // A request may name a partition twice, and must see any error.
+            // The error for a repeated partition must not be overwritten.
             let response = responses.entry(at).or_default();
             if code != ErrorCode::None {
                 (response.acknowledge_error_code, response.acknowledge_error_message) =

@@ -37,7 +37,6 @@ struct Round<'a> {
     share: &'a ShareRequest,
     limits: FetchLimits,
     bytes_left: usize,
-    has_records: bool,
     /// The high watermark to wait at, for each partition that was read.
     wait_at: Vec<(TopicPartition, Offset)>,
     /// Set if a position has moved although nothing was acquired.
@@ -56,6 +55,10 @@ pub(super) async fn read(
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     let deadline = Instant::now() + wait;
     loop {
+        // Members that share a quota would add up their throttle times, until no acknowledgement is in time.
+        if share.charge(0) > 0 {
+            return Responses::new();
+        }
         let (sender, moved) = oneshot::channel();
         let is_open = share.shares.update(|leader, _| leader.park(&share.key, sender));
         let (mut round, is_last) = (Round::new(share, request), !is_open || Instant::now() >= deadline);
@@ -90,12 +93,12 @@ impl<'a> Round<'a> {
                 max_records: request.max_records.into(),
                 is_exact: request.share_acquire_mode == RECORD_LIMIT,
                 batch_size: if request.batch_size > 0 { request.batch_size.into() } else { i64::MAX },
+                has_records: false,
             },
             bytes_left: usize::try_from(request.max_bytes)
                 .unwrap_or(0)
                 .min(share.fetch.max_bytes)
                 .min(unsent),
-            has_records: false,
             wait_at: Vec::new(),
             repeat: false,
         }
@@ -117,7 +120,7 @@ impl<'a> Round<'a> {
     fn acquire_all(&mut self, partitions: &[TopicPartition]) -> Responses {
         let mut responses = Responses::new();
         for at in partitions {
-            if self.limits.max_records <= 0 || (self.has_records && self.bytes_left == 0) {
+            if self.limits.max_records <= 0 || (self.limits.has_records && self.bytes_left == 0) {
                 break;
             }
             let response = match self.read(*at) {
@@ -141,7 +144,7 @@ impl<'a> Round<'a> {
             record_bytes.map_or(FIRST_READ_BYTES, |size| (size + 1 + size / 8).saturating_mul(records));
         let limit = ReadLimit {
             max_bytes: expected.max(MIN_READ_BYTES).min(self.bytes_left),
-            at_least_one: !self.has_records,
+            at_least_one: !self.limits.has_records,
         };
         let request = ReadRequest {
             at,
@@ -192,16 +195,23 @@ impl<'a> Round<'a> {
 
     fn acquire(&mut self, at: TopicPartition, read: &Read) -> Option<PartitionResponse> {
         let ShareRequest { key, shares, fetch, .. } = self.share;
+        // Another member may have used up the quota during the read.
+        if !self.limits.has_records && self.share.charge(0) > 0 {
+            self.repeat = true;
+            return None;
+        }
         let fetched = (read.leader_epoch, read.from, &read.batches[..]);
         let acquired = shares.update(|leader, now| leader.acquire(now, (key, at), fetched, self.limits));
         if acquired.count == 0 {
             self.repeat = true;
             return None;
         }
-        let bytes = acquired.batches.iter().map(bytes::Bytes::len).sum();
+        let bytes: usize = acquired.batches.iter().map(bytes::Bytes::len).sum();
+        self.share.charge(bytes);
         fetch.replicas.get(at).inspect(|hosted| hosted.traffic.bytes_out.add(bytes as u64));
-        self.limits.max_records -= acquired.count;
-        (self.bytes_left, self.has_records) = (self.bytes_left.saturating_sub(bytes), true);
+        self.limits.max_records =
+            if acquired.is_isolated { 0 } else { self.limits.max_records - acquired.count };
+        (self.bytes_left, self.limits.has_records) = (self.bytes_left.saturating_sub(bytes), true);
         Some(PartitionResponse {
             // Locks hold within one leader epoch. Kafka names the leader only in errors.
             current_leader: LeaderIdAndEpoch {

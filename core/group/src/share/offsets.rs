@@ -25,7 +25,7 @@ pub enum StateRequest {
     Load {
         /// The epoch of the sender.
         leader_epoch: LeaderEpoch,
-        /// The start offset if there is no state yet.
+        /// The start offset if there is no state yet. It is negative while the sender cannot tell.
         initial_offset: Offset,
     },
     /// Replaces the state.
@@ -58,6 +58,7 @@ impl ShareGroup {
                         return Err(ErrorCode::FencedLeaderEpoch);
                     }
                     Some(old) => old.clone(),
+                    None if initial_offset.0 < 0 => return Err(ErrorCode::OffsetNotAvailable),
                     None if self.subscribes_to(at.topic, op.cx.image) => new_state(op, initial_offset),
                     None => return Err(ErrorCode::UnknownTopicOrPartition),
                 };

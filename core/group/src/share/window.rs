@@ -37,6 +37,8 @@ pub struct FetchLimits {
     pub is_exact: bool,
     /// The preferred size of each acquired range.
     pub batch_size: i64,
+    /// Whether the fetch has acquired records of another partition.
+    pub has_records: bool,
 }
 
 /// The records that a fetch has locked.
@@ -48,6 +50,8 @@ pub struct Acquisition {
     pub batches: Vec<Bytes>,
     /// Their number.
     pub count: i64,
+    /// Whether they have failed so often that the fetch must acquire no others.
+    pub is_isolated: bool,
 }
 
 /// What has happened to records since the broker started.
@@ -220,7 +224,8 @@ impl Window {
             let before = acquired.count;
             for (first, span) in available {
                 let reduced = span.delivery_size(span.end - first, settings);
-                if (reduced.is_some() && acquired.count > 0) || (limits.is_exact && left <= 0) {
+                let has_others = limits.has_records || acquired.count > 0;
+                if (reduced.is_some() && has_others) || (limits.is_exact && left <= 0) {
                     left = 0;
                     break;
                 }
@@ -233,7 +238,7 @@ impl Window {
                 acquired.add(first..first + len, deliveries, limits.batch_size);
                 left -= len;
                 if reduced.is_some() {
-                    left = 0;
+                    (acquired.is_isolated, left) = (true, 0);
                     break;
                 }
             }

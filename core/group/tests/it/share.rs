@@ -131,7 +131,7 @@ impl Leader {
                     .into()
             });
         let batches = LogBatch::split(batches.collect(), &[]);
-        let limits = FetchLimits { max_records, is_exact: false, batch_size: i64::MAX };
+        let limits = FetchLimits { max_records, is_exact: false, batch_size: i64::MAX, has_records: false };
         let ranges = self.shares.acquire(self.now, (&key, AT), (epoch, from, &batches), limits).ranges;
         ranges.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
     }

@@ -165,13 +165,13 @@ metrics! {
         "Open share sessions.";
     SHARE_PARTITIONS = Gauge, "minikafka_share_partitions" []
         "Pairs of a share group and a partition whose state this leader has in memory.";
-    SHARE_ACQUIRED = Counter, "minikafka_share_records_acquired_total" []
+    SHARE_ACQUIRED = Counter, "minikafka_share_records_acquired" []
         "Records locked for members of share groups.";
-    SHARE_ACKNOWLEDGED = Counter, "minikafka_share_records_acknowledged_total" ["type"]
+    SHARE_ACKNOWLEDGED = Counter, "minikafka_share_records_acknowledged" ["type"]
         "Records that members have accepted, released, rejected, renewed or reported as a gap.";
-    SHARE_LOCKS_EXPIRED = Counter, "minikafka_share_locks_expired_total" []
+    SHARE_LOCKS_EXPIRED = Counter, "minikafka_share_locks_expired" []
         "Records that were not acknowledged within share.record.lock.duration.ms.";
-    SHARE_DELIVERY_LIMIT = Counter, "minikafka_share_records_at_delivery_limit_total" []
+    SHARE_DELIVERY_LIMIT = Counter, "minikafka_share_records_at_delivery_limit" []
         "Records that were archived after share.delivery.count.limit deliveries.";
     TRANSACTIONAL_IDS = Gauge, "minikafka_transactional_ids" ["state"]
         "Transactional ids that this broker coordinates.";
