@@ -278,6 +278,14 @@ impl<'a> Scratch<'a> {
         Ok(())
     }
 
+    /// Removes the first partition where a broker has set it aside, because it restarted and never saw the
+    /// topic's deletion.
+    pub(crate) fn delete_strays(&self, node: &Node) {
+        let strays =
+            self.directories(node, 0).into_iter().filter(|it| it.to_string_lossy().ends_with("-stray"));
+        strays.for_each(|directory| drop(std::fs::remove_dir_all(directory)));
+    }
+
     /// Fails while a node has more than `limit` bytes of the first partition.
     pub(crate) fn check_size(&self, node: &Node, limit: u64) -> Result<(), Pending> {
         let size: u64 =

@@ -85,6 +85,9 @@ impl Injector<'_> {
             Remedy::AddSpace => Ok(()),
         });
         let freed = poll(monitor.timeout, async || {
+            if remedy == Remedy::DeleteTopic {
+                nodes.iter().for_each(|node| scratch.delete_strays(node));
+            }
             nodes.iter().try_for_each(|node| scratch.check_size(node, BALLAST_BYTES / 2))
         });
         // The space matters, whether or not the response arrives.
