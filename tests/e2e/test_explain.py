@@ -107,6 +107,7 @@ def test_follower_slow(whole, topic):
 def test_follower_disk_slow(whole, topic):
     c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
+    assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0, "the first append of an epoch is timed in two parts"
     fault(c.brokers[3], kind="disk", action="slow", delay_ms=600)
     assert clients.Raw(c.brokers[1]).produce(topic, b"x", timeout=20000)[0] == 0
     answer = until("follower_disk_slow", c.brokers[1], topic)
