@@ -283,7 +283,7 @@ impl<'a> Scratch<'a> {
     pub(crate) fn delete_strays(&self, node: &Node) {
         let strays =
             self.directories(node, 0).into_iter().filter(|it| it.to_string_lossy().ends_with("-stray"));
-        strays.for_each(|directory| drop(std::fs::remove_dir_all(directory)));
+        strays.for_each(|directory| drop(fs::remove_dir_all(directory)));
     }
 
     /// Fails while a node has more than `limit` bytes of the first partition.
