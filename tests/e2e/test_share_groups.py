@@ -125,6 +125,13 @@ def test_a_fetch_waits_for_new_records_and_for_min_bytes(g):
         assert waiting.result() == [[0, 101, 1]]
 
 
+def test_only_a_limit_of_zero_bytes_keeps_the_first_batch_back(g):
+    g.produce(1, 1)
+    member = g.join()
+    assert member.acquire(MaxBytes=1) == [[0, 0, 1]]
+    assert member.poll(MaxBytes=0, MaxWaitMs=10) == []
+
+
 def test_a_group_can_start_at_an_age(g):
     g.configure(auto_offset_reset="by_duration:PT1H")
     g.x.produce(g.topic, batch(3, ts=int((time.time() - 7200) * 1000)))

@@ -48,7 +48,7 @@ pub(crate) fn fetch(
     components: (&Arc<SharePartitionManager>, &Arc<FetchHandler>),
 ) -> impl Future<Output = ShareFetchResponse> + use<> {
     let quota_bytes = client.throttler.as_ref().map_or(i32::MAX, |it| it.max_fetch_bytes());
-    request.max_bytes = request.max_bytes.min(quota_bytes);
+    request.max_bytes = request.max_bytes.min(quota_bytes.max(1));
     let (share, partitions, pending) = match start_fetch(&request, client, access, components) {
         Ok(started) => started,
         Err(code) => {

@@ -54,6 +54,11 @@ pub(super) async fn read(
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     let deadline = Instant::now() + wait;
+    // A fetch gets its first batch whatever its size, unless it allows no bytes at all.
+    if request.max_bytes <= 0 {
+        sleep_until(deadline).await;
+        return Responses::new();
+    }
     loop {
         // Members that share a quota would add up their throttle times, until no acknowledgement is in time.
         if share.charge(0) > 0 {

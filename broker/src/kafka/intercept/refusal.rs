@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn every_api_that_a_rule_may_fail_has_a_response() {
         let failing: Vec<_> = APIS.iter().filter(|api| minikafka_request_rules::can_fail(api.key)).collect();
-        assert_eq!(failing.len(), 20);
+        assert_eq!(failing.len(), 23);
         for api in failing {
             // A header without a client id, then a body of zeros.
             let mut bytes = [api.key.code().to_be_bytes(), api.versions.min.to_be_bytes()].concat();
