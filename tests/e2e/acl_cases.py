@@ -297,6 +297,17 @@ def rows(ids):
     row("DescribeTransactions", [0], "Describe TransactionalId, Describe Topic",
         TransactionalIds=["a-open", *GROUPS[1:]])
     row("ListTransactions", [2], "Describe TransactionalId")
+
+    # These rows change no share group. test_acls.py has the topics of a session.
+    member = {"GroupId": "a-none", "MemberId": "m"}
+    row("ShareGroupHeartbeat", [1], "Read Group, Describe Topic", MemberEpoch=1, SubscribedTopicNames=["a"],
+        **member)
+    row("ShareGroupDescribe", [1], "Describe Group", GroupIds=GROUPS)
+    row("ShareFetch", [2], "Read Group", ShareSessionEpoch=1, **member)
+    row("ShareAcknowledge", [2], "Read Group", ShareSessionEpoch=1, **member)
+    row("DescribeShareGroupOffsets", [1], "Describe Group", Groups=[{"GroupId": "a", "Topics": None}])
+    row("AlterShareGroupOffsets", [0], "Read Group", GroupId="a", Topics=[])
+    row("DeleteShareGroupOffsets", [0], "Delete Group", GroupId="a", Topics=[])
     # fmt: on
     return table
 

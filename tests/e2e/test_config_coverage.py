@@ -19,6 +19,7 @@ import test_node_security
 import test_oauth
 import test_quotas
 import test_secrets
+import test_share_groups
 import test_throttles
 import test_transactions
 from cluster import ROOT
@@ -56,6 +57,7 @@ def test_every_working_key_has_a_test():
     members |= vars(test_node_security)
     members |= vars(test_oauth)
     members |= vars(test_quotas)
+    members |= vars(test_share_groups)
     members |= vars(test_throttles)
     members |= vars(test_transactions)
     tests = [test for name, test in members.items() if name.startswith("test_")]

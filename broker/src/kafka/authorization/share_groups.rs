@@ -42,12 +42,7 @@ impl Authorize for share_acknowledge::ShareAcknowledgeRequest {
 impl Authorize for share_group_describe::ShareGroupDescribeRequest {
     fn authorize(&mut self, access: &Access) -> Verdict<Self::Response> {
         use share_group_describe::DescribedGroup;
-        let failed = |group_id, error_code| DescribedGroup {
-            group_id,
-            error_code,
-            error_message: message(error_code),
-            ..Default::default()
-        };
+        let failed = |group_id, error_code| DescribedGroup { group_id, error_code, ..Default::default() };
         Verdict::each(
             &mut self.group_ids,
             |id| access.group(Describe, id),
@@ -78,7 +73,7 @@ impl Authorize for describe_share_group_offsets::DescribeShareGroupOffsetsReques
             &mut self.groups,
             |group| access.group(Describe, &group.group_id),
             |response: &mut Self::Response, group, error_code| {
-                let (group_id, error_message) = (group.group_id, message(error_code));
+                let (group_id, error_message) = (group.group_id, None);
                 response.groups.push(GroupResponse {
                     group_id,
                     topics: Vec::new(),

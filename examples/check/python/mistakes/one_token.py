@@ -1,12 +1,13 @@
 """Gets its OAuth token once, at the start, and hands the same token to the client whenever that asks."""
 
+import contextlib
 import json
 import os
 import time
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 form = {
     "grant_type": "client_credentials",
@@ -42,4 +43,5 @@ while True:
         producer.produce("out", record.value(), record.key(), on_delivery=on_delivery)
     producer.flush()
     if records:
-        consumer.commit(asynchronous=False)
+        with contextlib.suppress(KafkaException):  # the next commit covers these records too
+            consumer.commit(asynchronous=False)
