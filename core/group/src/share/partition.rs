@@ -169,7 +169,7 @@ impl<W> SharePartition<W> {
                 self.waiters.push_back(Waiter { sequence, deadline, request });
             }
             _ => {
-                shared.outputs.push(ShareOutput::Complete(request, applied.err().unwrap_or(ErrorCode::None)))
+                shared.outputs.push(ShareOutput::Complete(request, applied.err().unwrap_or(ErrorCode::None)));
             }
         }
     }
