@@ -86,7 +86,7 @@ impl Broker {
                 self.shares.complete(&self.cx, stream, *result);
             }
             Input::Message(from, message @ Message::GroupRequest { .. }) => {
-                self.receive_from_client(from, &message)
+                self.receive_from_client(from, &message);
             }
             Input::Message(
                 from,

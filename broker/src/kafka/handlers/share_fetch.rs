@@ -207,7 +207,7 @@ impl ShareRequest {
                 (Acknowledgements::new(batches, is_renew)?, oneshot::channel());
             let leadership = (self.shares.leader_epoch(at), &self.settings);
             self.shares.update(|it, now| {
-                it.acknowledge(now, (&self.key, at), leadership, &acknowledgements, sender)
+                it.acknowledge(now, (&self.key, at), leadership, &acknowledgements, sender);
             });
             Ok(receiver)
         };

@@ -186,7 +186,7 @@ impl<'a> Round<'a> {
                     .filter(|it| *it == leader_epoch)
                     .ok_or(ErrorCode::NotLeaderOrFollower)?;
                 shares.update(|leader, now| {
-                    leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end)
+                    leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end);
                 });
                 self.repeat = true;
                 Ok(None)
