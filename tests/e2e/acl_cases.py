@@ -302,12 +302,12 @@ def rows(ids):
     member = {"GroupId": "a-none", "MemberId": "m"}
     row("ShareGroupHeartbeat", [1], "Read Group, Describe Topic", MemberEpoch=1, SubscribedTopicNames=["a"],
         **member)
-    row("ShareGroupDescribe", [1], "Describe Group", GroupIds=GROUPS)
+    row("ShareGroupDescribe", [1], "Describe Group", GroupIds=["a-live", "a-none", "secret"])
     row("ShareFetch", [2], "Read Group", ShareSessionEpoch=1, **member)
     row("ShareAcknowledge", [2], "Read Group", ShareSessionEpoch=1, **member)
     row("DescribeShareGroupOffsets", [1], "Describe Group", Groups=[{"GroupId": "a", "Topics": None}])
-    row("AlterShareGroupOffsets", [0], "Read Group", GroupId="a", Topics=[])
-    row("DeleteShareGroupOffsets", [0], "Delete Group", GroupId="a", Topics=[])
+    row("AlterShareGroupOffsets", [0], "Read Group", GroupId="a-live", Topics=[])
+    row("DeleteShareGroupOffsets", [0], "Delete Group", GroupId="a-live", Topics=[])
     # fmt: on
     return table
 
