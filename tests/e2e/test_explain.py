@@ -76,7 +76,9 @@ def test_no_leader(whole, topic):
     eventually("broker 2 is out of the ISR", lambda: clients.Raw(c.brokers[3]).produce(topic, b"x", acks=1)[0] == 0 and c.partition(topic)["isr"] == [3], LAG * 2 + 5)
     c.brokers[3].kill()
     answer = until("no_leader", c.brokers[1], topic)
-    assert answer["outcome"] == "unsent" and c.partition(topic, at=1)["leader"] == -1
+    assert answer["outcome"] == "unsent"
+    # `explain` also reads the controller, whose metadata is ahead of the broker's.
+    eventually("broker 1 knows of no leader", lambda: c.partition(topic, at=1)["leader"] == -1, 20)
     assert "broker 3" in answer["text"].lower() and "unclean" in answer["text"].lower() and "broker 2" in answer["text"], answer["text"]
 
 
