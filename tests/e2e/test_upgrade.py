@@ -5,10 +5,21 @@ import subprocess
 import cluster as lab
 import pytest
 from acl_cases import EVERY_ACL
+from cases_share import ranges
 from clients import TOPIC, ask, configure, produce_all, read_all
 from confluent_kafka import OFFSET_BEGINNING
 from group_support import Group
-from upgrade_fixture import AUTHORIZER, COMPACTED, FIXTURES, PARTITIONS, in_sync, transact, values
+from upgrade_fixture import (
+    AUTHORIZER,
+    COMPACTED,
+    FIXTURES,
+    PARTITIONS,
+    QUOTA_ENTITY,
+    StoredShareGroup,
+    in_sync,
+    transact,
+    values,
+)
 
 FORMAT_VERSIONS = [1, 2, 3, 4, 5]
 
@@ -58,6 +69,24 @@ def test_stored_acls_and_users_are_loaded(tmp_path):
         [user] = ask(c.brokers[1], "DescribeUserScramCredentials", 0, {"Users": None})["Results"]
     assert (resource["ResourceName"], resource["Acls"][0]["Principal"]) == ("orders", "User:alice")
     assert (user["User"], len(user["CredentialInfos"])) == ("alice", 1)
+
+
+def test_stored_quotas_and_share_groups_are_loaded(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "format-5-killed.tar.gz", "-C", tmp_path], check=True)
+    with lab.Cluster(data=tmp_path) as c:
+        [quota] = ask(c.brokers[1], "DescribeClientQuotas", 1, {"Components": []})["Entries"]
+        assert quota == {"Entity": QUOTA_ENTITY, "Values": [{"Key": "producer_byte_rate", "Value": 1024}]}
+        group = StoredShareGroup(c)
+        assert group.configs(0)["share.delivery.count.limit"]["Value"] == "7"
+        assert [it["SubscribedTopicNames"] for it in group.describe()["Members"]] == [["jobs"]]
+        member = group.join()
+
+        def fetch():
+            member.connection, member.session = group.x.new(c.partition("jobs")["leader"] - 1), 0
+            return ranges(member.fetch())
+
+        # Offsets and delivery counts. The leader's lock on the last record was never stored.
+        assert lab.eventually("records", fetch, 60) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
 
 
 def test_a_log_of_the_first_release_can_be_compacted(tmp_path):

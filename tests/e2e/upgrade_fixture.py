@@ -6,9 +6,12 @@ MINIKAFKA_BIN=<binary of the release> python tests/e2e/upgrade_fixture.py <forma
 import subprocess
 import sys
 import tempfile
+import uuid
 
 import cluster as lab
 from acl_cases import acl, upsertion
+from cases_share import ACCEPT, REJECT, RELEASE, results
+from cases_share import Group as ShareGroup
 from clients import ask, produce_all, read_all
 from confluent_kafka import Producer
 from group_support import Group
@@ -25,6 +28,17 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
+# From format version 5 on.
+QUOTA_ENTITY = [{"EntityType": "user", "EntityName": "alice"}]
+
+
+class StoredShareGroup(ShareGroup):
+    """The share group "queue" on the topic "jobs"."""
+
+    def __init__(self, c):
+        self.x, self.id = lab.probe.Ctx(lab.probe.discover(c.bootstrap), "stored"), "queue"
+        [topic] = self.x.b().call("Metadata", 12, {"Topics": [{"Name": "jobs"}]})["Topics"]
+        self.topic = lab.probe.Topic("jobs", uuid.UUID(topic["TopicId"]), 1)
 
 
 def values(topic, partition):
@@ -88,6 +102,23 @@ def fill_trimmed(c):
     assert response["Topics"][0]["Partitions"][0]["LowWatermark"] == 1
 
 
+def fill_share_group(c):
+    """Leaves a member, settled and released records, and one that was never acknowledged."""
+    c.create("jobs", [[1, 2, 3]], retention_ms=-1, segment_index_bytes=1024)
+    group = StoredShareGroup(c)
+    group.configure(auto_offset_reset="earliest", delivery_count_limit=7)
+    group.produce(6)
+    member = group.join()
+    assert member.acquire() == [[0, 5, 1]]
+    [result] = results(member.acknowledge((0, 4, ACCEPT, RELEASE, ACCEPT, REJECT, RELEASE)))
+    assert result["ErrorCode"] == 0
+
+
+def fill_quota(c):
+    entry = {"Entity": QUOTA_ENTITY, "Ops": [{"Key": "producer_byte_rate", "Value": 1024}]}
+    assert ask(c.brokers[1], "AlterClientQuotas", 1, {"Entries": [entry]})["Entries"][0]["ErrorCode"] == 0
+
+
 def fill_security(c):
     for api, version, request in [
         ("CreateAcls", 3, {"Creations": [acl("alice", "Read Topic", name="orders")]}),
@@ -119,6 +150,8 @@ def write(version, ending):
                 transact(c, "commit", "abort", "open")
             if int(version) >= 5:
                 fill_trimmed(c)
+                fill_quota(c)
+                fill_share_group(c)
             for node in [*c.brokers.values(), *c.controllers.values()]:
                 if ending == "killed":
                     node.kill()
