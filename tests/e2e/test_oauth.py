@@ -342,7 +342,8 @@ def test_the_client_explains_a_failure(s):
         assert expected in fails(s, client(s, "/failing") | change)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         change = {TOKEN_URL: f"http://127.0.0.1:{silent.getsockname()[1]}", "sasl.login.read.timeout.ms": 50}
-        assert "no response within 50 ms" in fails(s, client(s, "") | change, "topic list --timeout 2s")
+        output = fails(s, client(s, "") | change, "topic list --timeout 2s")
+        assert "no response within 50 ms" in output and "check the token endpoint" in output
 
 
 @pytest.fixture(scope="module")

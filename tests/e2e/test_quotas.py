@@ -252,6 +252,13 @@ def test_the_mutation_quota_covers_all_brokers_and_automatic_creation(cluster, b
     assert create(cluster.brokers[2], f"{topic}-second", 1, "another") == (0, 0)
 
 
+def test_a_command_above_the_mutation_quota_names_the_quota(broker, topic):
+    limit(broker, topic, {MUTATION: 0.001})
+    assert create(broker, f"{topic}-first", 1, topic)[0] == 0
+    done = run(broker, "topic", "create", f"{topic}-second", "--timeout=2s", f"-Xclient.id={topic}")
+    assert done.returncode != 0 and "used up its controller_mutation_rate" in done.stderr, done.stderr
+
+
 @covers(
     "quota.window.num",
     "quota.window.size.seconds",

@@ -274,6 +274,16 @@ def test_a_group_reads_on_while_the_high_watermark_trails_an_election(c, g):
     assert member.acquire() == [[2, 3, 1]]
 
 
+@pytest.mark.parametrize(
+    ("protocol", "message"), [("classic", "belongs to a share group"), ("consumer", "not a consumer group")]
+)
+def test_consume_explains_that_its_group_is_a_share_group(c, g, protocol, message):
+    g.join()
+    command = [BINARY, "consume", g.topic.name, "-g", g.id, f"-Xgroup.protocol={protocol}", "-b", c.bootstrap]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert done.returncode != 0 and message in done.stderr, done.stderr
+
+
 def test_the_tools_print_what_kafka_prints(c, g):
     def run(line):
         words = line.replace("NAME", g.id).replace("TOPIC", g.topic.name).split()

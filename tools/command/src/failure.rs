@@ -10,7 +10,7 @@ use minikafka_model::acl::Operation;
 use serde_json::json;
 
 use crate::flags::Output;
-use crate::permission::{Permission, denial_hint, general_hint};
+use crate::permission::{Permission, denial_hint, general_denial_hint};
 
 /// The result of a command.
 pub type Outcome<T = ()> = Result<T, Failure>;
@@ -274,6 +274,21 @@ fn kind_of(code: ErrorCode) -> Option<Kind> {
     }
 }
 
+/// Returns the advice for an error code, if the command has none of its own.
+fn general_hint(code: ErrorCode) -> Option<&'static str> {
+    match code {
+        ErrorCode::ThrottlingQuotaExceeded => Some(
+            "this client has used up its controller_mutation_rate; retry later, or raise the quota with \
+             `minikafka kafka-configs.sh`",
+        ),
+        ErrorCode::InconsistentGroupProtocol => Some(
+            "the id belongs to a share group, or to members with another protocol or assignor; `minikafka \
+             group describe` shows which; choose another group id",
+        ),
+        _ => general_denial_hint(code),
+    }
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let kind = match &error {
@@ -295,6 +310,10 @@ impl From<Error> for Failure {
             _ if matches!(error, Error::Authentication { .. }) => {
                 failure.hint("TLS and SASL settings are read from the file that --command-config names")
             }
+            // The released `Error` cannot gain a variant for this.
+            Kind::CannotConnect if failure.message.contains("cannot get an OAuth token") => failure.hint(
+                "check the token endpoint, and sasl.oauthbearer.token.endpoint.url in --command-config",
+            ),
             Kind::CannotConnect => {
                 failure.hint("is the cluster running? `minikafka up` starts one; -b names its brokers")
             }

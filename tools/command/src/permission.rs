@@ -41,7 +41,7 @@ fn denied_resource(code: ErrorCode) -> Option<ResourceType> {
 }
 
 /// Returns the advice for a denial if the command's permissions are not known.
-pub(crate) fn general_hint(code: ErrorCode) -> Option<&'static str> {
+pub(crate) fn general_denial_hint(code: ErrorCode) -> Option<&'static str> {
     denied_resource(code)
         .map(|_| "the broker's log names the missing permission and the kafka-acls.sh command that grants it")
 }
