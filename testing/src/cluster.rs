@@ -226,6 +226,25 @@ impl TestCluster {
             };
             return Err(StartError::Node { id: *id, reason });
         }
+        self.wait_for_metadata(ids).await
+    }
+
+    /// Waits until these ready brokers list each other. Each has seen its own unfencing, so the highest metadata
+    /// offset covers them all.
+    async fn wait_for_metadata(&self, ids: &[i32]) -> Result<(), StartError> {
+        let offset = |id: &i32| {
+            let state = self.node(*id).running.as_ref()?.broker.surface().state();
+            state.pointer("/broker/metadata_offset")?.as_i64()
+        };
+        let highest = ids.iter().filter_map(offset).max();
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        while let Some(id) = ids.iter().find(|id| offset(id) < highest) {
+            if tokio::time::Instant::now() > deadline {
+                let reason = format!("its metadata is still behind after {} s", TIMEOUT.as_secs());
+                return Err(StartError::Node { id: *id, reason });
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
         Ok(())
     }
 

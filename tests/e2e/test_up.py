@@ -21,6 +21,11 @@ def test_ready_lists_every_process(c):
         assert node.http == f"127.0.0.1:{c.base + 300 + i}"
 
 
+def test_every_broker_lists_all_brokers_as_soon_as_the_cluster_is_ready():
+    with Cluster("--brokers", "6") as c:
+        assert [len(c.metadata(at=at)["Brokers"]) for at in c.brokers] == [6] * 6
+
+
 def test_fetcher_threads_per_source(c):
     """num.replica.fetchers (1) threads for each of the two other brokers, once there is something to fetch."""
     c.create("threads", [[1, 2, 3], [2, 3, 1], [3, 1, 2]])

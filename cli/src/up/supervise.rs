@@ -74,7 +74,7 @@ impl Supervisor<'_> {
         Event::Starting { cluster_id: &cluster.id().0, shape: cluster.spec().shape, data, processes }
             .print(json);
         tokio::select! {
-            _ = join_all(cluster.nodes().iter().map(|node| self.report_until_ready(node))) => {}
+            () = self.wait_until_ready() => {}
             exit = cluster.wait_for_exit(|_| true) => {
                 let exit = exit?;
                 let hint = format!("the full log is {}", exit.node.log().display());
@@ -99,6 +99,27 @@ impl Supervisor<'_> {
             detach::release_parent()?;
         }
         self.report_exits(args.lab).await
+    }
+
+    /// Returns when every node is ready and every broker lists all brokers in its Metadata responses.
+    async fn wait_until_ready(&self) {
+        let nodes = self.cluster.nodes();
+        join_all(nodes.iter().map(|node| self.report_until_ready(node))).await;
+        // A ready broker has seen its own unfencing, so the highest offset covers them all.
+        let offsets = join_all(nodes.iter().map(|node| self.metadata_offset(node))).await;
+        let Some(highest) = offsets.iter().flatten().max() else { return };
+        for (node, mut offset) in nodes.iter().zip(offsets.iter().copied()) {
+            while offset.is_some_and(|offset| offset < *highest) {
+                tokio::time::sleep(FAST_POLL_INTERVAL).await;
+                offset = self.metadata_offset(node).await;
+            }
+        }
+    }
+
+    /// Returns `None` for a controller, and for a broker that does not show its state.
+    async fn metadata_offset(&self, node: &Node) -> Option<i64> {
+        let state: serde_json::Value = self.cluster.http(node).get("/v1/state").await.ok()?;
+        state.pointer("/broker/metadata_offset")?.as_i64()
     }
 
     async fn report_until_ready(&self, node: &Node) {
