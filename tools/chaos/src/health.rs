@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::error::Error;
-use crate::recorder::Recorder;
+use crate::recorder::{Partition, Recorder};
 use crate::topics::{ARCHIVE, COMPACTED};
 use crate::workload::Workload;
 
@@ -48,6 +48,33 @@ pub(crate) async fn poll<T>(
             Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
+}
+
+/// Like [`poll`], but gives up only after a whole timeout in which `progress` has not risen.
+async fn poll_while_advancing(
+    timeout: Duration,
+    progress: impl Fn() -> i64,
+    check: impl AsyncFn() -> Result<(), Pending>,
+) -> Result<(), Error> {
+    loop {
+        let before = progress();
+        match poll(timeout, &check).await {
+            Err(_) if progress() > before => {}
+            result => return result,
+        }
+    }
+}
+
+/// Checks that a group has committed all that the consumer at the end of the log has read.
+fn check_group(name: &str, offsets: &BTreeMap<i32, Offset>, partitions: &[Partition]) -> Result<(), Pending> {
+    partitions.iter().filter(|partition| partition.topic == ARCHIVE).try_for_each(|partition| {
+        let index = partition.index;
+        let offset = offsets.get(&index).map_or(0, |offset| offset.0);
+        require(
+            offset >= partition.position,
+            format_args!("group {name} is stuck at offset {offset} of {ARCHIVE}-{index}"),
+        )
+    })
 }
 
 #[derive(Debug, Deserialize)]
@@ -257,25 +284,20 @@ impl Monitor<'_> {
         .await
     }
 
-    /// Checks that every group has committed all that the consumer at the end of the log has read.
-    fn check_groups(&self) -> Result<(), Pending> {
-        let Recorder { partitions, groups, share_offsets, .. } = &*self.recorder.lock();
-        for partition in partitions.iter().filter(|partition| partition.topic == ARCHIVE) {
-            let groups = groups.iter().map(|group| (group.name, &group.fetched));
-            for (name, offsets) in groups.chain(share_offsets.iter().map(|offsets| ("share", offsets))) {
-                let (index, offset) =
-                    (partition.index, offsets.get(&partition.index).map_or(0, |offset| offset.0));
-                require(
-                    offset >= partition.position,
-                    format_args!("group {name} is stuck at offset {offset} of {ARCHIVE}-{index}"),
-                )?;
-            }
-        }
-        Ok(())
-    }
-
     /// Waits until the cluster is healthy and all replicas and consumers have reached the end of the log.
     pub(crate) async fn converged(&self) -> Result<Snapshot, Error> {
+        self.logs_converged().await?;
+        // Each redelivery takes a round trip, so on a busy machine the share group has a long backlog.
+        let settled = || self.recorder.lock().share_offsets.iter().flatten().map(|(_, it)| it.0).sum();
+        poll_while_advancing(self.timeout, settled, async || {
+            let Recorder { partitions, share_offsets, .. } = &*self.recorder.lock();
+            share_offsets.iter().try_for_each(|offsets| check_group("share", offsets, partitions))
+        })
+        .await?;
+        self.logs_converged().await
+    }
+
+    async fn logs_converged(&self) -> Result<Snapshot, Error> {
         poll(self.timeout, async || {
             let snapshot = self.check().await?;
             for partition in self.recorder.lock().live_partitions() {
@@ -301,7 +323,8 @@ impl Monitor<'_> {
                 let replicated = compacted.iter().all(|(_, replica)| replica.high_watermark == *end);
                 require(replicated && stable == end, format_args!("{COMPACTED}-0 has an open transaction"))?;
             }
-            self.check_groups()?;
+            let Recorder { partitions, groups, .. } = &*self.recorder.lock();
+            groups.iter().try_for_each(|group| check_group(group.name, &group.fetched, partitions))?;
             Ok(snapshot)
         })
         .await
@@ -325,5 +348,29 @@ impl Monitor<'_> {
             partition.log_start(Offset(leader.log_start_offset.unwrap_or(0)));
         }
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Waits for a group that advances by one with each check until it reaches `last`.
+    async fn wait_for_offset(target: i64, last: i64) -> Result<(), Error> {
+        let offset = Cell::new(0);
+        let check = async || {
+            offset.set(last.min(offset.get() + 1));
+            require(offset.get() >= target, format_args!("stuck at {}", offset.get()))
+        };
+        poll_while_advancing(Duration::ZERO, || offset.get(), check).await
+    }
+
+    #[tokio::test]
+    async fn a_group_is_stuck_only_when_it_stops_advancing() {
+        wait_for_offset(5, 5).await.unwrap();
+        let error = wait_for_offset(5, 3).await.unwrap_err();
+        assert!(error.to_string().ends_with("stuck at 3"), "{error}");
     }
 }
