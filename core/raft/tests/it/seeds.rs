@@ -3,7 +3,9 @@
 //! every step, and the quorum must make progress once the faults end.
 
 use std::collections::BTreeMap;
+use std::num::NonZero;
 use std::time::Duration;
+use std::{panic, thread};
 
 use crate::world::World;
 use minikafka_model::ControllerId;
@@ -65,15 +67,23 @@ fn campaign(size: i32, seed: u64) -> World {
 
 #[test]
 fn many_seeds() {
-    let mut seen: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for seed in 1..=SEEDS {
-        // A failure names the seed: run it alone by narrowing the range.
-        println!("seed {seed}");
+    // A failure names the seed: run it alone by narrowing the range.
+    let seeds = Vec::from_iter(1..=SEEDS);
+    let run = |&seed: &u64| {
         let size = if seed % 4 == 0 { 5 } else { 3 };
-        for (what, times) in campaign(size, seed).seen {
+        panic::catch_unwind(|| campaign(size, seed).seen).unwrap_or_else(|_| panic!("seed {seed} failed"))
+    };
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    let mut seen: BTreeMap<&'static str, u64> = BTreeMap::new();
+    thread::scope(|scope| {
+        let threads: Vec<_> = seeds
+            .chunks(seeds.len().div_ceil(cores))
+            .map(|seeds| scope.spawn(move || Vec::from_iter(seeds.iter().flat_map(run))))
+            .collect();
+        for (what, times) in threads.into_iter().flat_map(|it| it.join().expect("every seed passes")) {
             *seen.entry(what).or_default() += times;
         }
-    }
+    });
     println!("{seen:?}");
     // A run in which too little happened shows nothing.
     for what in ["elected", "truncated", "installed", "wiped"] {
