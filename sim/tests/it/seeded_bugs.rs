@@ -4,12 +4,30 @@ use minikafka_sim::{Bug, Setup, World};
 
 const MAX_SEEDS: u64 = 1000;
 
+/// A seed that catches a rare bug. Trying it first saves most of the search, which still follows if it misses.
+fn known_seed(bug: Bug) -> Option<u64> {
+    use minikafka_log_manager::SeededBug as LogManager;
+    use minikafka_replication::SeededBug as Replication;
+
+    match bug {
+        Bug::LogManager(LogManager::DeletionNeedsLease) => Some(88),
+        Bug::LogManager(LogManager::ResignsWithoutSuccessor) => Some(104),
+        Bug::Quorum(minikafka_quorum::SeededBug::NoReserve) => Some(220),
+        Bug::Replication(Replication::FailedAppendIgnoresOffsets) => Some(93),
+        Bug::Replication(Replication::HighWatermarkOverCommittedIsr) => Some(59),
+        Bug::Replication(Replication::JoinWithoutBrokerEpoch) => Some(130),
+        Bug::Replication(Replication::JoinWithoutEpochStart) => Some(207),
+        _ => None,
+    }
+}
+
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut missed = Vec::new();
     for bug in bugs {
         let run = |seed| World::new(&Setup::of_seed(seed)).with_bug(bug).simulate().0;
         // Only every fifth seed runs groups.
-        let mut seeds = (1..=MAX_SEEDS).filter(|seed| seed % 5 == 0 || !matches!(bug, Bug::Coordinator(_)));
+        let search = (1..=MAX_SEEDS).filter(|seed| seed % 5 == 0 || !matches!(bug, Bug::Coordinator(_)));
+        let mut seeds = known_seed(bug).into_iter().chain(search);
         let Some((seed, violation)) = seeds.find_map(|seed| Some((seed, run(seed).broken?))) else {
             missed.push(bug);
             continue;
