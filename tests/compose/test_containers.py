@@ -15,10 +15,17 @@ os.environ.update(TESTCONTAINERS_RYUK_DISABLED="true", TESTCONTAINERS_HOST_OVERR
 
 def test_python():
     from testcontainers.kafka import KafkaContainer
+
+    class Container(KafkaContainer):
+        def with_command(self, command):
+            # The module runs its start script as soon as the file exists, when the engine may not have filled it yet.
+            assert "[ ! -f " in command
+            return super().with_command(command.replace("[ ! -f ", "[ ! -s "))
+
     # Its KRaft mode reads the tag as a version of Confluent's platform and wants at least 7.0.0.
     tagged = IMAGE.rsplit(":", 1)[0] + ":7.6.0"
     subprocess.run(["docker", "tag", IMAGE, tagged], check=True)
-    with KafkaContainer(tagged).with_kraft() as node:
+    with Container(tagged).with_kraft() as node:
         bootstrap = node.get_bootstrap_server()
         admin = AdminClient({"bootstrap.servers": bootstrap})
         admin.create_topics([NewTopic("python", 1, 1)])["python"].result()

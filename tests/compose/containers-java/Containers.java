@@ -16,6 +16,9 @@ public final class Containers {
     public static void main(String[] arguments) throws Exception {
         var image = DockerImageName.parse(System.getenv("MINIKAFKA_IMAGE")).asCompatibleSubstituteFor("apache/kafka");
         try (var node = new KafkaContainer(image)) {
+            // The module runs its start script as soon as the file exists, when the engine may still be writing it.
+            var script = "/tmp/testcontainers_start.sh";
+            node.setCommand("sh", "-c", "while [ ! -s " + script + " ]; do sleep 0.1; done; bash " + script);
             node.start();
             var servers = node.getBootstrapServers();
             try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", servers, "acks", "all"), new StringSerializer(), new StringSerializer())) {

@@ -4,13 +4,17 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use testcontainers_modules::kafka::apache::{KAFKA_PORT, Kafka};
-use testcontainers_modules::testcontainers::ImageExt;
 use testcontainers_modules::testcontainers::runners::SyncRunner;
+use testcontainers_modules::testcontainers::{Image, ImageExt};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let name = std::env::var("MINIKAFKA_IMAGE")?;
     let (name, tag) = name.rsplit_once(':').ok_or("MINIKAFKA_IMAGE: name:tag is wanted")?;
-    let node = Kafka::default().with_name(name).with_tag(tag).start()?;
+    // The module runs its start script as soon as the file exists, when it may still be open for writing.
+    let image = Kafka::default();
+    let patch = |argument: &str| argument.replace("[ ! -f ", "[ ! -s ").replace("&& ", "&& bash ");
+    let command: Vec<String> = image.cmd().into_iter().map(|argument| patch(&argument.into())).collect();
+    let node = image.with_name(name).with_tag(tag).with_cmd(command).start()?;
     let bootstrap = format!("127.0.0.1:{}", node.get_host_port_ipv4(KAFKA_PORT)?);
     // The client is this repository's command line.
     let minikafka = |words: &[&str]| {
