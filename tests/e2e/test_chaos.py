@@ -41,7 +41,7 @@ class Run:
 
     def wait_for(self, name):
         eventually(f"the event {name}", lambda: self.find(name) or not self.reader.is_alive(), 900)
-        assert self.find(name), self.events[-1:]
+        assert self.find(name), f"no event {name}: {json.dumps(self.events[-1:])}"
         return self.find(name)
 
     def interrupt(self):

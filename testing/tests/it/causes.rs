@@ -17,9 +17,9 @@ struct Fixture {
 }
 
 /// Starts three nodes and a topic with a min ISR of 2. Writes two records to fill the client's caches.
-async fn fixture(replicas: &[i32], delivery_timeout_ms: &str) -> Fixture {
+async fn fixture(replicas: &[i32], settings: &[(&str, &str)]) -> Fixture {
     let cluster = TestCluster::start(3).await.expect("it starts");
-    let builder = cluster.client().set("delivery.timeout.ms", delivery_timeout_ms);
+    let builder = settings.iter().try_fold(cluster.client(), |builder, (key, value)| builder.set(key, value));
     let builder = builder.and_then(|builder| builder.set("linger.ms", "0")).expect("known keys");
     let client = builder.build().expect("a client");
     let topic = NewTopic::new(TOPIC).assign(0, replicas.iter().copied()).config("min.insync.replicas", "2");
@@ -64,7 +64,11 @@ async fn until_isr_is(client: &Client, wanted: &[i32]) {
 
 #[tokio::test]
 async fn the_isr_is_too_small() {
-    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], "1500").await;
+    // An attempt that is in flight at the deadline may be stored. With a jitter of 20 %, this backoff puts
+    // the only retry at least 700 ms before the deadline.
+    let settings =
+        [("delivery.timeout.ms", "2800"), ("retry.backoff.ms", "1750"), ("retry.backoff.max.ms", "1750")];
+    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], &settings).await;
     for peer in ["2", "3"] {
         cluster.faults(1).set(fault(FaultKind::Replication, peer, Action::Hold, 0)).expect("fits");
     }
@@ -82,7 +86,7 @@ async fn the_isr_is_too_small() {
 
 #[tokio::test]
 async fn the_isr_is_frozen() {
-    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], "1500").await;
+    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], &[("delivery.timeout.ms", "1500")]).await;
     // The leader cannot tell the controllers that broker 3 has stopped copying.
     cluster.faults(1).set(fault(FaultKind::Isr, "*", Action::Drop, 0)).expect("fits");
     cluster.faults(1).set(fault(FaultKind::Replication, "3", Action::Hold, 0)).expect("fits");
@@ -97,7 +101,7 @@ async fn the_isr_is_frozen() {
 
 #[tokio::test]
 async fn there_is_no_leader() {
-    let Fixture { mut cluster, client, producer } = fixture(&[2], "4000").await;
+    let Fixture { mut cluster, client, producer } = fixture(&[2], &[("delivery.timeout.ms", "4000")]).await;
     cluster.crash(2).await;
     let gone = async {
         while client.admin().describe_topics(&[TOPIC.to_owned()]).await.expect("described")[0]
@@ -118,7 +122,7 @@ async fn there_is_no_leader() {
 
 #[tokio::test]
 async fn a_follower_is_alive_but_slow() {
-    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], "700").await;
+    let Fixture { cluster, client, producer } = fixture(&[1, 2, 3], &[("delivery.timeout.ms", "700")]).await;
     // Within replica.lag.time.max.ms, so that the follower stays in the ISR.
     cluster.faults(1).set(fault(FaultKind::Replication, "3", Action::Delay, 1000)).expect("fits");
     let error = write(&producer).await.expect_err("the copy comes too late");
