@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset};
-use minikafka_storage::{AbortedTransaction, LogError, LogReader, ReadStop};
+use minikafka_storage::{AbortedTransaction, LogError, LogReader, ReadLimit as LogReadLimit, ReadStop};
+
+/// The follower may roll a segment for each one that it receives, and its fetcher's other partitions wait.
+const MAX_SEGMENTS_PER_READ: usize = 8;
 
 /// How much may be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,6 +14,12 @@ pub struct ReadLimit {
     pub max_bytes: usize,
     /// Read the first batch even if it alone is larger (KIP-74).
     pub at_least_one: bool,
+}
+
+impl ReadLimit {
+    fn below(self, upto: Offset) -> LogReadLimit {
+        LogReadLimit { max_bytes: self.max_bytes, upto, at_least_one: self.at_least_one }
+    }
 }
 
 /// The complete batches that a read returned.
@@ -41,7 +50,7 @@ pub struct ReadPlan(pub(crate) Plan);
 pub(crate) enum Plan {
     /// The batches were cached.
     BatchCache(ReadBatches),
-    /// A range to read from a snapshot of the log.
+    /// A range to read for a follower from a snapshot of the log.
     Log { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
     /// The same for a consumer, which is spared the empty batches.
     Consumer { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
@@ -66,30 +75,123 @@ impl ReadPlan {
     }
 
     fn read(self, list_aborted: bool) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
-        let for_consumer = matches!(self.0, Plan::Consumer { .. });
-        let (reader, from, upto, limit) = match self.0 {
-            Plan::BatchCache(read) => return Ok((read, Vec::new())),
-            Plan::Log { reader, from, upto, limit } | Plan::Consumer { reader, from, upto, limit } => {
-                (reader, from, upto, limit)
+        let read = match self.0 {
+            Plan::BatchCache(read) => Ok((read, Vec::new())),
+            Plan::Log { reader, from, upto, limit } => {
+                read_for_follower(&reader, from, limit.below(upto)).map(|read| (read, Vec::new()))
             }
-        };
-        let ReadLimit { max_bytes, at_least_one } = limit;
-        let limit = minikafka_storage::ReadLimit { max_bytes, upto, at_least_one };
-        let read = if for_consumer {
-            reader.read_for_consumer(from, limit)
-        } else {
-            reader.read(from, limit).map(|read| (read, ReadStop::default()))
+            Plan::Consumer { reader, from, upto, limit } => {
+                read_for_consumer(&reader, from, limit.below(upto), list_aborted)
+            }
         };
         match read {
             Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
                 Ok(Default::default())
             }
-            Ok((read, stop)) => {
-                let aborted = if list_aborted { reader.aborted_transactions(&read)? } else { Vec::new() };
-                let batches = if read.records.is_empty() { Vec::new() } else { vec![read.records] };
-                Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch, stop }, aborted))
-            }
-            Err(error) => Err(error),
+            read => read,
         }
+    }
+}
+
+/// Continues into the next segments while the limit allows. With one segment per response, a follower could
+/// never catch up with a leader that rolls a segment in less time than a fetch takes.
+fn read_for_follower(
+    reader: &LogReader,
+    from: Offset,
+    mut limit: LogReadLimit,
+) -> Result<ReadBatches, LogError> {
+    let mut read = ReadBatches::default();
+    while read.batches.len() < MAX_SEGMENTS_PER_READ {
+        let part = match reader.read(read.end.unwrap_or(from), limit) {
+            Ok(part) if part.end.is_some() => part,
+            Err(error) if read.batches.is_empty() => return Err(error),
+            // The follower's next fetch starts here, and reports the error if there is one.
+            _ => break,
+        };
+        limit.max_bytes = limit.max_bytes.saturating_sub(part.records.len());
+        limit.at_least_one = false;
+        (read.end, read.last_epoch) = (part.end, part.last_epoch);
+        read.batches.push(part.records);
+    }
+    Ok(read)
+}
+
+fn read_for_consumer(
+    reader: &LogReader,
+    from: Offset,
+    limit: LogReadLimit,
+    list_aborted: bool,
+) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+    let (read, stop) = reader.read_for_consumer(from, limit)?;
+    let aborted = if list_aborted { reader.aborted_transactions(&read)? } else { Vec::new() };
+    let batches = if read.records.is_empty() { Vec::new() } else { vec![read.records] };
+    Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch, stop }, aborted))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use minikafka_model::WallMs;
+    use minikafka_model::batch::{Batch, BatchBuilder, CheckRules, CompressionType, Received};
+    use minikafka_storage::{Disk, Log, LogConfig, Opening, SimDisk};
+
+    use super::*;
+
+    /// The size of each batch of [`log`].
+    const BATCH_BYTES: usize = 73;
+
+    /// A log with one record in each segment, whose leader epoch equals its offset.
+    fn log(segments: i32) -> (Log, SimDisk) {
+        let (sim, now) = (SimDisk::new(), WallMs(1));
+        let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+        let opening =
+            Opening { clean: false, recovery_point: None, start_offset: None, high_watermark: None, now };
+        let config = LogConfig { segment_bytes: 100, ..LogConfig::default() };
+        let (mut log, _) = Log::open(&disk, Path::new("/t-0"), config, opening).unwrap();
+        for number in 0..segments {
+            let mut builder = BatchBuilder::new();
+            builder.push(1, None, Some(b"value"), &[]);
+            let bytes = builder.build(CompressionType::None, None).unwrap();
+            let checked = Batch::<Received>::from_client(bytes).unwrap().check(&CheckRules::default(), now);
+            let batch = checked.unwrap().assign(Offset(number.into()), LeaderEpoch(number), None);
+            log.append(&[batch], now).unwrap();
+        }
+        (log, sim)
+    }
+
+    /// Returns the end offset of a follower's read, after checking its size and last epoch.
+    fn fetch(log: &Log, from: i64, max_bytes: usize) -> Result<i64, LogError> {
+        let limit = ReadLimit { max_bytes, at_least_one: true };
+        let plan = Plan::Log { reader: log.reader(), from: Offset(from), upto: log.end_offset(), limit };
+        let read = ReadPlan(plan).run()?;
+        let end = read.end.unwrap().0;
+        assert_eq!(read.size(), (end - from) as usize * BATCH_BYTES);
+        assert_eq!(read.last_epoch, Some(LeaderEpoch(end as i32 - 1)));
+        Ok(end)
+    }
+
+    #[test]
+    fn a_follower_reads_up_to_eight_segments() {
+        let (log, _) = log(12);
+        assert_eq!(fetch(&log, 1, 1 << 20).unwrap(), 9);
+        assert_eq!(fetch(&log, 9, 1 << 20).unwrap(), 12);
+    }
+
+    #[test]
+    fn only_the_first_batch_may_exceed_the_limit() {
+        let (log, _) = log(12);
+        assert_eq!(fetch(&log, 0, 1).unwrap(), 1);
+        assert_eq!(fetch(&log, 0, 3 * BATCH_BYTES - 1).unwrap(), 2);
+        assert_eq!(fetch(&log, 0, 3 * BATCH_BYTES).unwrap(), 3);
+    }
+
+    #[test]
+    fn a_read_stops_before_a_damaged_segment_and_the_next_one_fails() {
+        let (log, disk) = log(5);
+        disk.flip_bit(Path::new("/t-0/00000000000000000002.log"), BATCH_BYTES - 2, 0).unwrap();
+        assert_eq!(fetch(&log, 0, 1 << 20).unwrap(), 2);
+        assert!(matches!(fetch(&log, 2, 1 << 20), Err(LogError::Unreadable { .. })));
     }
 }
