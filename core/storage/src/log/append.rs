@@ -284,6 +284,7 @@ impl Log {
             let mut removal = Removal::default();
             removal.take_segment(&old)?;
             Arc::make_mut(&mut self.segments).retain(|segment| segment.base != old.base);
+            self.stray_snapshots = true;
             removal.run(&*self.disk)?;
         }
         self.save_pending_snapshot()?;

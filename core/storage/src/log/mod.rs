@@ -98,6 +98,8 @@ pub struct Log {
     cleaned: Cleaned,
     /// Producer state of deleted segments that could not be saved yet, and its offset.
     pending_snapshot: Option<(Offset, ProducerStates)>,
+    /// Whether snapshots may exist that belong to no segment, such as that of the last shutdown.
+    stray_snapshots: bool,
     /// What the next successful append reports, including the work of failed ones before it.
     rolled: bool,
     epochs_changed: bool,

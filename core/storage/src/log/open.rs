@@ -164,6 +164,7 @@ impl Log {
             superseding_below: Offset::ZERO,
             cleaned: Cleaned::NOTHING,
             pending_snapshot: None,
+            stray_snapshots: true,
             rolled: false,
             epochs_changed: false,
         }

@@ -64,9 +64,14 @@ impl Log {
     /// if resources are lacking: the state can be replayed from the batches.
     pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
         self.names_changed += 1;
-        let obsolete = |at| at < offset && self.segments.binary_search_by_key(&at, |it| it.base).is_err();
-        let written = self.write_producers(&self.producers, offset, false);
-        best_effort(written.and_then(|()| self.remove_snapshots(obsolete))).map(drop)
+        let is_stray = |at| self.segments.binary_search_by_key(&at, |it| it.base).is_err();
+        let mut written = self.write_producers(&self.producers, offset, false);
+        // This lists the directory. If every roll did, rolls would get slower with each segment.
+        if self.stray_snapshots || is_stray(offset) {
+            written = written.and_then(|()| self.remove_snapshots(|at| at < offset && is_stray(at)));
+            self.stray_snapshots = written.is_err() || is_stray(offset);
+        }
+        best_effort(written).map(drop)
     }
 
     /// Preserves the state at the base of segment `first` before retention deletes the batches that it could

@@ -82,6 +82,22 @@ fn after_the_batches_were_deleted() {
 }
 
 #[test]
+fn only_the_first_roll_after_a_start_looks_for_the_snapshot_of_the_shutdown() {
+    let (disk, log) = written(2);
+    log.close().unwrap();
+    let (mut log, _) = open(&disk, clean(6));
+    let snapshots =
+        || disk.files().iter().filter(|(path, _)| path.ends_with("00000000000000000006.snapshot")).count();
+    assert_eq!(snapshots(), 1);
+    append_next(&mut log, 7).unwrap();
+    log.roll_now(now()).unwrap();
+    assert_eq!(snapshots(), 0);
+    append_next(&mut log, 7).unwrap();
+    disk.fail_next(SimOp::List, SimFault::Io);
+    log.roll_now(now()).unwrap();
+}
+
+#[test]
 fn old_record_timestamps_do_not_expire_an_active_producer() {
     let disk = new_disk();
     let config = LogConfig { producer_expiration_ms: 100, ..small() };
