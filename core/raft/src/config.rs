@@ -31,9 +31,9 @@ pub struct Timers {
     pub patience: Span,
     /// A failed election is retried after a random time from this range.
     pub retry: Span,
-    /// Backoff: the delay before a pre-vote at start-up, after a split vote, when the leader closes its
-    /// connection, or when a leaderless voter connects to another voter. It can be short because a pre-vote
-    /// changes no state.
+    /// Backoff: the delay before a pre-vote at start-up, after a first split vote, when the leader closes
+    /// its connection, or when a leaderless voter connects to another voter. It can be short because a
+    /// pre-vote changes no state.
     pub hurry: Span,
     /// A leader that had no contact with a majority for this long steps down.
     pub check_quorum: Duration,

@@ -181,6 +181,7 @@ impl Raft {
         if candidate.pre_vote {
             return self.start_election(now, log, false, out);
         }
+        self.node.first_split_vote = None;
         self.role = Role::Leader(Leader::elected(&mut self.node, now, log, candidate.granted.clone(), out)?);
         Ok(())
     }
@@ -205,8 +206,10 @@ impl Candidate {
         }
         self.voted_for_others.retain(|voter| *voter != from);
         self.voted_for_others.extend((response.refusal == Some(VoteRefusal::AlreadyVoted)).then_some(from));
-        // That suggests a split vote. Unless this election is won first, retry before the full timeout.
-        if !self.pre_vote && !self.voted_for_others.is_empty() {
+        // That suggests a split vote. Unless this election is won first, retry before the full timeout, but
+        // only once: two candidates would otherwise keep giving up before a slow voter has synced its vote.
+        let is_split = !self.pre_vote && !self.voted_for_others.is_empty();
+        if is_split && *node.first_split_vote.get_or_insert(requested_term) == requested_term {
             node.campaign_soon(now);
         }
         Ok(())

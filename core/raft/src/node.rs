@@ -21,6 +21,8 @@ pub(crate) struct Node {
     pub(crate) durable: MetadataOffset,
     /// When a node that does not lead starts its next pre-vote.
     pub(crate) election_deadline: Mono,
+    /// The term of its first split vote since it last knew a leader.
+    pub(crate) first_split_vote: Option<Term>,
     pub(crate) random: Random,
     pub(crate) may_bootstrap: bool,
     pub(crate) faults: Faults,

@@ -85,6 +85,7 @@ impl Raft {
             hard,
             view,
             election_deadline,
+            first_split_vote: None,
             random,
             may_bootstrap: true,
             faults: Faults::default(),
@@ -329,6 +330,7 @@ impl Raft {
         self.adopt_term(now, term, leader, out);
         if self.leader() != Some(leader) {
             self.role = Role::Follower(Follower::new(leader, now));
+            self.node.first_split_vote = None;
             out.push(Effect::Event(RaftEvent::Following { leader, term }));
         }
         self.node.reset_election_timer(now, self.node.config.timers.election_timeout());

@@ -47,7 +47,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("controller.quorum.bootstrap.servers",
      "Controller addresses, each host:port, that a broker uses to find the active controller."),
     ("controller.quorum.election.backoff.max.ms",
-     "The longest random delay before an election at start, after a split vote, or after the leader \
+     "The longest random delay before an election at start, after a first split vote, or after the leader \
       disconnects. If unset, it is shorter than Kafka's."),
     ("controller.quorum.election.timeout.ms",
      "How long a candidate waits for votes before it retries. If unset, it is shorter than Kafka's."),
