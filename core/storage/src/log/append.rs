@@ -14,6 +14,9 @@ use crate::segment::tail::{Tail, create_segment};
 
 /// Largest size of a segment: positions in the index are 31 bits.
 pub(super) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
+/// After this many rolls, the rest of an append is split by size alone. A follower that copies a compacted log,
+/// or one whose `segment.ms` was lowered, could otherwise get a segment for each of thousands of batches.
+pub(super) const MAX_ROLLS_BY_AGE_OR_INDEX: usize = 32;
 
 /// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,10 +35,27 @@ pub struct Appended {
     pub sync_due: bool,
 }
 
+/// Batches that are to be written together at the end of the active segment.
+#[derive(Debug, Default)]
+struct PendingWrite {
+    batches: usize,
+    bytes: u64,
+    first_timestamp: Option<i64>,
+}
+
+impl PendingWrite {
+    fn push(&mut self, header: &BatchHeader) {
+        self.batches += 1;
+        self.bytes += header.size as u64;
+        self.first_timestamp = self.first_timestamp.or(Some(header.max_timestamp).filter(|time| *time >= 0));
+    }
+}
+
 impl Log {
     /// Appends ordered batches that start at or after the log end. Gaps are allowed, for followers of
-    /// compacted logs. A leader passes `Batch<Assigned>` and a follower `Batch<Replicated>`. Each segment
-    /// gets one vectored write.
+    /// compacted logs. A leader passes `Batch<Assigned>` and a follower `Batch<Replicated>`. Segments roll
+    /// where they would if each batch came alone, up to a limit. Each gets one vectored write, unless its index
+    /// is nearly full.
     ///
     /// A follower's empty log may be given a batch that begins before its end and reaches beyond it (the
     /// leader's log start lies in the middle of a batch): the log then restarts with that batch.
@@ -43,7 +63,7 @@ impl Log {
     /// `Ok(None)` if there is no batch.
     ///
     /// # Errors
-    /// After resource exhaustion, batches of the call that went into an earlier segment stay (see
+    /// After resource exhaustion, batches of the call that went into an earlier write stay (see
     /// [`Log::end_offset`]) and the rest can be retried. After [`LogError::NotBehindEnd`] and
     /// [`LogError::BadBatch`] nothing was written. Otherwise see [`LogError::reach`].
     pub fn append<S: Stored>(
@@ -93,26 +113,29 @@ impl Log {
         self.discard_partial_write()?;
         self.record_gaps(batches, high_watermark)?;
         let sync_due = self.flush_due(batches.iter().map(|it| it.header().count.max(0) as u64).sum());
-        let mut rest = batches;
+        let (mut rest, mut rolls) = (batches, 0);
         while let Some(first) = rest.first() {
-            if self.must_roll(first.header(), 0, now) {
+            let mut pending = PendingWrite::default();
+            if !self.fits(&pending, first.header()) || self.may_be_due_to_roll(&pending, first.header(), now)
+            {
                 self.roll(segment_base(self.end, first.header()), now)?;
                 self.rolled = true;
+                rolls += 1;
             }
             // This needs a descriptor and may need space, so it comes while the write can still be refused.
             if sync_due {
                 self.sync_directory()?;
             }
-            let mut bytes = first.header().size as u64;
-            let mut count = 1;
-            while let Some(next) = rest.get(count)
-                && !self.must_roll(next.header(), bytes, now)
+            pending.push(first.header());
+            while let Some(next) = rest.get(pending.batches)
+                && self.fits(&pending, next.header())
+                && (rolls >= MAX_ROLLS_BY_AGE_OR_INDEX
+                    || !self.may_be_due_to_roll(&pending, next.header(), now))
             {
-                bytes += next.header().size as u64;
-                count += 1;
+                pending.push(next.header());
             }
-            let (run, later) = rest.split_at(count);
-            self.write(run, bytes)?;
+            let (run, later) = rest.split_at(pending.batches);
+            self.write(run, pending.bytes)?;
             self.record_written(run, now)?;
             rest = later;
         }
@@ -180,35 +203,39 @@ impl Log {
         log_append_time: bool,
         now: WallMs,
     ) -> bool {
-        let (mut bytes, mut base_offset) = (0, self.end);
+        let (mut pending, mut base_offset) = (PendingWrite::default(), self.end);
         batches.all(|header| {
             let max_timestamp = if log_append_time { now.0 } else { header.max_timestamp };
-            let fits = !self.must_roll(&BatchHeader { base_offset, max_timestamp, ..*header }, bytes, now);
-            (bytes, base_offset) =
-                (bytes + header.size as u64, base_offset.plus(i64::from(header.last_offset_delta) + 1));
-            fits && bytes <= u64::from(self.config.segment_bytes)
+            let header = BatchHeader { base_offset, max_timestamp, ..*header };
+            let fits = self.fits(&pending, &header) && !self.may_be_due_to_roll(&pending, &header, now);
+            pending.push(&header);
+            base_offset = header.next_offset();
+            fits && pending.bytes <= u64::from(self.config.segment_bytes)
         })
     }
 
-    /// Whether the active segment must roll for this batch, given `before` bytes queued ahead of it.
-    fn must_roll(&self, header: &BatchHeader, before: u64, now: WallMs) -> bool {
+    /// Whether the size and the offset range of the active segment allow this batch after the pending ones.
+    fn fits(&self, pending: &PendingWrite, header: &BatchHeader) -> bool {
         let newest = self.newest();
-        let size = newest.size() + before;
-        if header.last_offset().since(newest.base) > i64::from(i32::MAX) {
-            return true;
-        }
-        if size == 0 {
+        let size = newest.size() + pending.bytes;
+        let limit = MAX_SEGMENT_BYTES.min(u64::from(self.config.segment_bytes));
+        header.last_offset().since(newest.base) <= i64::from(i32::MAX)
+            && (size == 0 || size + header.size as u64 <= limit)
+    }
+
+    /// Whether the active segment is too old for this batch, or an index is full. The result is exact if no batch
+    /// is pending; otherwise it assumes that each takes an index entry.
+    fn may_be_due_to_roll(&self, pending: &PendingWrite, header: &BatchHeader, now: WallMs) -> bool {
+        let newest = self.newest();
+        if newest.size() + pending.bytes == 0 {
             return false;
         }
-        let grown = size + header.size as u64;
-        if grown > u64::from(self.config.segment_bytes) || grown > MAX_SEGMENT_BYTES {
-            return true;
-        }
-        let age = match self.tail.first_timestamp {
+        let age = match self.tail.first_timestamp.or(pending.first_timestamp) {
             Some(first) if header.max_timestamp >= 0 => header.max_timestamp.saturating_sub(first),
             _ => now.0.saturating_sub(self.tail.created.0),
         };
-        (newest.size() > 0 && age > self.config.segment_ms) || self.tail.is_full(newest, &self.config)
+        age > self.config.segment_ms
+            || pending.batches as u64 >= self.tail.free_index_entries(newest, &self.config)
     }
 
     fn write<S: Stored>(&mut self, run: &[Batch<S>], bytes: u64) -> Result<(), LogError> {

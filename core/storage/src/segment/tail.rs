@@ -192,12 +192,12 @@ impl Tail {
         Ok(())
     }
 
-    /// Whether one of the index files could not take another entry.
-    pub(crate) fn is_full(&self, segment: &Segment, config: &LogConfig) -> bool {
+    /// How many more entries fit in both index files. The time index keeps one for the end of the segment.
+    pub(crate) fn free_index_entries(&self, segment: &Segment, config: &LogConfig) -> u64 {
         let bytes = u64::from(config.segment_index_bytes);
         let (offsets, times) = segment.change_indexes(|indexes| (indexes.offsets.len(), indexes.times.len()));
-        offsets as u64 >= bytes / OFFSET_ENTRY_BYTES as u64
-            || times as u64 + 1 >= bytes / TIME_ENTRY_BYTES as u64
+        let free_offsets = (bytes / OFFSET_ENTRY_BYTES as u64).saturating_sub(offsets as u64);
+        free_offsets.min((bytes / TIME_ENTRY_BYTES as u64).saturating_sub(times as u64 + 1))
     }
 }
 

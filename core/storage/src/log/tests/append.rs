@@ -114,6 +114,57 @@ fn segments_roll_by_time_and_when_an_index_is_full() {
     assert!(log.segment_count() >= 3);
 }
 
+/// Checks that the segments begin at the same offsets however many batches each append has.
+fn assert_rolls_ignore_grouping(config: &LogConfig) {
+    let batches: Vec<_> = (0..24).map(|number| batch(number * 3, 0, 3, 1)).collect();
+    let bases = |batches_per_append| {
+        let (mut log, _) = open_with(&new_disk(), config.clone(), unclean(0)).unwrap();
+        for group in batches.chunks(batches_per_append) {
+            let (fits, segments) =
+                (log.fits_active_segment(group.iter().map(Batch::header), false, now()), log.segment_count());
+            log.append(group, now()).unwrap();
+            assert!(!fits || log.segment_count() == segments, "batches that fit have rolled the segment");
+        }
+        assert_eq!(read_all(&log).len(), batches.len());
+        log.segments.iter().map(|segment| segment.base.0).collect::<Vec<_>>()
+    };
+    let expected = bases(1);
+    assert!(expected.len() >= 3, "{expected:?}");
+    for batches_per_append in 2..=batches.len() {
+        assert_eq!(bases(batches_per_append), expected, "{batches_per_append} batches per append");
+    }
+}
+
+#[test]
+fn a_segment_rolls_by_time_within_an_append() {
+    for segment_ms in [1, 10] {
+        assert_rolls_ignore_grouping(&LogConfig { segment_ms, ..LogConfig::default() });
+    }
+}
+
+#[test]
+fn a_segment_rolls_when_an_index_fills_within_an_append() {
+    for (index_interval_bytes, segment_index_bytes) in [(4096, 12), (0, 48), (100, 48)] {
+        let config = LogConfig { index_interval_bytes, segment_index_bytes, ..LogConfig::default() };
+        assert_rolls_ignore_grouping(&config);
+    }
+}
+
+#[test]
+fn a_long_append_rolls_a_limited_number_of_segments_except_by_size() {
+    let batches: Vec<_> = (0..200).map(|number| batch(number * 3, 0, 3, 1)).collect();
+    let segments = |config| {
+        let (mut log, _) = open_with(&new_disk(), config, unclean(0)).unwrap();
+        log.append(&batches, now()).unwrap();
+        assert_eq!(read_all(&log).len(), batches.len());
+        log.segment_count()
+    };
+    let limit = crate::log::append::MAX_ROLLS_BY_AGE_OR_INDEX;
+    assert_eq!(segments(LogConfig { segment_ms: 1, ..LogConfig::default() }), limit + 1);
+    assert_eq!(segments(LogConfig { segment_index_bytes: 12, ..LogConfig::default() }), limit + 1);
+    assert_eq!(segments(LogConfig { segment_bytes: 100, ..LogConfig::default() }), batches.len());
+}
+
 #[test]
 fn a_prepared_segment_is_used_by_the_roll() {
     let disk = new_disk();
