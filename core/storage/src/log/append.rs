@@ -1,4 +1,4 @@
-//! Appends batches, with one positional write per call and segment.
+//! Appends batches, and decides where segments roll.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use crate::segment::tail::{Tail, create_segment};
 
 /// Largest size of a segment: positions in the index are 31 bits.
 pub(super) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
-/// After this many rolls, the rest of an append is split by size alone. A follower that copies a compacted log,
-/// or one whose `segment.ms` was lowered, could otherwise get a segment for each of thousands of batches.
+/// The limit per append. A follower that copies a compacted log, or one whose `segment.ms` was lowered, could
+/// otherwise get a segment for each of thousands of batches. One more roll keeps older batches out of the active
+/// segment, where they would escape retention and compaction.
 pub(super) const MAX_ROLLS_BY_AGE_OR_INDEX: usize = 32;
 
 /// The result of an append.
@@ -113,14 +114,19 @@ impl Log {
         self.discard_partial_write()?;
         self.record_gaps(batches, high_watermark)?;
         let sync_due = self.flush_due(batches.iter().map(|it| it.header().count.max(0) as u64).sum());
+        let latest = batches.iter().map(|it| it.header().max_timestamp).max().unwrap_or_default();
+        let recent_from = latest.saturating_sub(self.config.segment_ms);
+        let may_roll = |rolls: usize, header: &BatchHeader| {
+            rolls < MAX_ROLLS_BY_AGE_OR_INDEX + usize::from(header.max_timestamp >= recent_from)
+        };
         let (mut rest, mut rolls) = (batches, 0);
         while let Some(first) = rest.first() {
             let mut pending = PendingWrite::default();
-            if !self.fits(&pending, first.header()) || self.may_be_due_to_roll(&pending, first.header(), now)
-            {
+            let fits = self.fits(&pending, first.header());
+            if !fits || self.may_be_due_to_roll(&pending, first.header(), now) {
                 self.roll(segment_base(self.end, first.header()), now)?;
                 self.rolled = true;
-                rolls += 1;
+                rolls += usize::from(fits);
             }
             // This needs a descriptor and may need space, so it comes while the write can still be refused.
             if sync_due {
@@ -129,8 +135,7 @@ impl Log {
             pending.push(first.header());
             while let Some(next) = rest.get(pending.batches)
                 && self.fits(&pending, next.header())
-                && (rolls >= MAX_ROLLS_BY_AGE_OR_INDEX
-                    || !self.may_be_due_to_roll(&pending, next.header(), now))
+                && !(may_roll(rolls, next.header()) && self.may_be_due_to_roll(&pending, next.header(), now))
             {
                 pending.push(next.header());
             }

@@ -160,9 +160,19 @@ fn a_long_append_rolls_a_limited_number_of_segments_except_by_size() {
         log.segment_count()
     };
     let limit = crate::log::append::MAX_ROLLS_BY_AGE_OR_INDEX;
-    assert_eq!(segments(LogConfig { segment_ms: 1, ..LogConfig::default() }), limit + 1);
-    assert_eq!(segments(LogConfig { segment_index_bytes: 12, ..LogConfig::default() }), limit + 1);
+    assert_eq!(segments(LogConfig { segment_ms: 1, ..LogConfig::default() }), limit + 2);
+    assert_eq!(segments(LogConfig { segment_index_bytes: 12, ..LogConfig::default() }), limit + 2);
     assert_eq!(segments(LogConfig { segment_bytes: 100, ..LogConfig::default() }), batches.len());
+}
+
+#[test]
+fn a_long_append_leaves_no_old_batch_in_the_active_segment() {
+    let config = LogConfig { segment_ms: 4, ..LogConfig::default() };
+    let (mut log, _) = open_with(&new_disk(), config, unclean(0)).unwrap();
+    // Each batch is three milliseconds later than the one before.
+    let batches: Vec<_> = (0..200).map(|number| batch(number * 3, 0, 3, 1)).collect();
+    log.append(&batches, now()).unwrap();
+    assert_eq!(log.newest().base, Offset(198 * 3));
 }
 
 #[test]
