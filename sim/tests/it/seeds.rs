@@ -46,12 +46,6 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
     assert!(void <= SEEDS / 5, "too little happened in {void} of {SEEDS} runs");
 }
 
-/// The seed raises the last offset in one header of the last eligible replica beyond the log end.
-#[test]
-fn a_damaged_offset_is_not_taken_for_a_lost_tail() {
-    assert!(run(&Setup::of_seed(6842)).1.faults.contains_key(&Fault::LastReplicaDamage));
-}
-
 /// All brokers lose power, and then the only replica with the last committed records is repaired.
 #[test]
 fn a_repair_keeps_records_that_an_earlier_election_lost() {

@@ -123,6 +123,28 @@ fn a_bad_batch_in_front_of_good_ones_is_not_a_torn_tail() {
     assert!(torn.kept.iter().any(|path| path.ends_with("00000000000000000012.0.torn")));
 }
 
+/// Damage that is reported beyond the log end would be taken for a lost tail, and the last eligible replica would
+/// then refuse the followers that can replace it.
+#[test]
+fn a_damaged_last_offset_is_reported_at_its_own_batch() {
+    const LAST_OFFSET_DELTA: std::ops::Range<usize> = 23..27;
+    let (disk, written) = closed();
+    for (number, batch) in written[..3].iter().enumerate() {
+        let position = number * batch.len();
+        for (byte, bit) in LAST_OFFSET_DELTA.flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+            let disk = disk.copy();
+            let (log, _) = open(&disk, clean(21));
+            disk.flip_bit(&log_file(0), position + byte, bit).unwrap();
+            let mut walk = log.segments[0].headers_from(log.segments[0].start());
+            let error = std::iter::from_fn(|| walk.next().transpose()).find_map(Result::err);
+            let Some(LogError::Unreadable(damage)) = error else {
+                panic!("byte {byte}, bit {bit}: {error:?}")
+            };
+            assert_eq!((damage.position, damage.offset), (position as u64, Offset(number as i64 * 3)));
+        }
+    }
+}
+
 #[test]
 fn indexes_are_rebuilt_whatever_they_hold() {
     let (disk, written) = closed();
