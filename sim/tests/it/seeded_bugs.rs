@@ -10,13 +10,13 @@ fn known_seed(bug: Bug) -> Option<u64> {
     use minikafka_replication::SeededBug as Replication;
 
     match bug {
-        Bug::LogManager(LogManager::DeletionNeedsLease) => Some(88),
+        Bug::LogManager(LogManager::DeletionNeedsLease) => Some(16),
         Bug::LogManager(LogManager::ResignsWithoutSuccessor) => Some(104),
         Bug::Quorum(minikafka_quorum::SeededBug::NoReserve) => Some(220),
         Bug::Replication(Replication::FailedAppendIgnoresOffsets) => Some(93),
         Bug::Replication(Replication::HighWatermarkOverCommittedIsr) => Some(59),
-        Bug::Replication(Replication::JoinWithoutBrokerEpoch) => Some(130),
-        Bug::Replication(Replication::JoinWithoutEpochStart) => Some(207),
+        Bug::Replication(Replication::JoinWithoutBrokerEpoch) => Some(150),
+        Bug::Replication(Replication::JoinWithoutEpochStart) => Some(175),
         _ => None,
     }
 }
