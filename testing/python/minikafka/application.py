@@ -19,7 +19,7 @@ WATCHDOG = "trap '' HUP INT TERM; read id && { read _; kill -s KILL -- -$id 2>/d
 
 def _in_group(leader: int) -> dict[str, Any]:
     """The arguments that start a process in a process group. Python has `process_group` since 3.11."""
-    if sys.version_info >= (3, 11):  # noqa: UP036
+    if sys.version_info >= (3, 11):
         return {"process_group": leader}
     return {"preexec_fn": lambda: os.setpgid(0, leader)}
 
