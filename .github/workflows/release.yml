@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Compare the tag with Cargo.toml and the changelog
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
@@ -25,24 +25,24 @@ jobs:
   test:
     needs: version
     uses: ./.github/workflows/test.yml
+    with:
+      full: true
 
   binaries:
     needs: version
     strategy:
+      fail-fast: false
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - if: runner.os == 'Linux'
-        run: sudo apt-get update -q && sudo apt-get install -q -y --no-install-recommends kcat
-      - if: runner.os == 'macOS'
-        run: brew install kcat
+      - run: sudo apt-get update -q && sudo apt-get install -q -y --no-install-recommends kcat
       - run: tools/release
       - run: tools/check-wheel target/dist/*.whl
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: binaries-${{ matrix.runner }}
           path: target/dist/minikafka-*
@@ -51,12 +51,13 @@ jobs:
   images:
     needs: version
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Build, run and save both images
         shell: bash
         run: |
@@ -68,10 +69,14 @@ jobs:
             docker build --target "$target" --tag "$image" \
               --build-arg VERSION="$version" --build-arg MINIKAFKA_COMMIT="${GITHUB_SHA::7}" .
             docker run --rm --entrypoint /usr/bin/minikafka "$image" --version
+            container=$(docker create "$image")
+            docker cp "$container:/usr/share/doc/minikafka/THIRD-PARTY-NOTICES" - | tar xO | cmp - THIRD-PARTY-NOTICES
+            docker cp "$container:/usr/bin/minikafka" "$RUNNER_TEMP/minikafka"
+            tools/check_backtrace.py "$RUNNER_TEMP/minikafka"
             docker save "$image" | gzip >"images/$file"
             (cd images && sha256sum "$file" >"$file.sha256")
           done
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: images-${{ matrix.runner }}
           path: images
@@ -84,8 +89,8 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           path: assets
           merge-multiple: true
@@ -97,3 +102,23 @@ jobs:
         run: |
           awk -v title="## ${GITHUB_REF_NAME#v}" '/^## / { inside = $0 == title; next } inside' CHANGELOG.md >notes.md
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md assets/*
+
+  # The macOS build is untried, so nothing waits for it. If it passes its checks, it joins the draft.
+  macos:
+    needs: draft
+    continue-on-error: true
+    runs-on: macos-15
+    timeout-minutes: 60
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: brew install kcat
+      - run: tools/release
+      - run: tools/check-wheel target/dist/*.whl
+      - run: gh release upload "$GITHUB_REF_NAME" target/dist/minikafka-*
+        env:
+          GH_TOKEN: ${{ github.token }}
